@@ -1,16 +1,10 @@
 /** Describes the steps of a run and their requests in plain words. */
+import { hasSameDots } from "../core/model/crdt/key-version.ts";
 import { decodeBatch } from "../core/protocol/atomic-batch.ts";
 import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
-import { decodeRecord } from "../core/model/causality/record-codec.ts";
 import { type DataType, partName } from "../core/model/crdt/data-type.ts";
 import { decodeMutation, type MutationStep } from "../core/model/crdt/mutation.ts";
-import {
-  decodeQuery,
-  NO_EXPIRY_CHECK,
-  versionTagOf,
-  visibleParts,
-} from "../core/model/crdt/query.ts";
-import { bytesEqual } from "../core/base/bytes.ts";
+import { decodeQuery } from "../core/model/crdt/query.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import { valuesToUpdate } from "../core/retry/update-retries.ts";
@@ -118,25 +112,23 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
   if (outcome.kind === "failed") return `, but fails with ${outcome.code}`;
   if (outcome.kind === "not-found") return formatSiblings([]);
   if (outcome.kind === "found") return formatSiblings(outcome.siblings.map(({ value }) => value));
-  if (outcome.kind !== "parts" || request.operation === "batch") return "";
-  const record = decodeRecord(outcome.parts)!;
+  if (outcome.kind !== "parts") return "";
   if (request.operation === "mutate") {
     const isRejected = decodeMutation(request.value)!.steps.some(
-      (step) =>
-        step.kind === "require-unchanged" && !bytesEqual(step.versionTag, versionTagOf(record)),
+      (step) => step.kind === "require-unchanged" && !hasSameDots(step.version, outcome.version),
     );
     if (!isRejected) return "";
-    const current = formatSiblings(valuesToUpdate(record, request.mode));
+    const current = formatSiblings(valuesToUpdate(outcome, request.mode));
     return `, but is rejected, because the coordinator has${current.slice(1)}`;
   }
   const { dataType = "text", select } = decodeQuery(request.value)!;
   if (select?.kind === "summary") {
-    const { dataType: found, size = 0 } = outcome.summary ?? {};
+    const { dataType: found, size } = outcome.summary;
     if (found === undefined) return formatSiblings([]);
     return found === "text" ? ": it exists" : `: size ${size}`;
   }
-  if (dataType === "text") return formatSiblings(valuesToUpdate(record, request.mode));
-  const parts = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)].map(([name, value]) =>
+  if (dataType === "text") return formatSiblings(valuesToUpdate(outcome, request.mode));
+  const parts = outcome.parts.map(([name, value]) =>
     dataType === "list"
       ? formatValue(value)
       : dataType === "hash"

@@ -18,7 +18,7 @@ test("abandon: an abandoned read frees its slot immediately and queries no more 
   }
 });
 
-test("abandon: a write continues, but a delete in its read phase is canceled", () => {
+test("abandon: a write continues, even in its prepare phase", () => {
   const cluster = new SmallCluster();
   const put = cluster.submit("a", { operation: "put", value: Uint8Array.of(118) });
   cluster.at("a").node.abandon(cluster.now, new Set([put]));
@@ -27,8 +27,8 @@ test("abandon: a write continues, but a delete in its read phase is canceled", (
   const deletion = cluster.submit("a", { operation: "delete" });
   cluster.at("a").node.abandon(cluster.now, new Set([deletion]));
   cluster.run();
-  assert.equal(kindOrCode(cluster.reply(deletion)), "QUORUM_NOT_MET");
-  assert.deepEqual(valuesOf(cluster.get("b")), ["v"]);
+  assert.equal(kindOrCode(cluster.reply(deletion)), "deleted");
+  assert.deepEqual(valuesOf(cluster.get("b")), []);
   const { context } = cluster.get("a");
   const deleteWithContext = cluster.submit("a", { operation: "delete", context });
   cluster.at("a").node.abandon(cluster.now, new Set([deleteWithContext]));

@@ -38,10 +38,12 @@ const BOTH = [put(ONE, "x"), put(TWO, "y")];
 test("atomic batch: each replica gets one message and acknowledges once", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", batch(BOTH));
+  assert.equal(cluster.deliver({ kind: "read" }), 2, "each overwritten key is prepared");
+  cluster.deliver({ kind: "digest-match" });
   assert.equal(cluster.deliver(), 2);
   cluster.complete();
   assert.equal(cluster.deliver({ kind: "write-ack" }), 2);
-  assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  assert.equal(kindOrCode(cluster.reply(id)), "result");
   for (const name of "abc") assert.deepEqual(valuesAt(cluster, name), [["x"], ["y"]]);
   cluster.finish();
 });
@@ -49,7 +51,7 @@ test("atomic batch: each replica gets one message and acknowledges once", () => 
 test("atomic batch: a replica with one damaged row stores none of the rows", () => {
   const cluster = new SmallCluster();
   cluster.at("c").damage(TWO);
-  assert.equal(kindOrCode(cluster.do("a", batch(BOTH))), "parts");
+  assert.equal(kindOrCode(cluster.do("a", batch(BOTH))), "result");
   assert.deepEqual(cluster.at("c").values(ONE), []);
   cluster.finish();
 });
@@ -61,7 +63,7 @@ test("atomic batch: the coordinator repairs its damaged rows first, at any R", (
     cluster.do("a", batch([...BOTH, put(deleted, "old")]));
     for (const key of [TWO, deleted, absent]) cluster.at("a").damage(key);
     const items = [put(TWO, "new"), remove(deleted), put(absent, "z")];
-    assert.equal(kindOrCode(cluster.do("a", batch(items, { r }))), "parts", r);
+    assert.equal(kindOrCode(cluster.do("a", batch(items, { r }))), "result", r);
     for (const name of "abc") {
       const values = items.map(({ key }) => cluster.at(name).values(key));
       assert.deepEqual(values, [["new"], [], ["z"]]);
@@ -93,7 +95,7 @@ test("atomic batch: the existing values are limited, even if the coordinator lac
     }
     assert.equal(kindOrCode(cluster.do("a", batch(items))), "VALUE_TOO_LARGE");
     assert.deepEqual(valuesAt(cluster, "b"), [[large], [large]]);
-    assert.equal(kindOrCode(cluster.do("a", batch(items.slice(0, 1)))), "parts");
+    assert.equal(kindOrCode(cluster.do("a", batch(items.slice(0, 1)))), "result");
     cluster.finish();
   }
 });
@@ -108,7 +110,11 @@ test("atomic batch: a replica with much larger rows than the coordinator does no
     cluster.drop({ to: "c" });
     cluster.run();
   }
-  assert.equal(kindOrCode(cluster.do("a", batch(keys.map((key) => put(key, "x"))))), "parts");
+  const unprepared = batch(
+    keys.map((key) => put(key, "x")),
+    { r: 1 },
+  );
+  assert.equal(kindOrCode(cluster.do("a", unprepared)), "result");
   assert.deepEqual(valuesAt(cluster, "b"), [[large], [large]]);
   assert.deepEqual(valuesAt(cluster, "c"), [["x"], ["x"]]);
 });
@@ -119,7 +125,7 @@ test("atomic batch: a fallback stores the hints of all rows", () => {
   const cluster = new SmallCluster({ others: 1, config });
   cluster.disconnect("a", "c");
   cluster.disconnect("x", "c");
-  assert.equal(kindOrCode(cluster.do("a", batch(BOTH, { w: 3 }))), "parts");
+  assert.equal(kindOrCode(cluster.do("a", batch(BOTH, { w: 3 }))), "result");
   const hinted = cluster.at("x").eventsOf("hint-stored");
   assert.deepEqual(
     hinted.map(({ key }) => key),
@@ -136,8 +142,8 @@ test("atomic batch: deletes remove values that the coordinator lacks, even on a 
   }
   cluster.at("a").disk = "full";
   const outcome = cluster.do("a", batch([...keys, keyAt(99)].map((key) => remove(key))));
-  assert.ok(outcome.kind === "parts");
-  const existed = decodeBatchResults(outcome.parts)!.map((result) => result.existed);
+  assert.ok(outcome.kind === "result");
+  const existed = decodeBatchResults(outcome.result)!.map((result) => result.existed);
   assert.deepEqual(existed, [...keys.map(() => true), false]);
   for (const key of keys) assert.ok(cluster.at("b").record(key).isTombstone);
   assert.equal(cluster.at("b").record(keyAt(99)).context.length, 0);
@@ -162,7 +168,7 @@ test("atomic batch: the reads of batches stay within the limit of open requests"
   do {
     assert.ok(cluster.at("a").node.openRequests <= 3 * inFlightMax);
   } while (cluster.deliver() > 0 || cluster.complete());
-  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "result");
   cluster.finish();
 });
 
@@ -178,7 +184,7 @@ test("atomic batch: a forwarded batch that waits for its reads survives the reus
   cluster.receive("x", forwarded.to, { ...forwarded.message, request });
   frame.fill(0);
   cluster.run();
-  assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  assert.equal(kindOrCode(cluster.reply(id)), "result");
   assert.deepEqual(valuesAt(cluster, "c"), [["x"], []]);
   cluster.finish();
 });
@@ -186,8 +192,8 @@ test("atomic batch: a forwarded batch that waits for its reads survives the reus
 test("atomic batch: each item has its own context and TTL", () => {
   const cluster = new SmallCluster();
   const first = cluster.do("a", batch(BOTH));
-  assert.ok(first.kind === "parts");
-  const [one, two] = decodeBatchResults(first.parts)!;
+  assert.ok(first.kind === "result");
+  const [one, two] = decodeBatchResults(first.result)!;
   cluster.put("b", "unseen", { key: TWO, mode: "siblings" });
   const items = [
     put(ONE, "brief", { context: one!.context, ttlMs: 50 }),

@@ -91,7 +91,7 @@ test("put: in an lww bucket, every replica returns only the newest of two concur
     ["a", "late", 9000],
     ["b", "early", 8000],
   ] as const) {
-    cluster.submit(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs });
+    cluster.submit(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs, w: 1 });
   }
   cluster.run();
   for (const name of "abc") {
@@ -297,8 +297,18 @@ test("put: a coordinator whose disk was full never reuses a dot", () => {
   assert.equal(kindOrCode(cluster.put("a", "after", { w: "all" })), "stored");
   const dots = cluster.at("a").eventsOf("dot-minted");
   const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
-  assert.equal(new Set(names).size, 3);
-  // The row on a never saw the second write, so it becomes a sibling of the third and is not lost.
-  assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after", "while full"]);
+  // The row on a never saw the second write, so the third one is written twice to replace it.
+  assert.deepEqual([names.length, new Set(names).size], [4, 4]);
+  assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after"]);
+  cluster.finish();
+});
+
+test("put: two overwrites that race both write again, and at least one value survives", () => {
+  const cluster = new SmallCluster();
+  const ids = ["a", "b"].map((at) => cluster.submit(at, { operation: "put", value: bytesOf(at) }));
+  cluster.run();
+  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 2);
+  assert.deepEqual(valuesOf(cluster.get("c", { r: "all" })).toSorted(), ["a", "b"]);
   cluster.finish();
 });

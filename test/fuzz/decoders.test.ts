@@ -10,17 +10,16 @@ import { Random } from "#src/core/base/random.ts";
 import { parseSipKey } from "#src/core/base/siphash.ts";
 import { bytesToBinary, utf8Encode } from "#src/core/base/utf8.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
+import { EMPTY_RECORD, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
-import { answerQuery } from "#src/core/model/crdt/answer-query.ts";
-import { Collection } from "#src/core/model/crdt/collection.ts";
-import { type MutationResult, applyMutation } from "#src/core/model/crdt/apply-mutation.ts";
 import {
   type CrdtMutation,
   decodeMutation,
   encodeMutation,
 } from "#src/core/model/crdt/mutation.ts";
-import { decodeQuery, encodeQuery, visibleParts } from "#src/core/model/crdt/query.ts";
+import { decodeQuery, encodeQuery } from "#src/core/model/crdt/query.ts";
+import { runQuery } from "#src/core/model/crdt/run-query.ts";
+import { visibleParts } from "#src/core/model/crdt/stored-parts.ts";
 import { encodeCasOptions, decodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
 import { BATCH_BODY } from "#src/gateway/http/batch-route.ts";
@@ -29,6 +28,7 @@ import { HttpError } from "#src/gateway/http/http-error.ts";
 import { Router } from "#src/gateway/http/router.ts";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { CommandReader } from "#src/gateway/redis/resp/command-reader.ts";
+import { applyMutation, viewOfRow } from "#src/core/model/crdt/single-row.test.ts";
 
 /** Returns true if the input was well formed. */
 type Decoding = (input: Uint8Array) => boolean;
@@ -48,11 +48,11 @@ const MUTATION: CrdtMutation = {
     { kind: "push", end: "last", value: utf8Encode("v") },
     { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimMs: 1 },
     { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
-    { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
+    { kind: "require-unchanged", version: Uint8Array.of(1) },
     { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
   ],
 };
-const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as MutationResult).delta;
+const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as { delta: CausalRecord }).delta;
 const HUGE = 2 ** 29;
 const router = new Router(ROUTES);
 // Most inputs are rejected, and capturing stack traces would dominate the run time.
@@ -125,7 +125,7 @@ const QUERIES = [
 ];
 fuzz("queries", QUERIES, (input) => {
   const query = decodeQuery(input);
-  return query !== undefined && !("code" in answerQuery(Collection.of(RECORD), query, 0));
+  return query !== undefined && !("code" in runQuery(viewOfRow(RECORD, 0), query));
 });
 
 fuzz("mutations", [encodeMutation(MUTATION)], (input) => {

@@ -114,6 +114,7 @@ type Generators<Union extends { kind: string }, Argument> = {
 
 const SELECTIONS = Object.values({
   summary: () => ({ kind: "summary" }),
+  record: () => ({ kind: "record" }),
   range: (values) => ({ kind: "range", range: rangeFor(values) }),
   rank: (values) => ({ kind: "rank", name: values.text() }),
   page: (values) => ({ kind: "page", cursor: values.unsigned(), count: values.unsigned() }),
@@ -150,8 +151,8 @@ const STEPS = Object.values({
   "expire-after": (values) => ({ kind: "expire-after", ms: values.unsigned(2 ** 30) }),
   require: (values) => ({ kind: "require", when: values.pick(MUTATION_CONDITIONS) }),
   "require-unchanged": (values) => {
-    const versionTag = values.flag() ? valueFor(values) : ABSENT_VERSION;
-    return { kind: "require-unchanged", versionTag };
+    const version = values.flag() ? valueFor(values) : ABSENT_VERSION;
+    return { kind: "require-unchanged", version };
   },
   push: (values) => {
     return { kind: "push", end: values.pick(["first", "last"]), value: valueFor(values) };

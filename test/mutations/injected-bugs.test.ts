@@ -12,6 +12,7 @@ import {
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
+  SEQUENTIAL_CHECKERS,
   TRANSACTION_CHECKERS,
 } from "#src/sim/checks/all.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
@@ -45,6 +46,7 @@ test("every checker has an injected bug to find", () => {
     ...COUNTER_CHECKERS,
     ...ORDERED_CHECKERS,
     ...REGISTER_CHECKERS,
+    ...SEQUENTIAL_CHECKERS,
     ...TRANSACTION_CHECKERS,
   ]);
   const checkers = [...[...factories].map((factory) => factory(sim).id), ...others];

@@ -9,6 +9,7 @@ import { test, type TestContext } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
 import { commandKeys } from "#src/gateway/redis/session/command-spec.ts";
+import { startDurableRedis } from "../support/durable-redis.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 import { drawCommand, FORMS, LARGE_FORMS } from "../support/redis-commands.ts";
@@ -25,6 +26,8 @@ import {
 const SEEDS = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const STEPS = 300;
 const SHRUNK_MAX = 3;
+/** Under rolling restarts, a node stops or returns after this many steps. */
+const RESTART_STEPS = 30;
 const TAG = "{t}";
 const COMMANDS = COMMAND_GROUPS.flatMap(({ commands }) => commands);
 const BY_NAME = new Map(COMMANDS.map((command) => [command.name.toUpperCase(), command]));
@@ -55,14 +58,18 @@ interface Difference {
 }
 
 class Comparison {
-  readonly #clients: readonly RawRedisClient[];
+  ours: RawRedisClient;
+  readonly #theirs: RawRedisClient;
 
   constructor(ours: RawRedisClient, theirs: RawRedisClient) {
-    this.#clients = [ours, theirs];
+    this.ours = ours;
+    this.#theirs = theirs;
   }
 
   async sendBoth(...lines: readonly string[]): Promise<readonly (readonly Reply[])[]> {
-    const replies = await Promise.all(this.#clients.map((client) => client.send(...lines)));
+    const replies = await Promise.all(
+      [this.ours, this.#theirs].map((client) => client.send(...lines)),
+    );
     return replies.map(parseReplies);
   }
 
@@ -168,7 +175,13 @@ function withClearErrno(call: Call): Step {
   return name!.startsWith("SORT") ? [direct(["SSCAN", key, "0", "COUNT", "0"]), call] : [call];
 }
 
-async function fuzz(t: TestContext, port: number, protocol: number, rounds: number): Promise<void> {
+/** `beforeStep` may inject a fault, and may change the node to which the comparison sends. */
+async function fuzz(
+  t: TestContext,
+  port: number,
+  { protocol, rounds }: { readonly protocol: number; readonly rounds: number },
+  beforeStep?: (comparison: Comparison) => Promise<void>,
+): Promise<void> {
   using theirs = new RawRedisClient(await startRedis(t));
   using ours = new RawRedisClient(port);
   const comparison = new Comparison(ours, theirs);
@@ -190,11 +203,13 @@ async function fuzz(t: TestContext, port: number, protocol: number, rounds: numb
     };
     let history: Step[] = [];
     for (let count = 1; count <= length; count++) {
+      await beforeStep?.(comparison);
       history.push(drawStep(random, draw).flatMap(withClearErrno));
       const difference = await comparison.run(history.at(-1)!);
       if (difference !== undefined && !examples.has(difference.kind)) {
-        const steps =
-          examples.size < SHRUNK_MAX ? await comparison.shrink(history) : history.slice(-1);
+        // A difference that a fault has caused does not recur when the steps are repeated.
+        const shrinks = beforeStep === undefined && examples.size < SHRUNK_MAX;
+        const steps = shrinks ? await comparison.shrink(history) : history.slice(-1);
         const lines = steps.flat().map(({ line }) => line.slice(0, 200));
         examples.set(difference.kind, `${lines.join("; ")}\n${difference.text}`);
       }
@@ -212,14 +227,41 @@ for (const protocol of [2, 3]) {
     { skip },
     async (t) => {
       await using node = await redisNode();
-      await fuzz(t, node.port, protocol, SEEDS / 20);
+      await fuzz(t, node.port, { protocol, rounds: SEEDS / 20 });
     },
   );
 }
 
 test("redis: three nodes reply to random commands as Redis does", { skip }, async (t) => {
   await using cluster = await RedisCluster.start();
-  await fuzz(t, cluster.ports[0]!, 2, SEEDS / 50);
+  await fuzz(t, cluster.ports[0]!, { protocol: 2, rounds: SEEDS / 50 });
+});
+
+test("redis: nodes reply as Redis does during rolling restarts", { skip }, async (t) => {
+  // With late hints, a node that returns coordinates commands while its rows are stale.
+  const { cluster, ports } = await startDurableRedis(t, ["--set", "hints.deliveryDelayMs=5000"]);
+  let steps = 0;
+  let stopped: Promise<number | null> | undefined;
+  await fuzz(t, ports[0]!, { protocol: 2, rounds: SEEDS / 100 }, async (comparison) => {
+    if (++steps % RESTART_STEPS !== 0) return;
+    const index = Math.floor((steps - 1) / RESTART_STEPS / 2) % ports.length;
+    const useNode = (next: number): void => {
+      comparison.ours[Symbol.dispose]();
+      const client = (comparison.ours = new RawRedisClient(ports[next]!));
+      t.after(() => client[Symbol.dispose]());
+    };
+    if (stopped === undefined) {
+      useNode((index + 1) % ports.length);
+      // The commands go on while the node stops, because a graceful stop must fail none of them.
+      stopped = cluster.stop(index);
+    } else {
+      assert.equal(await stopped, 0);
+      stopped = undefined;
+      await cluster.start(index);
+      useNode(index);
+    }
+  });
+  await stopped;
 });
 
 test("redis: the fuzzer's grammar has every command that takes a key", () => {

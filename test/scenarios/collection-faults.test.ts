@@ -1,6 +1,7 @@
 /** Collections that span many rows, on full or damaged disks and on links that lose writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8Encode } from "#src/core/base/utf8.ts";
 import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -70,7 +71,7 @@ test("collection faults: a script does not use stale rows after a full disk disc
   const other = clientRequest({ operation: "get", key: keyIn("overwrite", "{map}other") });
   const value = encodeScript([other, clientRequest({ ...QUERY, key: KEY })], true);
   const { outcome } = answered(sim, submit(sim, { operation: "transaction", value }));
-  const result = outcome?.kind === "parts" ? outcomesOf(outcome.parts)[1] : outcome;
+  const result = outcome?.kind === "result" ? outcomesOf(outcome.result)[1] : outcome;
   if (result?.kind === "parts") assert.equal(result.summary?.size, 300);
   else assert.equal(result?.kind, "failed");
 });
@@ -88,7 +89,7 @@ test("collection faults: a script that reads many keys stays within the limit of
   const [node] = sim.replicas(keys[0]!);
   let openMax = 0;
   sim.observe({ onSend: () => void (openMax = Math.max(openMax, sim.openRequests(node!))) });
-  assert.equal(answered(sim, sim.client("c").send(request, node!)).outcome?.kind, "parts");
+  assert.equal(answered(sim, sim.client("c").send(request, node!)).outcome?.kind, "result");
   assert.ok(openMax <= 3 * inFlightMax, `${openMax} requests were open`);
 });
 
@@ -174,3 +175,22 @@ function mutation(steps: readonly MutationStep[]): Fields {
 function submit(sim: Simulation, fields: Fields): ClientOperation {
   return sim.client("c").send(clientRequest({ ...fields, key: KEY }), replicasOf(sim)[0]);
 }
+
+test("collection faults: a script sees the previous one although their coordinator's disk is full", () => {
+  const sim = start(0);
+  const key = keyIn("overwrite", "{map}counter");
+  const [node] = sim.replicas(key);
+  sim.node(node!).fillDisk();
+  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
+  const add = encodeMutation({ dataType: "text", steps: [step] });
+  const value = encodeScript([clientRequest({ operation: "mutate", key, value: add })], true);
+  const request = clientRequest({ operation: "transaction", key, value });
+  // The replicas do not have the first write when the second script reads them.
+  let writes = 0;
+  dropMessages(sim, ({ kind }) => kind === "write" && ++writes <= 2);
+  const [, second] = [1, 2].map(() => sim.client("c").send(request, node!));
+  const { outcome } = answered(sim, second!);
+  assert.ok(outcome?.kind === "result");
+  const [before] = outcomesOf(outcome.result);
+  assert.deepEqual(before?.kind === "parts" && before.parts, [["", utf8Encode("1")]]);
+});

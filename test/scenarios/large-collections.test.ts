@@ -27,11 +27,11 @@ function costOf(sim: Simulation, action: () => void): { rows: number; syncs: num
   return { ...cost };
 }
 
-test("large collections: a write stores two rows, and a read takes one round trip", () => {
+test("large collections: a write stores two rows, and a read or a prepare takes one round trip", () => {
   const sim = start(3_000);
   assert.deepEqual(
     costOf(sim, () => mutate(sim, puts(2_000, 2_001))),
-    { rows: 6, syncs: 0 },
+    { rows: 6, syncs: 2 },
   );
   assert.deepEqual(
     costOf(sim, () => assert.equal(sizeOf(sim), 3_000)),

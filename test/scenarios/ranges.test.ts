@@ -35,8 +35,8 @@ function clusterWith(count: number, options: OperationOptions = {}): Simulation 
 function pagesOf(sim: Simulation, query: RangeQuery, options: OperationOptions): string[][] {
   const read = sim.client("c1").range('["ada"]', query, options);
   sim.runUntil(() => read.isDone, { within: 5_000 });
-  assert.ok(read.outcome?.kind === "parts", read.entry.code);
-  const { entries, next } = decodeRangeResult(read.outcome.parts)!;
+  assert.ok(read.outcome?.kind === "result", read.entry.code);
+  const { entries, next } = decodeRangeResult(read.outcome.result)!;
   const page = entries.map(({ values: [value] }) => (value ? utf8Decode(value)! : "?"));
   return next === undefined ? [page] : [page, ...pagesOf(sim, rangeAfter(query, next), options)];
 }

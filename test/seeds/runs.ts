@@ -6,10 +6,19 @@ import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { withRegions } from "#src/sim/runner/region-run.ts";
 import type { RunResult } from "#src/sim/runner/run.ts";
+import { withSequentialClient } from "#src/sim/runner/sequential-run.ts";
 import type { RunOptions } from "#src/sim/runner/swarm.ts";
 import { withTransactions } from "#src/sim/runner/transaction-run.ts";
 
-type Mode = "ordered" | "collections" | "blocking" | "transactions" | "cache" | "cas" | "regions";
+type Mode =
+  | "ordered"
+  | "collections"
+  | "blocking"
+  | "transactions"
+  | "cache"
+  | "cas"
+  | "regions"
+  | "sequential";
 
 export const MODES: Record<Mode, (drawn: RunOptions) => RunOptions> = {
   ordered: withOrderedKeys,
@@ -19,6 +28,7 @@ export const MODES: Record<Mode, (drawn: RunOptions) => RunOptions> = {
   cache: withCache,
   cas: withRegisters,
   regions: withRegions,
+  sequential: withSequentialClient,
 };
 
 export function violationsOf({ seed, findings }: RunResult, flags = ""): readonly string[] {

@@ -45,7 +45,7 @@ test(`${ELASTIC_SEEDS} elastic seeds starting at ${first} violate no invariant`,
   assert.deepEqual(violations, []);
 });
 
-for (const mode of ["blocking", "transactions", "regions"] as const) {
+for (const mode of ["sequential", "blocking", "transactions", "regions"] as const) {
   test(`${MODE_SEEDS} seeds with --${mode} starting at ${first} violate no invariant`, () => {
     const violations: string[] = [];
     for (let seed = first; seed < first + MODE_SEEDS; seed++) {

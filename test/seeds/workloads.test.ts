@@ -8,9 +8,11 @@ import { withCounters } from "#src/sim/runner/counter-run.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
+import { withSequentialClient } from "#src/sim/runner/sequential-run.ts";
 import { drawRun } from "#src/sim/runner/swarm.ts";
 
 const COUNTER_SEEDS = 8;
+const SEQUENTIAL_SEEDS = 4;
 
 test("counters: concurrent additions are each counted exactly once", (t) => {
   let additions = 0;
@@ -21,6 +23,18 @@ test("counters: concurrent additions are each counted exactly once", (t) => {
   }
   t.diagnostic(`${additions} additions in ${COUNTER_SEEDS} runs`);
   assert.ok(additions > 50 * COUNTER_SEEDS);
+});
+
+test("sequences: nearly every reply is compared with that of a single server", () => {
+  for (let seed = 1; seed <= SEQUENTIAL_SEEDS; seed++) {
+    let cluster!: Simulation;
+    const prepare = (sim: Simulation): void => void (cluster = sim);
+    const { findings, checked } = runSeed(seed, withSequentialClient(drawRun(seed)), { prepare });
+    assert.deepEqual(findings, [], `seed ${seed}`);
+    const replies = cluster.commandHistory.flatMap(({ reply }) => reply?.replies ?? reply ?? []);
+    const count = checked.get("S58")!;
+    assert.ok(count > 100 && count > 0.8 * replies.length, `${count} of ${replies.length} replies`);
+  }
 });
 
 test("ranges: random runs on tuple keys pass all checkers", () => {

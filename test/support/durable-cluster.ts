@@ -18,6 +18,8 @@ export interface DurableOptions {
   readonly count?: number;
   /** Extra arguments for every node, such as the engine and sync policy. */
   readonly args?: readonly string[];
+  /** Extra arguments for one node, such as the address of a listener. */
+  readonly ownArgs?: (index: number) => readonly string[];
   /** Overrides a node's data directory. Return undefined for an in-memory node. */
   readonly dirOf?: (index: number) => string | undefined;
 }
@@ -31,7 +33,7 @@ export class DurableCluster {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-durable-"));
   readonly ports: readonly number[];
   readonly #running: (RunningProcess | undefined)[];
-  readonly #args: readonly string[];
+  readonly #argsOf: (index: number) => readonly string[];
   readonly #dirOf: (index: number) => string | undefined;
   /** The stderr output of each node's earlier boots. */
   readonly #stderr: string[];
@@ -48,9 +50,9 @@ export class DurableCluster {
     }
   }
 
-  private constructor(ports: readonly number[], { args = [], dirOf }: DurableOptions) {
+  private constructor(ports: readonly number[], { args = [], ownArgs, dirOf }: DurableOptions) {
     this.ports = ports;
-    this.#args = args;
+    this.#argsOf = (index) => [...args, ...(ownArgs?.(index) ?? [])];
     this.#dirOf = dirOf ?? ((index) => join(this.root, `n${index}`));
     this.#running = ports.map(() => undefined);
     this.#stderr = ports.map(() => "");
@@ -84,7 +86,7 @@ export class DurableCluster {
     const listen = ["--listen", this.addresses[index]!, "--peers", peers];
     const path = this.#dirOf(index);
     const dir = path === undefined ? ["--memory"] : ["--data-dir", path];
-    return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#args];
+    return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#argsOf(index)];
   }
 
   /** Resolves when the node is ready. Start the nodes that it needs for a quorum concurrently. */

@@ -48,7 +48,7 @@ export function readAtomicResults(
   types: readonly AtomicBatchResult["type"][],
   done: SuccessOutcome,
 ): AtomicBatchResult[] {
-  const results = done.kind === "parts" ? decodeBatchResults(done.parts.slice()) : undefined;
+  const results = done.kind === "result" ? decodeBatchResults(done.result.slice()) : undefined;
   assert(results?.length === types.length, "the response to an atomic batch cannot be decoded");
   const receipt = receiptOf(done.receipt);
   return results.map(({ existed, context }, index) => {

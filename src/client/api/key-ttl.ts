@@ -6,7 +6,7 @@ import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
 import { bytes } from "../request/codec.ts";
 import { hasPlainValuesOnly, readContextBase, readPlainValue } from "./context-update.ts";
-import { expiryStep, summaryOf } from "./collections/collection-handle.ts";
+import { expiryStep, answerOf } from "./collections/collection-handle.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
@@ -44,9 +44,9 @@ export async function touchKey(
     ref,
     { operation: "mutate", value: mutation },
     options,
-    summaryOf,
+    answerOf,
   );
-  return before.dataType !== undefined;
+  return before.summary.dataType !== undefined;
 }
 
 async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
@@ -57,6 +57,6 @@ async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | un
     return expiresAtMs === 0 ? Infinity : expiresAtMs;
   }
   const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
-  const summary = await sendRequest(ref, { operation: "query", value }, options, summaryOf);
+  const { summary } = await sendRequest(ref, { operation: "query", value }, options, answerOf);
   return summary.dataType === undefined ? undefined : summary.expiresAtMs;
 }

@@ -171,7 +171,7 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
     const rest = this.#after === undefined ? this.#query : rangeAfter(this.#query, this.#after);
     const request = { operation: "range", value: encodeRangeQuery({ ...rest, limit }) } as const;
     return sendRequest(this.#deps.ref(this.#prefix), request, this.#getOptions, (done) => {
-      const result = done.kind === "parts" ? decodeRangeResult(done.parts) : undefined;
+      const result = done.kind === "result" ? decodeRangeResult(done.result) : undefined;
       assert(result !== undefined, "the response to a range cannot be decoded");
       return result;
     });

@@ -2,17 +2,21 @@
  * Implements `Bucket.update`: a read, the callback, and a write on the condition that the key is
  * unchanged. `core/retry/update-retries.ts` builds the write and decides when to retry.
  */
-import type { CausalRecord } from "../../core/model/causality/record.ts";
+import type { Answer } from "../../core/model/crdt/answer.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import {
   UPDATE_RETRIES_DEFAULT,
   UpdateRetries,
-  updateWrite,
   valuesToUpdate,
+  updateSteps,
+  wasApplied,
 } from "../../core/retry/update-retries.ts";
-import type { ReadWriteOptions, UpdateOptions } from "../request/call-options.ts";
-import { checkOptions } from "../request/call-options.ts";
+import {
+  type ReadWriteOptions,
+  type UpdateOptions,
+  checkOptions,
+} from "../request/call-options.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import { sleep } from "../request/clock.ts";
 import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
@@ -89,15 +93,15 @@ export async function readUpdateBase(ref: KeyRef, options: ReadWriteOptions): Pr
   return updateBaseOf(ref, await requestParts(ref, "query", query, options));
 }
 
-function updateBaseOf(ref: KeyRef, seen: CausalRecord): UpdateBase {
+function updateBaseOf(ref: KeyRef, seen: Answer): UpdateBase {
   return {
     values: valuesToUpdate(seen, ref.mode),
     write: async (value, ttlMs, options) => {
-      const write = updateWrite(seen, value, ttlMs);
-      if (write === undefined) return "applied";
-      const mutation = encodeMutation({ dataType: "text", steps: write.steps });
+      const steps = updateSteps(seen, value, ttlMs);
+      if (steps === undefined) return "applied";
+      const mutation = encodeMutation({ dataType: "text", steps });
       const before = await requestParts(ref, "mutate", mutation, options);
-      return write.wasApplied(before) ? "applied" : { current: updateBaseOf(ref, before) };
+      return wasApplied(seen, before) ? "applied" : { current: updateBaseOf(ref, before) };
     },
   };
 }

@@ -6,15 +6,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
+import type { Part } from "../../core/model/crdt/answer.ts";
 import { type CallFailure, type CallOutcome, unavailable } from "../../core/retry/call-outcome.ts";
-import type { Outcome } from "../../core/protocol/outcomes.ts";
-import { failed } from "../../core/protocol/outcomes.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
-import { contextOf } from "../../core/model/causality/context.ts";
-import { encodeRecord } from "../../core/model/causality/record-codec.ts";
-import { CausalRecord, REGISTER } from "../../core/model/causality/record.ts";
-import { registerPayload } from "../../core/model/causality/register.ts";
+import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
+import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
@@ -94,14 +89,22 @@ export function foundTexts(texts: readonly string[], context = "seen"): Outcome 
   return { kind: "found", siblings, context: utf8Encode(context), receipt: RECEIPT };
 }
 
-/** The response to a query or mutation: siblings, newest first, whose dots start at `version`. */
+/** The response to a query or mutation: siblings, newest first, and the key's version. */
 export function partsOf(texts: readonly string[], version = 1): Outcome {
-  const dots = texts.map((text, index) => {
-    const payload = registerPayload({ ms: 9 - index, tick: 0 }, utf8Encode(text));
-    return { high: 1, low: 1, epoch: 1, n: version + index, kind: REGISTER, path: "", payload };
-  });
-  const parts = encodeRecord(new CausalRecord(contextOf(dots), dots));
-  return { kind: "parts", parts, context: EMPTY_BYTES, receipt: RECEIPT };
+  const [newest, ...older] = texts.map((text) => utf8Encode(text));
+  const parts: Part[] = newest ? [["", newest, older]] : [];
+  const size = Math.min(1, texts.length);
+  const dataType = size === 0 ? undefined : "text";
+  const summary = { dataType, size, expiresAtMs: Infinity, count: 0, rank: -1, cursor: 0 } as const;
+  const versions = Uint8Array.from(texts, (_, index) => version + index);
+  return {
+    kind: "parts",
+    parts,
+    summary,
+    version: versions,
+    context: EMPTY_BYTES,
+    receipt: RECEIPT,
+  };
 }
 
 export const NOT_FOUND: Outcome = { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT };

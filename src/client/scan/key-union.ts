@@ -21,7 +21,7 @@ import { decodeRecord, encodeRecord } from "../../core/model/causality/record-co
 import { hasValue } from "../../core/model/causality/record-metadata.ts";
 import { CausalRecord, EXPIRING, KEY_TTL, REGISTER } from "../../core/model/causality/record.ts";
 import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
-import { NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import { isOrdered, type Key } from "../../core/model/ring/key.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 

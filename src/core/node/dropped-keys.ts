@@ -1,7 +1,7 @@
 /** Reports the keys that the cluster removes by itself, for Redis keyspace notifications. */
 import { descends } from "../model/causality/context.ts";
 import { dataTypeOf } from "../model/crdt/data-type.ts";
-import { NO_EXPIRY_CHECK } from "../model/crdt/query.ts";
+import { NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
 import type { Key } from "../model/ring/key.ts";
 import { decodeRow, isDeadRow } from "../replication/replica/row.ts";
 import type { RowRead } from "../storage/engine.ts";

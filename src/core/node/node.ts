@@ -40,6 +40,7 @@ import {
   writeAck,
   type WriteRelay,
   writeRelay,
+  writeConflict,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
@@ -59,7 +60,7 @@ import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
-import { Replica } from "../replication/replica/replica.ts";
+import { Replica, type ReplicaWriteResult } from "../replication/replica/replica.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
@@ -292,8 +293,9 @@ export class Node {
         this.background.onClientOperation(now);
         return this.#handler.onWrite(from, message);
       case "write-ack":
-      case "write-conflict":
         return this.#onWriteAck(now, from, message.id);
+      case "write-conflict":
+        return this.#coordinator.onWriteConflict(now, from, message.id);
       case "read":
         this.background.onClientOperation(now);
         return this.#handler.onRead(from, message);
@@ -560,13 +562,13 @@ export class Node {
    * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
    * full.
    */
-  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
+  onStored(now: Instant, to: NodeId, id: number, answer: ReplicaWriteResult): void {
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.#onRejected(now, this.id, id, "full");
       else this.#effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.#onWriteAck(now, this.id, id);
-    else this.#effects.send(to, writeAck(id));
+    else this.#effects.send(to, answer === "conflict" ? writeConflict(id) : writeAck(id));
   }
 
   #createLayouts(deps: NodeDeps): ClusterLayout {
@@ -634,7 +636,7 @@ export class Node {
       },
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
-        this.#coordinator.transactions.onRow(key);
+        this.#coordinator.openKeys.onRow(key);
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);

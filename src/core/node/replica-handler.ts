@@ -88,7 +88,7 @@ export class ReplicaHandler {
     const problem =
       misplaced ??
       (message.more.length === 0
-        ? replica.receive({ partition, key }, delta, { to: from, id })
+        ? replica.receive({ partition, key }, delta, { to: from, id }, message.isOverwrite)
         : (this.#partitionError(partition, message) ??
           replica.receiveRows(partition, rowsOf(message), { to: from, id })));
     if (problem === "malformed") return this.#drop(from, problem);

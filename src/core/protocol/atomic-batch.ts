@@ -2,7 +2,7 @@
  * The request and the response of an atomic batch. The request's key is that of its first item.
  *
  *     request value    per item: isPut u8 · key · context blob, and for a put ttlMs · value blob
- *     response parts   per item: existed u8 · context blob
+ *     response result  per item: existed u8 · context blob
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { type Key, kindOf, sortKeyStart } from "../model/ring/key.ts";

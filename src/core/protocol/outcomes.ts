@@ -7,12 +7,13 @@
  *     stored     W distinct nodes have stored the write, as durably as their sync policy requires
  *     deleted    W distinct nodes have stored the tombstone; `existed` is true if there was a value
  *     parts      parts of a collection: the current ones (query) or the previous ones (mutation)
+ *     result     the encoded result of a range, an atomic batch or a transaction
  *     failed     an error code; only OUTCOME_UNKNOWN means that the request may have taken effect
  */
+import type { Answer } from "../model/crdt/answer.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
-import type { KeySummary } from "../model/crdt/summary.ts";
 
 /**
  * The replicas that took part in a request. In each bit mask, bit i is the i-th replica of the
@@ -61,12 +62,19 @@ export interface DeletedOutcome {
   readonly receipt: CoreReceipt;
 }
 
-export interface PartsOutcome {
+export interface PartsOutcome extends Answer {
   readonly kind: "parts";
-  /** An encoded record, or the result of a range (`range.ts`) or an atomic batch. */
-  readonly parts: Uint8Array;
-  /** Absent if the record implies it (see `impliedSummary`). */
-  readonly summary?: KeySummary | undefined;
+  /** Empty unless the answer has a version and the key is a single row. */
+  readonly context: Uint8Array;
+  readonly receipt: CoreReceipt;
+}
+
+export interface ResultOutcome {
+  readonly kind: "result";
+  /**
+   * The encoding depends on the request: see `range.ts`, `atomic-batch.ts` and `transaction.ts`.
+   */
+  readonly result: Uint8Array;
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }
@@ -124,6 +132,7 @@ export type Outcome =
   | StoredOutcome
   | DeletedOutcome
   | PartsOutcome
+  | ResultOutcome
   | Failed;
 
 /** Part of the detail of OVERLOADED for a busy collection. The retry policy matches on it. */

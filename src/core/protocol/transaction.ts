@@ -11,7 +11,7 @@
 import type { Failed, FailureCode } from "./outcomes.ts";
 
 export interface ProgramEnd {
-  /** The response to the request, in its `parts`. */
+  /** The response to the request, in its `result`. */
   readonly result: Uint8Array;
   /** False discards the writes. */
   readonly commits: boolean;

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { applyMutation } from "../model/crdt/apply-mutation.ts";
 import { encodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
+import { wholeKey } from "../model/crdt/run-query.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { excessValueBytes } from "../protocol/value-size.ts";
-import { UpdateRetries, updateWrite, valuesToUpdate } from "./update-retries.ts";
+import { UpdateRetries, valuesToUpdate, updateSteps } from "./update-retries.ts";
+import { applyMutation, viewOfRow } from "../model/crdt/single-row.test.ts";
 
 test("update retries: immediate retries alternate with a growing backoff, up to the limit", () => {
   const retries = new UpdateRetries(4);
@@ -15,7 +16,7 @@ test("update retries: immediate retries alternate with a growing backoff, up to 
 });
 
 const ONE = Uint8Array.of(1);
-const CREATE = updateWrite(EMPTY_RECORD, ONE, 60_000)!.steps;
+const CREATE = [{ kind: "replace", value: ONE, ttlMs: 60_000 }] as const;
 const PUT: readonly MutationStep[] = [{ kind: "put", path: "", value: ONE, when: "always" }];
 
 /** Applies each mutation on two coordinators, in the same millisecond, and joins their rows. */
@@ -28,12 +29,15 @@ function valuesAfter(...mutations: readonly (readonly MutationStep[])[]): readon
       return record.join(result.delta);
     }, EMPTY_RECORD),
   );
-  return valuesToUpdate(left!.join(right!), "overwrite");
+  return valuesToUpdate(wholeKey(viewOfRow(left!.join(right!), 0)), "overwrite");
 }
 
 test("update: equal results on two coordinators are two siblings, unlike equal puts", () => {
   assert.deepEqual(valuesAfter(CREATE), [ONE, ONE]);
-  assert.deepEqual(valuesAfter(updateWrite(EMPTY_RECORD, ONE, undefined)!.steps), [ONE, ONE]);
+  assert.deepEqual(
+    valuesAfter(updateSteps(wholeKey(viewOfRow(EMPTY_RECORD, 0)), ONE, undefined)!),
+    [ONE, ONE],
+  );
   assert.deepEqual(valuesAfter(CREATE, [{ kind: "expire-after", ms: 10 }]), [ONE, ONE]);
   assert.deepEqual(valuesAfter(PUT), [ONE]);
 });
@@ -49,7 +53,7 @@ test("update: concurrent touches of one result leave one sibling", () => {
     const [left, right] = [3, 4].map((low) =>
       apply(record, low, [{ kind: "expire-after", ms: 9 }]),
     );
-    return valuesToUpdate(left!.join(right!), "overwrite");
+    return valuesToUpdate(wholeKey(viewOfRow(left!.join(right!), 0)), "overwrite");
   };
   const created = apply(EMPTY_RECORD, 1, CREATE);
   assert.deepEqual(touchTwice(created), [ONE]);

@@ -13,10 +13,9 @@
  * Only a conflict is retried. After OUTCOME_UNKNOWN the write may have been applied, so repeating
  * the update could apply the change twice.
  */
-import type { CausalRecord } from "../model/causality/record.ts";
-import { siblingsOf } from "../model/causality/register.ts";
-import { ConditionalWrite } from "../model/crdt/conditional-write.ts";
-import { NO_EXPIRY_CHECK } from "../model/crdt/query.ts";
+import { type Answer, valuesOf } from "../model/crdt/answer.ts";
+import { hasSameDots } from "../model/crdt/key-version.ts";
+import type { MutationStep } from "../model/crdt/mutation.ts";
 import type { BucketMode } from "../protocol/requests.ts";
 
 export const UPDATE_RETRIES_DEFAULT = 100;
@@ -46,20 +45,25 @@ export class UpdateRetries {
 }
 
 /** Returns the values that an update replaces, newest first. An `lww` bucket shows only one. */
-export function valuesToUpdate(seen: CausalRecord, mode: BucketMode): readonly Uint8Array[] {
-  const values = siblingsOf(seen, NO_EXPIRY_CHECK).map(({ value }) => value);
-  return mode === "lww" ? values.slice(0, 1) : values;
+export function valuesToUpdate({ parts }: Answer, mode: BucketMode): readonly Uint8Array[] {
+  return valuesOf(parts[0]).slice(0, mode === "lww" ? 1 : Infinity);
 }
 
 /**
- * Returns the write that replaces `seen` with the value, or deletes it if the value is undefined.
+ * Returns the steps that replace `seen` with the value, or delete it if the value is undefined.
  * Returns undefined if there is nothing to delete.
  */
-export function updateWrite(
-  seen: CausalRecord,
+export function updateSteps(
+  { parts, version }: Answer,
   value: Uint8Array | undefined,
   ttlMs: number | undefined,
-): ConditionalWrite | undefined {
-  if (value !== undefined) return new ConditionalWrite(seen, [{ kind: "replace", value, ttlMs }]);
-  return seen.isTombstone ? undefined : new ConditionalWrite(seen, [{ kind: "clear" }]);
+): readonly MutationStep[] | undefined {
+  if (value === undefined && parts.length === 0) return undefined;
+  const step: MutationStep = value ? { kind: "replace", value, ttlMs } : { kind: "clear" };
+  return [{ kind: "require-unchanged", version }, step];
+}
+
+/** `before` is the answer to the write. After a conflict, it is the current state. */
+export function wasApplied(seen: Answer, before: Answer): boolean {
+  return hasSameDots(seen.version, before.version);
 }

@@ -230,10 +230,11 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
-    "answer-summary",
+    "answer-parts",
     messages.forwardResponse(7, {
       kind: "parts",
-      parts: Uint8Array.of(9),
+      parts: [["a", Uint8Array.of(9), [Uint8Array.of(8)]]],
+      version: Uint8Array.of(7),
       context: EMPTY_BYTES,
       receipt: RECEIPT,
       summary: {
@@ -244,6 +245,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
         rank: 2,
         cursor: 0,
       },
+    }),
+  ],
+  [
+    "answer-result",
+    messages.forwardResponse(7, {
+      kind: "result",
+      result: Uint8Array.of(9),
+      context: EMPTY_BYTES,
+      receipt: RECEIPT,
     }),
   ],
   [

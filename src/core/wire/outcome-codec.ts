@@ -6,33 +6,33 @@
  *     2 stored     │ receipt │ context
  *     3 deleted    │ existed │ receipt │ context
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
- *     5 parts      │ receipt │ context │ record
- *     6 parts      │ receipt │ context │ record │ summary
+ *     5 parts      │ receipt │ context │ answer (`model/crdt/answer.ts`)
+ *     6 result     │ receipt │ context │ result
  *
- *     receipt      coordinator (name) · epoch · needed · answered · masks · siblings
- *     masks        stored + 65536 × hinted
+ *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings
  *
  * Example: a write in epoch 1 that needed two replicas. Replicas 0 and 1 responded and stored it,
  * there is one sibling, and the context is empty.
  *
- *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 01 | 00
- *     stored, "n1", epoch, needed, answered, masks, siblings, context length
+ *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 00 | 01 | 00
+ *     stored, "n1", epoch, needed, answered, stored, hinted, siblings, context length
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
-import { readSummary, writeSummary } from "../model/crdt/summary.ts";
-import type {
-  DeletedOutcome,
-  Failed,
-  FoundOutcome,
-  NotFoundOutcome,
-  Outcome,
-  CoreReceipt,
-  PartsOutcome,
-  StoredOutcome,
+import { writeAnswer, readAnswer } from "../model/crdt/answer.ts";
+import {
+  type DeletedOutcome,
+  type Failed,
+  type FoundOutcome,
+  type NotFoundOutcome,
+  type Outcome,
+  type CoreReceipt,
+  type PartsOutcome,
+  type StoredOutcome,
+  FAILURE_CODES,
+  type ResultOutcome,
 } from "../protocol/outcomes.ts";
-import { FAILURE_CODES } from "../protocol/outcomes.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
@@ -48,8 +48,8 @@ const NOT_FOUND = 1;
 const STORED = 2;
 const DELETED = 3;
 const FAILED = 4;
-const QUERY_RESULT = 5;
-const SUMMARIZED_RESULT = 6;
+const PARTS = 5;
+const RESULT = 6;
 
 /** The exclusive upper bound of a replica bit mask. */
 const MASK_END: number = 1 << REPLICAS_MAX;
@@ -73,10 +73,13 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
     case "failed":
       return writeFailed(writer, outcome);
     case "parts":
-      writer.u8(outcome.summary === undefined ? QUERY_RESULT : SUMMARIZED_RESULT);
+      writer.u8(PARTS);
       writeReceiptAndContext(writer, outcome);
-      writer.blob(outcome.parts);
-      return outcome.summary && writeSummary(writer, outcome.summary);
+      return writeAnswer(writer, outcome);
+    case "result":
+      writer.u8(RESULT);
+      writeReceiptAndContext(writer, outcome);
+      return writer.blob(outcome.result);
     default:
       unreachable(outcome);
   }
@@ -98,10 +101,10 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
       return readDeleted(reader);
     case FAILED:
       return readFailed(reader);
-    case QUERY_RESULT:
-      return readQueryResult(reader);
-    case SUMMARIZED_RESULT:
-      return { ...readQueryResult(reader), summary: readSummary(reader) };
+    case PARTS:
+      return readParts(reader);
+    case RESULT:
+      return readResult(reader);
     default:
       return undefined;
   }
@@ -146,11 +149,17 @@ function readStored(reader: ByteReader): StoredOutcome {
   return { kind: "stored", context, receipt };
 }
 
-function readQueryResult(reader: ByteReader): PartsOutcome {
+function readParts(reader: ByteReader): PartsOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
-  const parts = readBytes(reader);
-  return { kind: "parts", parts, context, receipt };
+  const { parts, summary, version } = readAnswer(reader);
+  return { kind: "parts", parts, summary, version, context, receipt };
+}
+
+function readResult(reader: ByteReader): ResultOutcome {
+  const receipt = readReceipt(reader);
+  const context = readBytes(reader);
+  return { kind: "result", result: readBytes(reader), context, receipt };
 }
 
 function readDeleted(reader: ByteReader): DeletedOutcome | undefined {
@@ -188,7 +197,8 @@ function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Fa
   writer.varint(receipt.epoch);
   writer.varint(receipt.needed);
   writer.varint(receipt.answered);
-  writer.varint(receipt.stored + receipt.hinted * MASK_END);
+  writer.varint(receipt.stored);
+  writer.varint(receipt.hinted);
   writer.varint(receipt.siblings);
   writer.blob(context);
 }
@@ -198,9 +208,9 @@ function readReceipt(reader: ByteReader): CoreReceipt {
   const epoch = reader.varint();
   const needed = reader.varint();
   const answered = reader.varint();
-  const masks = reader.varint();
+  const stored = reader.varint();
+  const hinted = reader.varint();
   const siblings = reader.varint();
-  if (masks >= MASK_END * MASK_END) reader.fail();
-  const [stored, hinted] = [masks % MASK_END, Math.floor(masks / MASK_END)];
+  if (stored >= MASK_END || hinted >= MASK_END) reader.fail();
   return { coordinator, epoch, needed, answered, stored, hinted, siblings };
 }

@@ -1,15 +1,16 @@
 /** The routes for browsing data: the buckets, a key of any type, and each replica's copy of it. */
 import {
   CollectionHandle,
-  collectionRecord,
-  summaryOf,
+  RECORD_QUERY,
+  answerOf,
+  storedRecordOf,
 } from "../../client/api/collections/collection-handle.ts";
 import { readPlainValue } from "../../client/api/context-update.ts";
 import { sendRequest } from "../../client/api/key-request.ts";
 import { checkOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
@@ -34,8 +35,6 @@ import {
 } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
-
-const ALL_PARTS = encodeQuery({ dataType: undefined, paths: undefined });
 
 const CURSOR: RouteParameter = {
   name: "cursor",
@@ -124,12 +123,12 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
     const stored = { version: decodeVersion(read.context)!, value: read.siblings[0]!.value };
     return { ...casContents(stored, Infinity), context };
   }
-  const query = { operation: "query", value: ALL_PARTS } as const;
+  const query = { operation: "query", value: RECORD_QUERY } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
   const context = new Context(read.context).toString();
-  const { dataType: shape = "text" } = summaryOf(read);
+  const { dataType: shape = "text" } = answerOf(read).summary;
   if (shape === "text") {
-    return { ...recordContents(collectionRecord(read), NO_EXPIRY_CHECK, Infinity), context };
+    return { ...recordContents(storedRecordOf(read), NO_EXPIRY_CHECK, Infinity), context };
   }
   const selector = { limit: MEMBERS_MAX, cursor: cursor as string | undefined };
   const page = await new CollectionHandle({ ...ref, shape }).page(selector, checked);

@@ -1,5 +1,5 @@
 /** Describes a stored record or `cas` value of any type as JSON, with bounded sizes. */
-import type { Part, PartsPage } from "../../client/api/collections/collection-handle.ts";
+import type { PartsPage } from "../../client/api/collections/collection-handle.ts";
 import { readableEntries } from "../../client/api/collections/stream-entries.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
@@ -7,6 +7,7 @@ import type { CasValue } from "../../core/consensus/cas/cas-value.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
 import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
+import type { Part } from "../../core/model/crdt/answer.ts";
 import {
   type DataType,
   dataTypeOf,
@@ -14,7 +15,7 @@ import {
   keyTypeOf,
   TYPE_NAMES,
 } from "../../core/model/crdt/data-type.ts";
-import { effectiveExpiryOf, orderedParts } from "../../core/model/crdt/query.ts";
+import { effectiveExpiryOf, orderedParts } from "../../core/model/crdt/stored-parts.ts";
 import type { KeyContents, PartDocument, SiblingDocument, ValueDocument } from "./key-documents.ts";
 import { textOrBytes } from "./response.ts";
 

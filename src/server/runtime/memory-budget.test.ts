@@ -4,10 +4,8 @@ import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store
 import { encodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.ts";
 import { encodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { updateWrite } from "../../core/retry/update-retries.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -51,7 +49,7 @@ test("memory budget: a full node rejects the write of an update", () => {
   const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2 * MIB, MIB, engine);
   engine.write([writeOf("b/a", MIB)], 0);
-  const { steps } = updateWrite(EMPTY_RECORD, new Uint8Array(10), undefined)!;
+  const steps = [{ kind: "replace", value: new Uint8Array(10), ttlMs: undefined }] as const;
   const value = encodeMutation({ dataType: "text", steps });
   const request = clientRequest({ operation: "mutate", key: "b/b" as Key, value });
   assert.equal(budget.checkRequest(request)?.code, "OUT_OF_MEMORY");

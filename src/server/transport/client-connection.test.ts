@@ -42,8 +42,8 @@ function connect(socket: object, delegate: object = {}): ClientConnection {
 test("client connection: a slow reader loses query results before mutation results", () => {
   const counts = { needed: 1, answered: 1, stored: 1, hinted: 0, siblings: 0 };
   const outcome: Outcome = {
-    kind: "parts",
-    parts: Buffer.from("the result"),
+    kind: "result",
+    result: Buffer.from("the result"),
     context: EMPTY_BYTES,
     receipt: { coordinator: "n0" as NodeId, epoch: 1, ...counts },
   };
@@ -63,9 +63,13 @@ test("client connection: the mutation results for a slow reader are bounded too"
   const receipt = { coordinator: "n0" as NodeId, epoch: 1, ...counts };
   const connection = connect({ outboundBytes: OUTBOUND_BYTES_MAX });
   const { writer } = connection.frames;
-  const respond = (parts: Uint8Array): string => {
+  const respond = (result: Uint8Array): string => {
     writer.reset();
-    connection.onOutcome(1, { kind: "parts", parts, context: EMPTY_BYTES, receipt }, "mutate");
+    connection.onOutcome(
+      1,
+      { kind: "result", result, context: EMPTY_BYTES, receipt },
+      "transaction",
+    );
     return Buffer.from(writer.finish()).toString("latin1");
   };
   const large = Buffer.alloc(2_048, "large");

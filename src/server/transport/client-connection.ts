@@ -11,6 +11,7 @@
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
+import { partsBytes } from "../../core/model/crdt/answer.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
@@ -220,11 +221,13 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       this.#overflowBytes = 0;
       return outcome;
     }
-    if (outcome.kind !== "found" && outcome.kind !== "parts") return outcome;
-    if (isReadOnly(operation)) return slowReaderOutcome();
-    if (outcome.kind !== "parts" || outcome.parts.length <= SMALL_RESULT_BYTES) return outcome;
+    const { kind } = outcome;
+    if (kind !== "found" && kind !== "parts" && kind !== "result") return outcome;
+    if (kind === "found" || isReadOnly(operation)) return slowReaderOutcome();
+    const bytes = kind === "parts" ? partsBytes(outcome.parts) : outcome.result.length;
+    if (bytes <= SMALL_RESULT_BYTES) return outcome;
     if (this.#overflowBytes >= clientOutboundBytesMax) return droppedResultOutcome();
-    this.#overflowBytes += outcome.parts.length;
+    this.#overflowBytes += bytes;
     return outcome;
   }
 

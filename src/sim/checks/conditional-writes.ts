@@ -8,6 +8,7 @@
  *
  * The rule holds on each coordinator under all faults, so no update is lost while there is only
  * one. A value with a TTL may be unexpected, because it stays in the row after it has expired.
+ * Rows that the coordinator's full disk has rejected may count as a part of its row.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -27,11 +28,15 @@ class ConditionalWritesChecker extends BaseChecker {
     for (const put of history) {
       const { expectedValues, key, sequence } = put;
       if (expectedValues === undefined || put.operation !== "put") continue;
-      for (const { priorValues } of this.#evidence.mintedOf(put)) {
+      for (const { priorValues, unstoredValues } of this.#evidence.mintedOf(put)) {
         this.checked++;
-        const isExact =
-          expectedValues.every((value) => priorValues.includes(value)) &&
-          priorValues.every((value) => expectedValues.includes(value) || expiring.has(value));
+        const missing = expectedValues.filter((value) => !priorValues.includes(value));
+        const unexpected = priorValues.filter((value) => {
+          return !expectedValues.includes(value) && !expiring.has(value);
+        });
+        const isExact = [...missing, ...unexpected].every((value) =>
+          unstoredValues.includes(value),
+        );
         if (isExact) continue;
         this.violations.push(
           `${key}: conditional put ${sequence} expected [${expectedValues.join(", ")}], but ` +

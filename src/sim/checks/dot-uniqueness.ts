@@ -5,11 +5,13 @@
  *                           or read a stale row. A node that has seen one of two values with the
  *                           same dot silently drops the other.
  *     one dot per put       a request that ran again because the network duplicated it would
- *                           replace newer values with an old one.
+ *                           replace newer values with an old one. The exception is the one rewrite
+ *                           of an overwrite, by its coordinator, after a replica has reported a
+ *                           conflict with it.
  *
  * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
  * the same key and bytes. Values are unique, and a put that may have taken effect is never
- * retried, so no value may have two dots.
+ * retried, so no other value may have two dots.
  *
  * Applies always.
  */
@@ -21,6 +23,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
+import { Rewrites } from "./rewrites.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
 interface DotBinding {
@@ -38,6 +41,8 @@ class DotUniquenessChecker extends BaseChecker {
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
+
+  readonly #rewrites: Rewrites = this.track(new Rewrites());
 
   constructor(run: RunView) {
     super(run);
@@ -76,7 +81,7 @@ class DotUniquenessChecker extends BaseChecker {
     const before = this.#bindings.get(name);
     if (before === undefined) {
       this.#bindings.set(name, { key, dot });
-      this.#onNewDot(key, name, valueOf(dot));
+      if (!this.#rewrites.has(dot)) this.#onNewDot(key, name, valueOf(dot));
       return;
     }
     if (before.key === key && bytesEqual(before.dot.payload, dot.payload)) return;

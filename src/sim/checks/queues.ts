@@ -8,7 +8,7 @@
  * (`runner/blocking-run.ts`).
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
-import { orderedParts } from "../../core/model/crdt/query.ts";
+import { orderedParts } from "../../core/model/crdt/stored-parts.ts";
 import { chunkPrefix, type Key, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow } from "../../core/replication/replica/row.ts";

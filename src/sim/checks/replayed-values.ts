@@ -11,11 +11,14 @@
  * to a reader or to P itself. After D completes, neither a new read nor the final state may contain
  * v.
  *
+ * An overwrite that is still running may write its value a second time (`rewrites.ts`). D must then
+ * have seen that second dot.
+ *
  * Applies if the replicas that hold D must overlap those of the read, and no replica of the key
  * lost durable rows between the start of D and the end of the read.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import { type CausalContext, descends } from "../../core/model/causality/context.ts";
+import { type CausalContext, descends, contains } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -28,6 +31,7 @@ import {
   replicasWritten,
 } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
+import { Rewrites } from "./rewrites.ts";
 import { mergedRecord, valueOf } from "./stored-records.ts";
 
 /**
@@ -59,6 +63,14 @@ class ReplayedValuesChecker extends BaseChecker {
   readonly rule = "a value that an acknowledged write replaced does not come back with a new dot";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();
+  readonly #rewrites: Rewrites = this.track(
+    new Rewrites((key, dot) => {
+      const value = this.#values.get(key)?.get(valueOf(dot));
+      if (value === undefined || value.put.status === "ok") return;
+      value.contexts.length = 0;
+      value.replaced = [];
+    }),
+  );
 
   constructor(run: RunView) {
     super(run);
@@ -102,11 +114,11 @@ class ReplayedValuesChecker extends BaseChecker {
         const value = values.get(name);
         if (value === undefined) continue;
         if (isLossFree && hintedCount(entry) === 0) this.#check(entry, name, value, lossCount);
-        addContext(value, context);
+        this.#addContext(value, context);
       }
       return;
     }
-    if (entry.value !== undefined) addContext(values.get(entry.value)!, context);
+    if (entry.value !== undefined) this.#addContext(values.get(entry.value)!, context);
     if (isLossFree) this.#replace(entry, context, lossCount);
   }
 
@@ -144,6 +156,12 @@ class ReplayedValuesChecker extends BaseChecker {
     }
   }
 
+  #addContext({ put, contexts }: TrackedValue, context: CausalContext): void {
+    const second = this.#rewrites.dotOf(put.value!);
+    if (second !== undefined && !contains(context, second, second.n)) return;
+    if (contexts.length < CONTEXTS_MAX) contexts.push(context);
+  }
+
   #valuesOf(key: Key): Map<string, TrackedValue> {
     let values = this.#values.get(key);
     if (values === undefined) {
@@ -152,8 +170,4 @@ class ReplayedValuesChecker extends BaseChecker {
     }
     return values;
   }
-}
-
-function addContext({ contexts }: TrackedValue, context: CausalContext): void {
-  if (contexts.length < CONTEXTS_MAX) contexts.push(context);
 }

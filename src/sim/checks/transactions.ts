@@ -5,13 +5,11 @@
  *     seen whole   a script sees both the addition and the log entry of another script, or neither
  *     ends whole   the same holds for the final state, even if a script's outcome is unknown
  *
- * The first two rules apply to requests that had the same coordinator, which could store them,
- * while no replica lost rows.
+ * The first two rules apply to requests that had the same coordinator while no replica lost rows.
  * The third applies if none ever did. S50 checks that a script sees all earlier acknowledged
  * writes, and that discarded runs leave no trace. Applies to `runner/transaction-run.ts`.
  */
 import type { Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { CollectionEntry } from "../cluster/collection-history.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -43,20 +41,13 @@ class TransactionsChecker extends BaseChecker {
   readonly #losses = this.track(new DataLossTracker(this.run));
   /** The coordinator of each acknowledged request, with the number of losses before it. */
   readonly #terms: Map<HistoryEntry, string> = new Map();
-  /** When the disk of each node was last too full for a write. */
-  readonly #rejectedAt: Map<NodeId, number> = new Map();
 
   constructor(run: RunView) {
     super(run);
     this.observe({
-      onFault: (kind, node, _key, at) => {
-        if (kind === "write-rejected") this.#rejectedAt.set(node!, at);
-      },
       onReply: (entry) => {
         if (entry.status !== "ok" || this.#losses.anyLossSince(entry)) return;
-        const { coordinator } = entry.receipt!;
-        if ((this.#rejectedAt.get(coordinator) ?? -1) >= entry.invokedAt) return;
-        const term = `${coordinator} ${this.#losses.anyLosses(entry.key)}`;
+        const term = `${entry.receipt!.coordinator} ${this.#losses.anyLosses(entry.key)}`;
         this.#terms.set(entry, term);
       },
     });

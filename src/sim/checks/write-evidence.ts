@@ -9,7 +9,8 @@
  * lost.
  *
  *     a write with a context     the values of the reads or the put that returned this context
- *     a blind overwrite          the coordinator's row just before the put
+ *     a blind overwrite          the coordinator's row just before the put, and the rows that its
+ *                                full disk has rejected
  *     a blind put of a sibling   nothing
  *     a blind delete             the rows and hints of all replicas when the coordinator sent it
  *
@@ -49,6 +50,11 @@ export interface MintedDot {
   readonly order: number;
   /** The values in the coordinator's row just before the put. */
   readonly priorValues: readonly string[];
+  /**
+   * The values that rows rejected by the coordinator's full disk would have added to that row, or
+   * removed from it. The coordinator may still have known those rows.
+   */
+  readonly unstoredValues: readonly string[];
 }
 
 /** The values that the writes to one key were allowed to replace. */
@@ -67,6 +73,7 @@ interface PendingDot {
   readonly at: Instant;
   readonly event: DotMinted;
   readonly priorValues: readonly string[];
+  readonly unstoredValues: readonly string[];
 }
 
 export class WriteEvidence {
@@ -81,6 +88,8 @@ export class WriteEvidence {
   /** The values that were live on some replica when a delete of the key ran. */
   readonly #deleted: Map<Key, Set<string>> = new Map();
   readonly #rows: Map<NodeId, Map<Key, CausalRecord>> = new Map();
+  /** The rows that a full disk has rejected, by `placeOf`. */
+  readonly #rejected: Map<string, readonly CausalRecord[]> = new Map();
   /** The values that the last disk write dropped from each row, by `placeOf`. */
   readonly #dropped: Map<string, DroppedValues> = new Map();
   /** The number of blind deletes with no known outcome, which may still run at any time. */
@@ -101,6 +110,13 @@ export class WriteEvidence {
         if (event.kind === "dot-minted") this.#onMinted(node, event, at);
       },
       onPersist: (node, writes, _token, at) => this.#onPersist(node, writes, at),
+      onRejected: (node, { key, row }) => {
+        const place = placeOf(node, key);
+        this.#rejected.set(place, [
+          ...(this.#rejected.get(place) ?? []),
+          recordOf(row) ?? EMPTY_RECORD,
+        ]);
+      },
       onSend: (from, to, message, at) => this.#onSend(from, to, message, at),
     };
   }
@@ -129,9 +145,11 @@ export class WriteEvidence {
       }
       const overwrites = mode === "lww" || (mode === "overwrite" && inputContext === undefined);
       if (operation === "delete" || !overwrites) continue;
-      for (const { priorValues } of this.mintedOf(write)) {
+      for (const { priorValues, unstoredValues } of this.mintedOf(write)) {
         // A put that runs twice replaces itself, which does not excuse the loss of its value.
-        for (const value of priorValues) if (value !== write.value) values.add(value);
+        for (const value of [...priorValues, ...unstoredValues]) {
+          if (value !== write.value) values.add(value);
+        }
       }
     }
     trusted = joinContexts(trusted, this.#trusted.get(key) ?? EMPTY_CONTEXT);
@@ -165,7 +183,14 @@ export class WriteEvidence {
     const place = placeOf(node, event.key);
     const others = this.#pendingDots.get(place)?.filter((other) => other.at === at) ?? [];
     const priorValues = row?.dots.map(valueOf) ?? [];
-    this.#pendingDots.set(place, [...others, { at, event, priorValues }]);
+    const stored = row ?? EMPTY_RECORD;
+    const rejected = this.#rejected.get(place)?.filter((record) => !stored.absorbs(record)) ?? [];
+    this.#rejected.set(place, rejected);
+    const unstoredValues = rejected.flatMap((record) => {
+      const added = record.dots.filter((dot) => !contains(stored.context, dot, dot.n));
+      return [...added, ...stored.dots.filter((dot) => isSuperseded(record, dot))].map(valueOf);
+    });
+    this.#pendingDots.set(place, [...others, { at, event, priorValues, unstoredValues }]);
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], at: Instant): void {
@@ -220,14 +245,14 @@ export class WriteEvidence {
     const all = this.#pendingDots.get(place) ?? [];
     const pending = all.find(({ event }) => record.dots.some((each) => sameDot(each, event)));
     if (pending === undefined) return;
-    const { event, priorValues } = pending;
+    const { event, priorValues, unstoredValues } = pending;
     const dot = record.dots.find((candidate) => sameDot(candidate, event))!;
     this.#pendingDots.set(
       place,
       all.filter((other) => other !== pending),
     );
     const value = valueOf(dot);
-    const minted = { dot, order: ++this.#order, priorValues };
+    const minted = { dot, order: ++this.#order, priorValues, unstoredValues };
     const before = this.#minted.get(value);
     if (before === undefined) this.#minted.set(value, [minted]);
     else before.push(minted);

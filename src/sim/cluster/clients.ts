@@ -435,8 +435,8 @@ export class Clients {
 }
 
 function outcomeOfItem(outcome: CallOutcome, item: RecordedEntry, index: number): CallOutcome {
-  if (outcome.kind !== "parts") return outcome;
-  const { existed, context } = decodeBatchResults(outcome.parts)![index]!;
+  if (outcome.kind !== "result") return outcome;
+  const { existed, context } = decodeBatchResults(outcome.result)![index]!;
   const { receipt } = outcome;
   return item.operation === "put"
     ? { kind: "stored", context, receipt }

@@ -4,14 +4,11 @@
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery, orderedParts, versionTagOf } from "../../core/model/crdt/query.ts";
-import { impliedSummary, type KeySummary } from "../../core/model/crdt/summary.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { decodeBatchResults, encodeBatch } from "../../core/protocol/atomic-batch.ts";
-import type { PartsOutcome } from "../../core/protocol/outcomes.ts";
 import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "../../core/protocol/range.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
@@ -25,11 +22,12 @@ import {
   type Query,
   type Reply,
   selectorOf,
-  type Span,
   type Step,
 } from "./commands.ts";
 import { encodeScript, outcomesOf } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
+import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
+import type { Answer } from "../../core/model/crdt/answer.ts";
 
 export type SequentialMode = "overwrite" | "lww";
 
@@ -45,7 +43,7 @@ export class CommandClient {
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
   /** The version that the last query of each whole text returned. */
-  readonly #versionTags: Map<string, Uint8Array> = new Map();
+  readonly #versions: Map<string, Uint8Array> = new Map();
 
   constructor(sim: Simulation, mode: SequentialMode = "overwrite") {
     this.#sim = sim;
@@ -74,7 +72,7 @@ export class CommandClient {
         period: { fromMs, toMs: Math.max(...this.#clocks) },
       };
       if (outcome.kind === "parts" && command.kind === "query" && command.type === "text") {
-        this.#versionTags.set(command.key, readParts(outcome, undefined).versionTag);
+        this.#versions.set(command.key, outcome.version);
       }
       this.#sim.commandHistory.push(entry);
       onDone(entry);
@@ -93,7 +91,7 @@ export class CommandClient {
 
   /** Whether a mutation of the key can have a `require-unchanged` step. */
   hasVersionOf(key: string): boolean {
-    return this.#versionTags.has(key);
+    return this.#versions.has(key);
   }
 
   keyOf(name: string): Key {
@@ -145,7 +143,7 @@ export class CommandClient {
 
   #stepOf({ key, type }: Mutation, step: Step): MutationStep {
     if (step.kind === "require-unchanged") {
-      return { ...step, versionTag: this.#versionTags.get(key)! };
+      return { ...step, version: this.#versions.get(key)! };
     }
     return {
       ...step,
@@ -160,23 +158,23 @@ export class CommandClient {
     if (outcome.kind === "deleted") return { existed: outcome.existed };
     if (outcome.kind === "not-found") return { values: [] };
     if (outcome.kind === "found") return { values: outcome.siblings.map((s) => textOf(s.value)) };
+    if (outcome.kind === "parts") {
+      const { dataType: type = "none", size, expiresAtMs, count, rank } = outcome.summary;
+      const isOrdered = selectorOf(command as Query | Mutation)?.kind === "range";
+      return { type, size, expiresAtMs, count, rank, parts: namedValuesOf(outcome, isOrdered) };
+    }
     if (command.kind === "batch") {
-      return { replies: decodeBatchResults(outcome.parts)!.map(({ existed }) => ({ existed })) };
+      return { replies: decodeBatchResults(outcome.result)!.map(({ existed }) => ({ existed })) };
     }
     if (command.kind === "script") {
-      const outcomes = outcomesOf(outcome.parts);
+      const outcomes = outcomesOf(outcome.result);
       return { replies: outcomes.map((each, at) => this.#replyOf(command.commands[at]!, each)) };
     }
-    if (command.kind === "range") return this.#pageOf(this.keyOf(command.key), outcome);
-    const select = selectorOf(command as Query | Mutation);
-    const range = select?.kind === "range" ? select.range : undefined;
-    const { summary, parts } = readParts(outcome, range);
-    const { dataType: type = "none", size, expiresAtMs, count, rank } = summary;
-    return { type, size, expiresAtMs, count, rank, parts };
+    return this.#pageOf(this.keyOf(command.key), outcome);
   }
 
-  #pageOf(prefix: Key, outcome: PartsOutcome): Reply {
-    const { entries, next } = decodeRangeResult(outcome.parts)!;
+  #pageOf(prefix: Key, outcome: ResultOutcome): Reply {
+    const { entries, next } = decodeRangeResult(outcome.result)!;
     const nameOf = (suffix: string): string => this.#names.get(prefix + suffix)!;
     const parts = entries.flatMap(({ suffix, values }) => {
       return values.map((value): NamedValue => [nameOf(suffix), textOf(value)]);
@@ -185,18 +183,10 @@ export class CommandClient {
   }
 }
 
-/** Decodes the outcome of a query or mutation. Without a range, the parts are sorted by name. */
-function readParts(
-  outcome: PartsOutcome,
-  range: Span | undefined,
-): { summary: KeySummary; parts: readonly NamedValue[]; versionTag: Uint8Array } {
-  const record = decodeRecord(outcome.parts)!;
-  const summary = outcome.summary ?? impliedSummary(record);
-  const { dataType = "text" } = summary;
-  const parts = orderedParts(record, dataType, range ?? { by: "name" }).map(
-    ([name, value]): NamedValue => [dataType === "list" ? "" : name, textOf(value)],
-  );
-  return { summary, parts, versionTag: versionTagOf(record) };
+/** Returns the parts of an answer. Unless a range has selected them, they are sorted by name. */
+function namedValuesOf({ parts, summary }: Answer, isOrdered: boolean): readonly NamedValue[] {
+  const sorted = isOrdered ? parts : parts.toSorted(([one], [other]) => (one < other ? -1 : 1));
+  return sorted.map(([name, value]) => [summary.dataType === "list" ? "" : name, textOf(value)]);
 }
 
 function textOf(value: Uint8Array): string {

@@ -33,9 +33,11 @@ export interface Observer {
   onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**
    * A node has written rows. They are visible now and durable at `onDurable`. Rows that a full disk
-   * rejects are reported as `write-rejected` faults instead.
+   * rejects are reported to `onRejected` instead.
    */
   onPersist?(node: NodeId, writes: readonly RowWrite[], token: number, at: Instant): void;
+  /** A full disk has rejected a row. This also counts as a `write-rejected` fault. */
+  onRejected?(node: NodeId, write: RowWrite): void;
   /** The rows that were written with this token are durable. */
   onDurable?(node: NodeId, token: number, at: Instant): void;
   /** A node has changed its hint for a key. An undefined row means that the hint was removed. */

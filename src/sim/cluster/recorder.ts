@@ -61,6 +61,7 @@ export class Recorder {
     onRange: [],
     onEvent: [],
     onPersist: [],
+    onRejected: [],
     onDurable: [],
     onHint: [],
     onRead: [],
@@ -85,6 +86,7 @@ export class Recorder {
     if (observer.onRange) hooks.onRange.push(observer.onRange.bind(observer));
     if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
     if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
+    if (observer.onRejected) hooks.onRejected.push(observer.onRejected.bind(observer));
     if (observer.onDurable) hooks.onDurable.push(observer.onDurable.bind(observer));
     if (observer.onHint) hooks.onHint.push(observer.onHint.bind(observer));
     if (observer.onRead) hooks.onRead.push(observer.onRead.bind(observer));
@@ -110,7 +112,7 @@ export class Recorder {
 
   reply(entry: HistoryEntry, outcome: CallOutcome): void {
     if (entry.operation === "range") {
-      const result = outcome.kind === "parts" ? decodeRangeResult(outcome.parts) : undefined;
+      const result = outcome.kind === "result" ? decodeRangeResult(outcome.result) : undefined;
       for (const hook of this.#hooks.onRange) hook(entry, result);
       return;
     }
@@ -137,6 +139,11 @@ export class Recorder {
 
   persist(node: NodeId, writes: readonly RowWrite[], token: number): void {
     for (const hook of this.#hooks.onPersist) hook(node, writes, token, this.#clock.now);
+  }
+
+  rejected(node: NodeId, write: RowWrite): void {
+    this.fault("write-rejected", node, write.key);
+    for (const hook of this.#hooks.onRejected) hook(node, write);
   }
 
   hint(node: NodeId, write: RowWrite): void {

@@ -386,7 +386,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     }
     if (isStored) return this.#recorder.persist(this.id, writes, token);
     this.#hadRejectedWrite = true;
-    for (const { key } of writes) this.#recorder.fault("write-rejected", this.id, key);
+    for (const write of writes) this.#recorder.rejected(this.id, write);
   }
 
   reply(request: number, outcome: Outcome): void {

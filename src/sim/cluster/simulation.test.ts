@@ -198,11 +198,7 @@ test("simulation: a replica with a full disk serves reads but stores no writes u
   const get = client.get("k");
   sim.runFor(100);
   assert.deepEqual(own.entry.returned, ["before"]);
-  assert.deepEqual(
-    get.entry.returned?.toSorted(),
-    ["after", "of all"],
-    "the value that n1 never stored remains a sibling",
-  );
+  assert.deepEqual(get.entry.returned, ["after"], "it replaces the value that n1 never stored");
   assert.ok(!sim.converged, "the read repair was also rejected");
   sim.node("n1").freeDisk();
   client.get("k", { r: "all" });

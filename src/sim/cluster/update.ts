@@ -7,14 +7,16 @@
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import { siblingsOf } from "../../core/model/causality/register.ts";
-import type { ConditionalWrite } from "../../core/model/crdt/conditional-write.ts";
+import type { Answer } from "../../core/model/crdt/answer.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { failed, type Outcome, type PartsOutcome } from "../../core/protocol/outcomes.ts";
-import { UpdateRetries, updateWrite, valuesToUpdate } from "../../core/retry/update-retries.ts";
+import {
+  UpdateRetries,
+  valuesToUpdate,
+  updateSteps,
+  wasApplied,
+} from "../../core/retry/update-retries.ts";
 import type { RecordedEntry } from "./history.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
@@ -44,7 +46,7 @@ export class Update {
   readonly #deadlineAt: Instant;
   #round = 0;
   /** The state of the key according to the last read or conflict. */
-  #seen: CausalRecord = EMPTY_RECORD;
+  #seen: Answer | undefined = undefined;
 
   constructor(deps: UpdateDeps) {
     const { options, clock } = deps;
@@ -74,18 +76,15 @@ export class Update {
     if (this.#isExpired) return this.#deps.onDone(source);
     const value = change(++this.#round, source.entry.returned!);
     // The checkers take the expiry of a value from its own history entry, so none is inherited.
-    const write = updateWrite(
-      this.#seen,
-      value === undefined ? undefined : utf8Encode(value),
-      Infinity,
-    );
-    if (write === undefined) return this.#deps.onDone(source);
+    const seen = this.#seen!;
+    const steps = updateSteps(seen, value === undefined ? undefined : utf8Encode(value), Infinity);
+    if (steps === undefined) return this.#deps.onDone(source);
     const mutation = {
       operation: "mutate",
-      value: encodeMutation({ dataType: "text", steps: write.steps }),
-      expectedValues: valuesToUpdate(this.#seen, "siblings").map(textOf),
+      value: encodeMutation({ dataType: "text", steps }),
+      expectedValues: valuesToUpdate(seen, "siblings").map(textOf),
       interpret: (outcome: PartsOutcome, entry: RecordedEntry) =>
-        this.#asWrite(write, outcome, entry),
+        this.#asWrite(seen, outcome, entry),
     } as const;
     const options = { ...this.#options(), context: source.context };
     const operation = value === undefined ? "delete" : "put";
@@ -102,18 +101,16 @@ export class Update {
     clock.after(wait, () => (this.#isExpired ? onDone(write) : this.start()));
   }
 
-  #asGet({ parts, context, receipt }: PartsOutcome, { mode }: RecordedEntry): Outcome {
-    this.#seen = decodeRecord(parts)!;
-    const count = valuesToUpdate(this.#seen, mode).length;
-    const siblings = siblingsOf(this.#seen, NO_EXPIRY_CHECK).slice(0, count);
-    if (count === 0) return { kind: "not-found", context, receipt };
+  #asGet(outcome: PartsOutcome, { mode }: RecordedEntry): Outcome {
+    const { context, receipt } = (this.#seen = outcome);
+    const siblings = valuesToUpdate(outcome, mode).map((value) => ({ value, writtenMs: 0 }));
+    if (siblings.length === 0) return { kind: "not-found", context, receipt };
     return { kind: "found", siblings, context, receipt };
   }
 
-  #asWrite(write: ConditionalWrite, outcome: PartsOutcome, entry: RecordedEntry): Outcome {
-    const { parts, context, receipt } = outcome;
-    this.#seen = decodeRecord(parts)!;
-    if (write.wasApplied(this.#seen)) {
+  #asWrite(seen: Answer, outcome: PartsOutcome, entry: RecordedEntry): Outcome {
+    const { context, receipt } = (this.#seen = outcome);
+    if (wasApplied(seen, outcome)) {
       if (entry.operation === "put") return { kind: "stored", context, receipt };
       return { kind: "deleted", existed: true, context, receipt };
     }

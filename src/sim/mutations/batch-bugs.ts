@@ -1,5 +1,4 @@
 /** Injected bugs in atomic batches. */
-import { QuorumWrite } from "../../core/replication/coordinator/quorum-write.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -36,9 +35,10 @@ function storeByRow(): Undo {
 }
 
 function omitLastRow(): Undo {
-  return patchMethod(QuorumWrite.prototype, "startRows", (original) => {
-    return function (this: QuorumWrite, now, rows) {
-      original.call(this, now, rows.length > 1 ? rows.slice(0, -1) : rows);
+  return patchMethod(Replica.prototype, "storeRows", (original) => {
+    return function (this: Replica, partition, changes, waiter) {
+      const rows = original.call(this, partition, changes, waiter);
+      return typeof rows !== "string" && rows.length > 1 ? rows.slice(0, -1) : rows;
     };
   });
 }

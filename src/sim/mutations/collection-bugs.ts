@@ -1,15 +1,15 @@
 /** Injected bugs in large collections. */
-import { Collection } from "../../core/model/crdt/collection.ts";
 import { dataTypeOfPath } from "../../core/model/crdt/data-type.ts";
+import { KeyView } from "../../core/model/crdt/key-view.ts";
 import { decodeMutation } from "../../core/model/crdt/mutation.ts";
 import { PartOrder } from "../../core/model/crdt/part-order.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { LoadedCollection } from "../../core/replication/collections/loaded-collection.ts";
-import { CollectionWrite } from "../../core/replication/coordinator/collection-write.ts";
+import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
 import { withCollections } from "../runner/collection-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
-import { patchMethod, type Undo } from "./patch.ts";
+import { patchMethod, type Undo, patchGetter } from "./patch.ts";
 
 export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -44,11 +44,9 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       description: "the size of a large collection counts only the parts in its chunks",
       checker: "S50",
       apply: () =>
-        patchMethod(Collection.prototype, "size", (original) => {
-          return function (this: Collection, wallMs) {
-            const size = original.call(this, wallMs);
-            return this.chunkParts > 0 ? Math.min(size, this.chunkParts) : size;
-          };
+        patchGetter(KeyView.prototype, "size", function () {
+          const { stored, dataType } = this;
+          return stored.chunkParts || (dataType === undefined ? 0 : stored.countOf(dataType));
         }),
       provoke,
     },
@@ -84,13 +82,13 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
 ]);
 
 function writeOnlyHeader(isAffected: (request: ClientRequest) => boolean): Undo {
-  return patchMethod(CollectionWrite.prototype, "buildRows", (original) => {
-    return function (this: CollectionWrite) {
-      const { request } = this.admitted;
-      const rows = original.call(this);
-      if (!isAffected(request) || "kind" in rows) return rows;
-      const header = rows.filter((row) => row.key === request.key);
-      return header.length > 0 ? header : rows;
+  return patchMethod(MutationPlan.prototype, "run", (original) => {
+    return function (this: MutationPlan, now, write) {
+      const { request } = write.admitted;
+      const commit = original.call(this, now, write);
+      if (!isAffected(request) || commit.kind !== "commit") return commit;
+      const header = commit.changes.filter((row) => row.key === request.key);
+      return header.length > 0 ? { ...commit, changes: header } : commit;
     };
   });
 }

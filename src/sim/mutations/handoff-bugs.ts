@@ -1,10 +1,9 @@
 /** Injected bugs in hinted handoff: hints that are counted or removed too early. */
-import { DeleteOperation } from "../../core/replication/coordinator/delete.ts";
+import { QuorumWrite } from "../../core/replication/coordinator/quorum-write.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { HintStore } from "../../core/replication/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import type { Undo } from "./patch.ts";
-import { patchMethod } from "./patch.ts";
+import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
 /** A fallback counts towards the quorum as soon as the request is sent to it. */
@@ -19,17 +18,14 @@ function fallbackCountedEarly(): Undo {
   );
 }
 
-/** A fallback's existing hint counts as an acknowledgement of the pending delete. */
-function hintCountedAsDelete(): Undo {
-  return patchMethod(
-    DeleteOperation.prototype,
-    "onHintReadResponse",
-    (original) =>
-      function (this: DeleteOperation, now, replica, record) {
-        original.call(this, now, replica, record);
-        this.onHintAck(now, replica);
-      },
-  );
+/** A fallback counts toward a write when the hint is sent, and not when it is stored. */
+function unstoredHintCounted(): Undo {
+  return patchMethod(QuorumWrite.prototype, "start", (original) => {
+    return function (this: QuorumWrite, now) {
+      original.call(this, now);
+      this.tracker.hinted |= this.tracker.awaitingFallback;
+    };
+  });
 }
 
 /** A hint is removed as soon as it is sent. */
@@ -80,11 +76,11 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
     },
   ],
   [
-    "hint-counted-as-delete",
+    "unstored-hint-counted",
     {
-      description: "a fallback's existing hint counts as an acknowledgement of a delete",
+      description: "a fallback counts toward the write quorum before it has stored the hint",
       checker: "S6",
-      apply: hintCountedAsDelete,
+      apply: unstoredHintCounted,
       provoke: deletesOnIsolatedReplicas,
     },
   ],

@@ -26,6 +26,7 @@ import { RANGE_BUGS } from "./range-bugs.ts";
 import { REGION_BUGS } from "./region-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
+import { WRITE_PATH_BUGS } from "./write-path-bugs.ts";
 
 export type { InjectedBug } from "./injected-bug.ts";
 
@@ -38,6 +39,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...MERGE_BUGS,
   ...QUORUM_BUGS,
   ...FAST_PATH_BUGS,
+  ...WRITE_PATH_BUGS,
   ...UPDATE_BUGS,
   ...RANGE_BUGS,
   ...BATCH_BUGS,

@@ -3,7 +3,7 @@ import { joinContexts } from "../../core/model/causality/context.ts";
 import { compareTimes } from "../../core/model/causality/hybrid-time.ts";
 import { CausalRecord } from "../../core/model/causality/record.ts";
 import { registerTime } from "../../core/model/causality/register.ts";
-import { MutateOperation } from "../../core/replication/coordinator/mutate.ts";
+import { Draft } from "../../core/replication/coordinator/draft.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
 import { withCounters } from "../runner/counter-run.ts";
 import { type Undo, patchMethod } from "./patch.ts";
@@ -51,16 +51,16 @@ function repairIgnored(): Undo {
 
 /** A counter mutation replaces all siblings on its coordinator, as a put does. */
 function counterOverwritesSiblings(): Undo {
-  return patchMethod(
-    MutateOperation.prototype,
-    "buildDelta",
-    (deltaOver) =>
-      function (this: MutateOperation, row) {
-        const delta = deltaOver.call(this, row);
-        if (!(delta instanceof CausalRecord)) return delta;
-        return new CausalRecord(joinContexts(row.record.context, delta.context), delta.dots);
-      },
-  );
+  return patchMethod(Draft.prototype, "changes", (original) => {
+    return function (this: Draft, opened, rows) {
+      const changes = original.call(this, opened, rows);
+      if ("kind" in changes) return changes;
+      return changes.map(({ delta, ...change }) => {
+        const context = joinContexts(opened.view.stored.header.context, delta.context);
+        return { ...change, delta: new CausalRecord(context, delta.dots) };
+      });
+    };
+  });
 }
 
 export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [

@@ -1,6 +1,6 @@
 /** Injected bugs in transactions. */
-import { TransactionBuffer } from "../../core/replication/coordinator/transaction-buffer.ts";
-import { TransactionOperation } from "../../core/replication/coordinator/transaction.ts";
+import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
+import { ProgramPlan } from "../../core/replication/coordinator/program-plan.ts";
 import { withTransactions } from "../runner/transaction-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
@@ -11,19 +11,19 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     {
       description: "a script commits although another write has changed a key that it read",
       checker: "S53",
-      apply: () => patchMethod(TransactionOperation.prototype, "onWrite", () => () => {}),
+      apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
       provoke: withTransactions,
     },
   ],
   [
     "script-commits-in-part",
     {
-      description: "the write of a script lacks its first row",
+      description: "the write of a script lacks its first key",
       checker: "S53",
       apply: () =>
-        patchMethod(TransactionBuffer.prototype, "changes", (original) => {
-          return function (this: TransactionBuffer) {
-            return original.call(this).slice(1);
+        patchMethod(ProgramPlan.prototype, "changesOf", (original) => {
+          return function (this: ProgramPlan, env, draft, written) {
+            return original.call(this, env, draft, written.slice(1));
           };
         }),
       provoke: withTransactions,

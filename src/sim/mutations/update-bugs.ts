@@ -1,35 +1,46 @@
 /** Injected bugs in conditional writes. */
 import { CausalRecord } from "../../core/model/causality/record.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { MutateOperation, MutationRead } from "../../core/replication/coordinator/mutate.ts";
+import { keyVersionOf } from "../../core/model/crdt/key-version.ts";
+import { KeyView } from "../../core/model/crdt/key-view.ts";
+import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
+import { WriteOperation } from "../../core/replication/coordinator/write.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
 import type { InjectedBug } from "./injected-bug.ts";
-import { patchMethod, type Undo, undoAll } from "./patch.ts";
+import { patchMethod, type Undo, undoAll, patchGetter } from "./patch.ts";
 
 export const UPDATE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
     "stale-write-condition",
     {
-      description: "a conditional write is checked against its quorum read, not the current row",
+      description: "a conditional write is checked against the row from before its prepare",
       checker: "S30",
-      apply: checkAgainstQuorumRead,
+      apply: checkAgainstEarlierRow,
       provoke: (base) => ({ ...base, workload: { ...base.workload, keys: 1, updateRate: 1 } }),
     },
   ],
 ]);
 
-function checkAgainstQuorumRead(): Undo {
-  const reads = new WeakMap<ClientRequest, CausalRecord>();
+function checkAgainstEarlierRow(): Undo {
+  const earlier = new WeakMap<MutationPlan, CausalRecord>();
   return undoAll([
-    patchMethod(MutationRead.prototype, "successor", (original) => {
-      return function (this: MutationRead, admitted) {
-        reads.set(admitted.request, this["quorumRead"].merged());
-        return original.call(this, admitted);
+    patchMethod(WriteOperation.prototype, "start", (original) => {
+      return function (this: WriteOperation, now) {
+        const row = this.keys.row(this.admitted.rowId.key);
+        if (row !== DAMAGED && this.plan instanceof MutationPlan)
+          earlier.set(this.plan, row.record);
+        original.call(this, now);
       };
     }),
-    patchMethod(MutateOperation.prototype, "buildDelta", (original) => {
-      return function (this: MutateOperation, row) {
-        const { dots } = reads.get(this.admitted.request) ?? row.record;
-        return original.call(this, { ...row, record: new CausalRecord(row.record.context, dots) });
+    patchMethod(MutationPlan.prototype, "run", (original) => {
+      return function (this: MutationPlan, now, write) {
+        const record = earlier.get(this);
+        if (record === undefined) return original.call(this, now, write);
+        const undo = patchGetter(KeyView.prototype, "version", function () {
+          return keyVersionOf(record, this.wallMs);
+        });
+        const result = original.call(this, now, write);
+        undo();
+        return result;
       };
     }),
   ]);

@@ -10,7 +10,6 @@
  */
 import type { Random } from "../../core/base/random.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import {
   CLAIM_MS,
   claimDeadlineOf,
@@ -20,7 +19,6 @@ import {
 } from "../../core/model/crdt/list-claims.ts";
 import { isClaimed } from "../../core/model/crdt/list-positions.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import { orderedParts } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
@@ -234,15 +232,15 @@ export class BlockingWorkload {
     const onOutcome = (outcome: CallOutcome): void => {
       if (outcome.kind !== "parts") return this.#attempt(wait, rest, "failed");
       const { parts, summary } = outcome;
-      const [taken] = orderedParts(decodeRecord(parts)!, "list");
+      const [taken] = parts;
       if (taken === undefined) {
-        const isContended = miss === "empty" && !!summary && hasOnlyClaims(summary);
+        const isContended = miss === "empty" && hasOnlyClaims(summary);
         return this.#attempt(wait, rest, isContended ? "later" : miss);
       }
       // Some workers are gone before the reply, and their claim must expire.
       if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {
         claim.fields = fieldsOf(parts, "list");
-        const release = releaseStep(taken[0], claimDeadlineOf(summary!));
+        const release = releaseStep(taken[0], claimDeadlineOf(summary));
         this.#release(gateway, key, release, this.#sim.now + CLAIM_MS);
       }
       this.#end(wait);

@@ -8,14 +8,14 @@
  */
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import type { Part } from "../../core/model/crdt/answer.ts";
 import { type DataType, partPath } from "../../core/model/crdt/data-type.ts";
 import {
   type MutationStep,
   decodeMutation,
   encodeMutation,
 } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery, orderedParts } from "../../core/model/crdt/query.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Selection } from "../../core/model/crdt/selection.ts";
 import { type Key, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -266,15 +266,15 @@ export class CollectionWorkload {
     const kinds = isRead ? [] : decodeMutation(request.value!)!.steps.map(({ kind }) => kind);
     if (!isRead && kinds[0] !== "pop" && kinds.join() !== "add") return;
     entry.fields = fieldsOf(outcome.parts, this.#types.get(entry.key)!);
-    if (isRead) entry.size = outcome.summary?.size ?? 0;
+    if (isRead) entry.size = outcome.summary.size;
     if (kinds[0] !== "pop") return;
     entry.actions = [...entry.fields.keys()].map((field) => ({ kind: "remove", field }));
   }
 }
 
-export function fieldsOf(parts: Uint8Array, dataType: DataType): ReadonlyMap<string, string> {
+export function fieldsOf(parts: readonly Part[], dataType: DataType): ReadonlyMap<string, string> {
   return new Map(
-    orderedParts(decodeRecord(parts)!, dataType).map(([name, bytes]) => {
+    parts.map(([name, bytes]) => {
       const value = dataType === "set" ? name : utf8Decode(bytes)!;
       return [dataType === "list" ? value : name, value];
     }),

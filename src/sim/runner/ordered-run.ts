@@ -75,8 +75,8 @@ class RangeReader {
       if (this.#sim.phase !== "safety" || this.#pagesLeft-- === 0) return;
       const page = this.#client.range(prefix, query, { mode, r: random.pick(this.#options.r) });
       const proceed = (): void => {
-        if (page.outcome?.kind !== "parts") return this.#readLater(prefix, mode, query);
-        const { next } = decodeRangeResult(page.outcome.parts)!;
+        if (page.outcome?.kind !== "result") return this.#readLater(prefix, mode, query);
+        const { next } = decodeRangeResult(page.outcome.result)!;
         if (next === undefined) this.start();
         else this.#readLater(prefix, mode, rangeAfter(query, next));
       };

@@ -64,7 +64,7 @@ export class TransactionWorkload extends CollectionWorkload {
     // The steps of a script that discards its writes are not recorded, so they must never be seen.
     if (!commits) return;
     this.record(operation, steps, (outcome) => {
-      return outcome.kind === "parts" ? outcomesOf(outcome.parts) : [];
+      return outcome.kind === "result" ? outcomesOf(outcome.result) : [];
     });
   }
 }

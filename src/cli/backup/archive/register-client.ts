@@ -3,17 +3,15 @@
  * uses ordinary client requests with many more retries, because a majority of replicas may be
  * restarting. Once the retries run out, later requests get one attempt each until one succeeds.
  */
+import { RECORD_QUERY, storedRecordOf } from "../../../client/api/collections/collection-handle.ts";
 import type { Backend } from "../../../client/request/backend.ts";
 import { Call, type SuccessOutcome, type CallScope } from "../../../client/request/call.ts";
 import { defaultMode } from "../../../client/request/declared-settings.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { requestContext } from "../../../client/request/version.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
-import { assert } from "../../../core/base/assert.ts";
 import { RatioBudget } from "../../../core/base/ratio-budget.ts";
-import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
-import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { ABSENT, decodeVersion } from "../../../core/protocol/cas-options.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
@@ -32,7 +30,6 @@ export interface FoundRegister {
 
 type RequestFields = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
 
-const ALL_PARTS = encodeQuery({ dataType: undefined, paths: undefined });
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
 const RETRIES = 50;
@@ -62,11 +59,8 @@ export class BackupRegisterClient {
 
   /** Returns the live part of an ordinary key's record, once a majority of replicas stores it. */
   async getRecord(key: Key): Promise<CausalRecord> {
-    const request = { operation: "query", key, value: ALL_PARTS, session: true } as const;
-    const done = await this.#send({ ...request, mode: this.#ordinaryMode(key) });
-    const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
-    assert(record !== undefined, "the response to a query has no valid record");
-    return record;
+    const request = { operation: "query", key, value: RECORD_QUERY, session: true } as const;
+    return storedRecordOf(await this.#send({ ...request, mode: this.#ordinaryMode(key) }));
   }
 
   /** Whether an ordinary read of the key succeeds. It fails if the key has a cas value. */

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/record.ts";
-import { applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
-import { visibleText } from "../../../core/model/crdt/query.ts";
+import { visibleText } from "../../../core/model/crdt/stored-parts.ts";
 import { splitRecord } from "./record-fragments.ts";
 import { planRestore } from "./restore-plan.ts";
+import { applyMutation } from "../../../core/model/crdt/single-row.test.ts";
 
 const NOW = 1_000;
 

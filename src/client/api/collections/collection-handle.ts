@@ -2,20 +2,16 @@
  * The two requests on which counters and collections are built: a query of some parts of a key, and
  * a mutation of them. A part is one field or member.
  */
-import { AssertionFailure } from "../../../core/base/assert.ts";
+import { assert, AssertionFailure } from "../../../core/base/assert.ts";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
+import type { KeySummary, Part, Answer } from "../../../core/model/crdt/answer.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
-import {
-  encodeQuery,
-  NO_EXPIRY_CHECK,
-  orderedParts,
-  visibleParts,
-} from "../../../core/model/crdt/query.ts";
+import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
-import { impliedSummary, type KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { OperationKind } from "../../../core/protocol/requests.ts";
 import {
   type AnyOptions,
@@ -43,9 +39,6 @@ export interface CollectionRef extends KeyRef {
   /** Undefined for a handle that only reads, and accepts any type. */
   readonly shape: DataType | undefined;
 }
-
-/** A name as a binary string, and its value. */
-export type Part = readonly [name: string, value: Uint8Array];
 
 export interface PartsPage {
   readonly parts: readonly Part[];
@@ -87,7 +80,7 @@ export class CollectionHandle {
   ): Promise<PartsPage> {
     const value = encodeMutation({ dataType: this.#ref.shape, steps });
     const checked = checkOptions("mutate", options);
-    return sendRequest(this.#ref, { operation: "mutate", value }, checked, partsPageOf);
+    return sendRequest(this.#ref, { operation: "mutate", value }, checked, answerOf);
   }
 
   async select(select: Selection, options: GetOptions | undefined): Promise<PartsPage> {
@@ -95,7 +88,7 @@ export class CollectionHandle {
     const dataType = this.#ref.shape ?? (range?.by === "score" ? "sorted-set" : undefined);
     const query = { operation: "query", value: encodeQuery({ dataType, select }) } as const;
     const checked = checkOptions("get", options);
-    return sendRequest(this.#ref, query, checked, (done) => partsPageOf(done, range));
+    return sendRequest(this.#ref, query, checked, answerOf);
   }
 
   async size(options: GetOptions | undefined): Promise<number> {
@@ -171,15 +164,11 @@ export class CollectionHandle {
     return partPath(this.#ref.shape!, toBinary(name));
   }
 
-  #visible(record: CausalRecord): ReadonlyMap<string, Uint8Array> {
-    const visible = new Map<string, Uint8Array>();
-    for (const [name, value] of visibleParts(record, this.#ref.shape!, NO_EXPIRY_CHECK)) {
-      visible.set(fromBinary(name), value);
-    }
-    return visible;
+  #visible({ parts }: Answer): ReadonlyMap<string, Uint8Array> {
+    return new Map(parts.map(([name, value]) => [fromBinary(name), value]));
   }
 
-  #send(operation: OperationKind, value: Uint8Array, options: AnyOptions): Promise<CausalRecord> {
+  #send(operation: OperationKind, value: Uint8Array, options: AnyOptions): Promise<Answer> {
     return requestParts(this.#ref, operation, value, options);
   }
 }
@@ -197,28 +186,24 @@ export function requestParts(
   operation: OperationKind,
   value: Uint8Array,
   options: AnyOptions,
-): Promise<CausalRecord> {
-  return sendRequest(ref, { operation, value }, options, collectionRecord);
+): Promise<Answer> {
+  return sendRequest(ref, { operation, value }, options, answerOf);
 }
 
-/** Returns the parts of a response in the order of the range, or else in ascending order. */
-export function partsPageOf(done: SuccessOutcome, range?: PartRange): PartsPage {
-  const summary = summaryOf(done);
-  const { dataType } = summary;
-  const parts = dataType === undefined ? [] : orderedParts(collectionRecord(done), dataType, range);
-  return { parts, summary };
+/** Returns the answer to a query or a mutation. */
+export function answerOf(done: SuccessOutcome): Answer {
+  if (done.kind === "parts") return done;
+  throw new AssertionFailure(`expected collection parts, got outcome ${done.kind}`);
 }
 
-/** Returns the facts about the whole key that a response to a query or a mutation carries. */
-export function summaryOf(done: SuccessOutcome): KeySummary {
-  const summary = done.kind === "parts" ? done.summary : undefined;
-  return summary ?? impliedSummary(collectionRecord(done));
-}
+/** The query for the record of a key's own row. Pass its outcome to `storedRecordOf`. */
+export const RECORD_QUERY: Uint8Array = encodeQuery({
+  dataType: undefined,
+  select: { kind: "record" },
+});
 
-export function collectionRecord(done: SuccessOutcome): CausalRecord {
-  const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
-  if (record === undefined) {
-    throw new AssertionFailure(`expected collection parts, got outcome ${done.kind}`);
-  }
+export function storedRecordOf(done: SuccessOutcome): CausalRecord {
+  const record = decodeRecord(answerOf(done).parts[0]?.[1] ?? EMPTY_BYTES);
+  assert(record !== undefined, "the response to a query has no valid record");
   return record;
 }

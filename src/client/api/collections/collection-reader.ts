@@ -1,10 +1,11 @@
 /** The client API for reading a collection whose type is not known, as tools and gateways do. */
 import { binaryToBytes, bytesToBinary, toBinary } from "../../../core/base/utf8.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import { type DataType, TYPE_NAMES } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
 import { ENTRIES, idRange, matchId } from "./stream-entries.ts";
 

@@ -2,14 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { createEntry } from "../../../core/model/causality/context.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { KEY_TTL, CausalRecord, REGISTER } from "../../../core/model/causality/record.ts";
-import { ttlPayload } from "../../../core/model/causality/register.ts";
 import { decodeMutation } from "../../../core/model/crdt/mutation.ts";
 import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
 import { open } from "../../../index.ts";
-import { impliedSummary } from "../../../core/model/crdt/summary.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
@@ -173,15 +168,12 @@ test("collections: a large one is one key for scans, watches, default TTLs and d
 });
 
 test("collections: expiry follows the node's clock, not the client's", async () => {
-  const actor = { high: 1, low: 1, epoch: 1 };
-  const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };
-  const life = { ...actor, n: 2, kind: KEY_TTL, path: "!", payload: ttlPayload(1) };
-  const parts = encodeRecord(new CausalRecord([createEntry(actor, 2)], [value, life]));
   const receipt = { ...(STORED as StoredOutcome).receipt };
   const backend = new ScriptedBackend(() => ({
     kind: "parts",
-    parts,
-    summary: { ...impliedSummary(decodeRecord(parts)!), count: 1 },
+    parts: [["a", EMPTY_BYTES]],
+    summary: { dataType: "set", size: 1, expiresAtMs: 1, count: 1, rank: -1, cursor: 0 },
+    version: EMPTY_BYTES,
     context: EMPTY_BYTES,
     receipt,
   }));

@@ -1,10 +1,10 @@
 /** The client API of replicated maps, which correspond to Redis hashes. */
 import { fromBinary } from "../../../core/base/utf8.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
-import type { Codec } from "../../request/codec.ts";
-import { decodeWith, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle, Part } from "./collection-handle.ts";
+import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**

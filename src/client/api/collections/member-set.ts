@@ -1,8 +1,9 @@
 /** The client API of replicated sets. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { fromBinary } from "../../../core/base/utf8.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
-import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**

@@ -2,12 +2,10 @@
  * Continues a range after one page. The next page starts after the last part and not at a rank, so
  * concurrent writes do not shift the parts that they leave unchanged.
  */
+import type { KeySummary, Part } from "../../../core/model/crdt/answer.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import type { PartRange } from "../../../core/model/crdt/selection.ts";
-import type { KeySummary } from "../../../core/model/crdt/summary.ts";
-
-type Part = readonly [name: string, value: Uint8Array];
 
 /** Returns what a response has left out of a range, or undefined if it was complete. */
 export function restOfRange(

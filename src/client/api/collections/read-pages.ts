@@ -3,7 +3,7 @@ import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import type { PartRange } from "../../../core/model/crdt/selection.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
-import { type PartsPage, partsPageOf } from "./collection-handle.ts";
+import { type PartsPage, answerOf } from "./collection-handle.ts";
 import { restOfRange } from "./range-pages.ts";
 
 /** Yields at least one page. `send` sends an encoded query. */
@@ -15,7 +15,7 @@ export async function* readRange(
   let range: PartRange | undefined = first;
   while (range !== undefined) {
     const done = await send(encodeQuery({ dataType, select: { kind: "range", range } }));
-    const page = partsPageOf(done, range);
+    const page = answerOf(done);
     yield page;
     range = restOfRange(range, page.parts, page.summary);
   }

@@ -1,11 +1,12 @@
 /** The client API of replicated sorted sets. */
 import { fromBinary } from "../../../core/base/utf8.ts";
 import { encodeNumber } from "../../../core/model/causality/counter.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import { partName } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 import {
   type CollectionPage,
   ORDER_OPTIONS,

@@ -8,9 +8,9 @@
  */
 import { ByteReader } from "../../../core/base/bytes.ts";
 import { utf8Encode } from "../../../core/base/utf8.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import type { PartRange } from "../../../core/model/crdt/selection.ts";
 
-type Part = readonly [name: string, value: Uint8Array];
 export type NameRange = Extract<PartRange, { by: "name" }>;
 
 export const ENTRIES = "e";

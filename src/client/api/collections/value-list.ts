@@ -1,9 +1,10 @@
 /** The client API of replicated lists. */
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { PartRange } from "../../../core/model/crdt/selection.ts";
 import { type ChangeOptions, type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /** Names the value in the errors of a codec. */

@@ -9,6 +9,7 @@ import {
   createEntry,
   joinContexts,
   withDot,
+  contextOf,
 } from "./context.ts";
 import {
   type RecordDigest,
@@ -19,6 +20,7 @@ import {
   mayBeDead,
   readContext,
   writeEntries,
+  joinEncoded,
 } from "./record-codec.ts";
 import {
   type Dot,
@@ -31,6 +33,8 @@ import {
   putDelta,
   CausalRecord,
   REGISTER,
+  COUNT,
+  MARKER,
 } from "./record.ts";
 import { ttlPayload, expiringPayload, isDead, registerPayload } from "./register.ts";
 
@@ -327,3 +331,28 @@ function digestText({ high, low }: RecordDigest): string {
 function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
 }
+
+test("record codec: a join on the encoded record equals the join of the decoded one", () => {
+  const random = new Random("encoded join");
+  const kinds = [REGISTER, REGISTER, EXPIRING, COUNT, KEY_TTL, MARKER];
+  const all = Array.from({ length: 24 }, (_, at): Dot => {
+    const payload = new Uint8Array(random.pick([0, 9, 200])).fill(at);
+    const kind = random.pick(kinds);
+    return { high: 0, low: at >> 3, epoch: 1, n: 125 + (at & 7), kind, path: `f${at}`, payload };
+  });
+  const draw = (): CausalRecord => {
+    const [seenRate, liveRate] = [random.fraction(), random.fraction()];
+    const seen = all.filter(() => random.chance(seenRate));
+    return new CausalRecord(
+      contextOf(seen),
+      seen.filter(() => random.chance(liveRate)),
+    );
+  };
+  for (let round = 0; round < 5_000; round++) {
+    const [stored, delta] = [draw(), draw()];
+    const expected = encodeRecord(stored.join(delta));
+    const joined = joinEncoded(Uint8Array.of(0, ...encodeRecord(stored)), 1, delta)!;
+    assert.deepEqual(joined.bytes.subarray(1), expected);
+    if (joined.isDelta) assert.deepEqual(encodeRecord(delta), expected);
+  }
+});

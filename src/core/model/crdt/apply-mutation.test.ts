@@ -8,11 +8,11 @@ import { highestDotOf } from "../causality/context.ts";
 import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
 import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
 import { isDead } from "../causality/register.ts";
-import { applyMutation } from "./apply-mutation.ts";
 import type { DataType } from "./data-type.ts";
-import { keyVersionOf } from "./key-version.ts";
+import { keyVersionOf, historyOf } from "./key-version.ts";
 import { type Arithmetic, decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
-import { effectiveExpiryOf, visibleParts, visibleText } from "./query.ts";
+import { effectiveExpiryOf, visibleParts, visibleText } from "./stored-parts.ts";
+import { applyMutation } from "./single-row.test.ts";
 
 const NOW = 1_000_000;
 
@@ -250,7 +250,7 @@ test("crdt: adding a member again keeps the key's version, and wins over a concu
   const member = (path: string): MutationStep => {
     return { kind: "put-member", path, value: utf8Encode(""), when: "always" };
   };
-  const version = (): unknown => keyVersionOf(copies.records[0]!);
+  const version = (): unknown => historyOf(keyVersionOf(copies.records[0]!, NOW));
   copies.change(0, "set", member("ma"), member("mb"));
   copies.sync();
   const first = version();

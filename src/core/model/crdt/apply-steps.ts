@@ -1,9 +1,9 @@
 /**
- * Turns the steps of a mutation into the delta of one row. The delta is then replicated like the
+ * Turns the changes of a view into the delta of one row. The delta is then replicated like the
  * delta of a put.
  *
  *     record     f.name a1 "Ada"   f.age a2 36
- *     mutation   put f.name "Eve", add f.age 1
+ *     steps      put f.name "Eve", add f.age 1
  *     delta      covers a1         f.name a3 "Eve"   f.age a4 {count 1}
  *
  * The delta covers exactly the dots that it replaces, so concurrent writes to other parts of the
@@ -41,21 +41,17 @@ import {
   distinctPayload,
   nextTime,
   registerPayload,
-  siblingsOf,
   withoutExpiry,
 } from "../causality/register.ts";
-import { exactStep, incrementError } from "./increment.ts";
+import type { MutationError } from "./answer.ts";
+import { incrementError } from "./increment.ts";
 import { keepingVersion } from "./key-version.ts";
-import type { MutationStep } from "./mutation.ts";
-import { effectiveExpiryOf } from "./query.ts";
-import { type DataType, isMarker, markerPath } from "./data-type.ts";
+import { type DataType, markerPath } from "./data-type.ts";
+import type { ViewStep } from "./key-view.ts";
 
-/** A step without conditions on the key and without selections. See `plan-mutation.ts`. */
+/** A change to one row. See `row-router.ts`. */
 export type RowStep =
-  | Extract<
-      MutationStep,
-      { kind: "put" | "add" | "remove" | "clear" | "replace" | "expire-at" | "expire-after" }
-    >
+  | ViewStep
   /** Replaces the header's markers with a new one. */
   | { readonly kind: "mark"; readonly dataType: DataType }
   | { readonly kind: "unmark" }
@@ -66,17 +62,11 @@ export type RowStep =
 export interface MutationAuthor extends Actor {
   readonly n: number;
   readonly wallMs: number;
-  /** The default TTL of the key's bucket. Only the author of a plan needs it. */
-  readonly defaultTtlMs?: number | undefined;
-}
-
-export interface MutationError {
-  readonly code: "WRONG_TYPE" | "NOT_A_NUMBER";
-  readonly detail: string;
 }
 
 /** The path of the `KEY_TTL` dot. No data type uses this prefix. */
 const TTL_PATH = "!";
+const SEARCHED_PATHS_MAX = 8;
 
 /** Runs the steps in order and returns their delta, which is `EMPTY_RECORD` if nothing changes. */
 export function applySteps(
@@ -101,21 +91,23 @@ export function applySteps(
 class DeltaBuilder {
   readonly #record: CausalRecord;
   readonly #author: MutationAuthor;
+  /** The live dots of the paths that a step has used. */
   readonly #parts: Map<string, Dot[]> = new Map();
+  /** Whether `#parts` has all paths. With a few steps, it is cheaper to search the record. */
+  #hasAllParts = false;
   readonly #covered: Set<Dot> = new Set();
   readonly #minted: Set<Dot> = new Set();
-  #time: HybridTime;
+  /** The timestamp of the next value. */
+  #time: HybridTime | undefined = undefined;
   #n: number;
 
   constructor(record: CausalRecord, author: MutationAuthor) {
     this.#record = record;
     this.#author = author;
     this.#n = author.n;
-    this.#time = nextTime(record, author.wallMs);
     const isRecordDead = isDead(record, author.wallMs);
     for (const dot of record.dots) {
       if (isRecordDead || isExpired(dot, author.wallMs)) this.#covered.add(dot);
-      else this.#dotsAt(dot.path).push(dot);
     }
   }
 
@@ -133,8 +125,6 @@ class DeltaBuilder {
         return this.#replace(step);
       case "expire-at":
         return this.#setExpiry(step.untilMs);
-      case "expire-after":
-        return this.#setExpiry(this.#author.wallMs + step.ms);
       case "mark":
         this.#coverMarkers();
         this.#mint(markerPath(step.dataType), MARKER, EMPTY_BYTES);
@@ -161,50 +151,43 @@ class DeltaBuilder {
     if (this.#covered.size === 0 && this.#minted.size === 0) return EMPTY_RECORD;
     const minted = [...this.#minted].sort(compareDots);
     const replaced = contextOf([...this.#covered, ...minted, this.#author]);
-    const isAll = dots.every((dot) => this.#covered.has(dot));
+    const isAll = this.#covered.size >= dots.length && dots.every((dot) => this.#covered.has(dot));
     const resets = resetsForOtherActors(this.#record, [...this.#covered], this.#author);
     return new CausalRecord(isAll ? joinContexts(context, replaced) : replaced, minted, resets);
   }
 
-  #put({ path, value, when }: Extract<MutationStep, { kind: "put" }>): undefined {
-    const exists = this.#dotsAt(path).length > 0;
-    if (when !== "always" && exists !== (when === "if-present")) return;
+  #put({ path, value }: Extract<ViewStep, { kind: "put" }>): undefined {
+    if (path === "") this.#promoteValueTtl();
     this.#cover(path);
-    this.#mint(path, REGISTER, registerPayload(this.#time, value));
-    this.#time = timeAfter(this.#author.wallMs, this.#time);
+    this.#mint(path, REGISTER, registerPayload(this.#nextTime(), value));
   }
 
   /**
    * The value carries its own expiry, like that of a put. A key TTL would also expire concurrent
    * values.
    */
-  #replace({ value, ttlMs }: Extract<MutationStep, { kind: "replace" }>): undefined {
-    const { wallMs } = this.#author;
-    const currentMs = isDead(this.#record, wallMs)
-      ? Infinity
-      : effectiveExpiryOf(this.#record, wallMs);
-    const untilMs = ttlMs === undefined ? currentMs : wallMs + ttlMs;
+  #replace({ value, ttlMs = Infinity }: Extract<ViewStep, { kind: "replace" }>): undefined {
     this.#coverAll();
-    const expires = untilMs !== Infinity;
+    const expires = ttlMs !== Infinity;
     const payload = expires
-      ? expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value)
-      : registerPayload(this.#time, value);
-    const origin = { ...this.#author, n: this.#n };
+      ? expiringPayload(
+          this.#nextTime(),
+          Math.min(this.#author.wallMs + ttlMs, EXPIRY_MS_MAX),
+          value,
+        )
+      : registerPayload(this.#nextTime(), value);
+    const { high, low } = this.#author;
+    const origin = { high, low, n: this.#n };
     this.#mint("", expires ? EXPIRING : REGISTER, distinctPayload(payload, origin));
-    this.#time = timeAfter(wallMs, this.#time);
   }
 
-  #add(step: Extract<MutationStep, { kind: "add" }>): MutationError | undefined {
-    const { path } = step;
+  #add({ path, amount }: Extract<ViewStep, { kind: "add" }>): MutationError | undefined {
     if (path === "") this.#promoteValueTtl();
     const dots = this.#dotsAt(path);
     const parts = new CausalRecord(this.#record.context, dots, this.#record.resets);
-    const exact = exactStep(siblingsOf(parts, this.#author.wallMs, path)[0]?.value, step, dots);
-    if ("code" in exact) return exact;
-    if (exact.kind === "put") return this.#put(exact);
     const last = activeChain(parts, dots, this.#author);
     const chain = last === undefined ? { since: this.#n, sum: 0 } : decodeCount(last);
-    const sum = addDecimals(chain.sum, exact.amount);
+    const sum = addDecimals(chain.sum, amount);
     if (!Number.isFinite(Number(sum))) return incrementError("notFinite");
     if (last !== undefined) this.#coverDot(path, last);
     this.#mint(path, COUNT, encodeCount({ since: chain.since, sum }));
@@ -214,8 +197,7 @@ class DeltaBuilder {
   #setExpiry(untilMs: number): undefined {
     this.#promoteValueTtl();
     this.#cover(TTL_PATH);
-    const exists = [...this.#parts.values()].some((dots) => dots.length > 0);
-    if (untilMs === 0 || !exists) return;
+    if (untilMs === 0) return;
     this.#mint(TTL_PATH, KEY_TTL, ttlPayload(Math.min(untilMs, EXPIRY_MS_MAX)));
   }
 
@@ -242,17 +224,26 @@ class DeltaBuilder {
     this.#dotsAt(path).push(dot);
   }
 
+  #nextTime(): HybridTime {
+    const { wallMs } = this.#author;
+    return (this.#time = this.#time
+      ? timeAfter(wallMs, this.#time)
+      : nextTime(this.#record, wallMs));
+  }
+
   #coverMarkers(): undefined {
-    for (const path of this.#parts.keys()) if (isMarker(path)) this.#cover(path);
+    for (const { kind, path } of this.#record.dots) if (kind === MARKER) this.#cover(path);
   }
 
   #coverAll(): undefined {
+    this.#loadAllParts();
     for (const path of this.#parts.keys()) this.#cover(path);
   }
 
   #cover(path: string): undefined {
-    for (const dot of this.#dotsAt(path)) this.#markCovered(dot);
-    this.#parts.delete(path);
+    const dots = this.#dotsAt(path);
+    for (const dot of dots) this.#markCovered(dot);
+    dots.length = 0;
   }
 
   #coverDot(path: string, dot: Dot): void {
@@ -267,11 +258,22 @@ class DeltaBuilder {
   }
 
   #dotsAt(path: string): Dot[] {
+    if (this.#parts.size > SEARCHED_PATHS_MAX) this.#loadAllParts();
     let dots = this.#parts.get(path);
-    if (dots === undefined) {
-      dots = [];
-      this.#parts.set(path, dots);
-    }
+    if (dots !== undefined) return dots;
+    dots = this.#hasAllParts
+      ? []
+      : this.#record.dots.filter((dot) => dot.path === path && !this.#covered.has(dot));
+    this.#parts.set(path, dots);
     return dots;
+  }
+
+  #loadAllParts(): void {
+    if (this.#hasAllParts) return;
+    this.#hasAllParts = true;
+    const known = new Set(this.#parts.keys());
+    for (const dot of this.#record.dots) {
+      if (!known.has(dot.path) && !this.#covered.has(dot)) this.#dotsAt(dot.path).push(dot);
+    }
   }
 }

@@ -3,24 +3,27 @@ import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import { highestDotOf } from "../causality/context.ts";
-import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../causality/record.ts";
-import { answerQuery, PAGE_PARTS_MAX } from "./answer-query.ts";
+import type { KeySummary, Answer } from "./answer.ts";
 import { applySteps, type MutationAuthor } from "./apply-steps.ts";
-import { Collection, HEADER_ROW, ROW_LIMITS, type RowLimits, SINGLE_ROW } from "./collection.ts";
+import { Collection, ROW_LIMITS, type RowLimits } from "./collection.ts";
 import { type DataType, hasMarker, partPath } from "./data-type.ts";
+import { KeyView } from "./key-view.ts";
 import {
   type CrdtMutation,
   decodeMutation,
   encodeMutation,
   type MutationStep,
 } from "./mutation.ts";
-import { planMutation } from "./plan-mutation.ts";
-import { decodeQuery, encodeQuery, orderedParts, versionTagOf } from "./query.ts";
+import { decodeQuery, encodeQuery } from "./query.ts";
+import { routeChanges, clearChunks, type RowSteps } from "./row-router.ts";
+import { runMutation, type MutationOptions } from "./run-mutation.ts";
+import { PAGE_PARTS_MAX, runQuery } from "./run-query.ts";
 import { encodeScore, scoreOf } from "./score.ts";
 import type { PartRange, Selection } from "./selection.ts";
-import { impliedSummary, type KeySummary, type PartsAnswer } from "./summary.ts";
+import { SINGLE_ROW } from "./single-row.test.ts";
 
+const REMOVAL_ROWS = 32;
 const TINY: RowLimits = { parts: 2, bytes: 1000 };
 const ALL: Selection = { kind: "range", range: { by: "rank", start: 0, stop: -1 } };
 
@@ -35,6 +38,7 @@ class Replica {
   readonly index: Collection;
   wallMs = 1000;
   mostRowsWritten = 0;
+  #mutations = 0;
   readonly #id: number;
 
   constructor(limits: RowLimits, id = 1) {
@@ -43,29 +47,43 @@ class Replica {
   }
 
   mutate(dataType: DataType | undefined, ...steps: readonly MutationStep[]): Response | string {
-    let answer: PartsAnswer | undefined = undefined;
+    let answer: Answer | undefined = undefined;
     let rest: CrdtMutation | undefined = decodeMutation(encodeMutation({ dataType, steps }));
     while (rest !== undefined) {
-      const plan = planMutation(this.index, rest, this.#author(HEADER_ROW));
-      if ("code" in plan) return plan.code;
-      const deltas = new Map<number, CausalRecord>();
-      for (const change of plan.changes) {
-        const delta = applySteps(this.#row(change.row), change.steps, this.#author(change.row));
-        if ("code" in delta) return delta.code;
-        deltas.set(change.row, delta);
-      }
-      this.mostRowsWritten = Math.max(this.mostRowsWritten, deltas.size);
-      this.receive(deltas);
-      answer ??= plan.answer;
-      rest = plan.rest;
+      const view: KeyView = new KeyView(this.index, this.wallMs);
+      const result = runMutation(view, rest, this.#options());
+      if ("code" in result) return result.code;
+      answer ??= result.answer;
+      const isLarge: boolean = view.isCleared && this.index.chunkCount > REMOVAL_ROWS;
+      this.commit(isLarge ? clearChunks(this.index, REMOVAL_ROWS) : routeChanges(view));
+      rest = isLarge ? { dataType: undefined, steps: view.steps } : result.rest;
     }
     return respond(answer!);
   }
 
-  query(select: Selection): Response {
+  /** Runs a mutation on a view, as a script does, and leaves the commit to the caller. */
+  run(view: KeyView, dataType: DataType, steps: readonly MutationStep[]): Response | string {
+    const result = runMutation(view, { dataType, steps }, this.#options());
+    return "code" in result ? result.code : respond(result.answer!);
+  }
+
+  commit(rows: readonly RowSteps[]): void {
+    const deltas = new Map<number, CausalRecord>();
+    for (const { row, steps } of rows) {
+      deltas.set(row, applySteps(this.#row(row), steps, this.#author(row)) as CausalRecord);
+    }
+    this.mostRowsWritten = Math.max(this.mostRowsWritten, deltas.size);
+    this.receive(deltas);
+  }
+
+  query(select: Selection, view = new KeyView(this.index, this.wallMs)): Response {
     const query = decodeQuery(encodeQuery({ dataType: undefined, select }))!;
-    const answer = answerQuery(this.index, query, this.wallMs) as PartsAnswer;
-    return respond(answer, select.kind === "range" ? select.range : undefined);
+    return respond(runQuery(view, query) as Answer);
+  }
+
+  #options(): MutationOptions {
+    const origin = `${this.#id}.${this.#mutations++}`;
+    return { origin, defaultTtlMs: undefined, removalRows: REMOVAL_ROWS };
   }
 
   receive(rows: ReadonlyMap<number, CausalRecord>): void {
@@ -86,10 +104,7 @@ class Replica {
   }
 }
 
-function respond(answer: PartsAnswer, range?: PartRange): Response {
-  const record = decodeRecord(encodeRecord(answer.record))!;
-  const summary = answer.summary ?? impliedSummary(record);
-  const parts = summary.dataType === undefined ? [] : orderedParts(record, summary.dataType, range);
+function respond({ parts, summary }: Answer): Response {
   return { parts: parts.map(([name, value]) => [name, utf8Decode(value)!]), summary };
 }
 
@@ -162,6 +177,49 @@ test("collection: chunks behave like a single row in random concurrent histories
         return [typeof response === "string" ? response : response.summary, replica.query(ALL)];
       });
       assert.deepEqual(chunked, single, `seed ${seed}, turn ${turn}`);
+    }
+  }
+});
+
+test("collection: mutations on one view act like mutations that are committed one by one", () => {
+  for (let seed = 0; seed < 300; seed++) {
+    const random = new Random(seed);
+    const [each, together] = [new Replica(TINY), new Replica(TINY)];
+    const dataTypes = random.pick([["sorted-set"], ["list"], ["sorted-set", "list"]] as const);
+    for (let script = 0; script < 8; script++) {
+      each.wallMs = together.wallMs += 10;
+      const view = new KeyView(together.index, together.wallMs);
+      for (let turn = random.between(1, 12); turn > 0; turn--) {
+        const dataType = random.pick<DataType>(dataTypes);
+        const steps = Array.from({ length: random.between(1, 2) }, (): MutationStep => {
+          const roll = random.integer(100);
+          if (roll < 8) return { kind: "expire-after", ms: random.pick([0, 15, 500]) };
+          if (dataType !== "list") return randomStep(random, dataType);
+          if (roll < 65) return push(random.pick(["first", "last"] as const), `${roll}`);
+          const range = {
+            by: "rank",
+            start: 0,
+            stop: -1,
+            limit: 2,
+            reverse: roll % 2 === 0,
+          } as const;
+          return {
+            kind: "pop",
+            select: { kind: "range", range },
+            ...(roll > 90 && { claimMs: 25 }),
+          };
+        });
+        const where = `seed ${seed}, script ${script}`;
+        assert.deepEqual(
+          together.run(view, dataType, steps),
+          each.mutate(dataType, ...steps),
+          where,
+        );
+        const select = { kind: "range", range: randomRange(random) } as const;
+        assert.deepEqual(together.query(select, view), each.query(select), where);
+      }
+      together.commit(routeChanges(view));
+      assert.deepEqual(together.query(ALL), each.query(ALL), `seed ${seed}, script ${script}`);
     }
   }
 });
@@ -292,8 +350,7 @@ test("collection: large removals take bounded writes and leave no chunks or mark
 test("collection: every change to a chunk changes the version of the whole key", () => {
   const replica = filled(1000);
   const version = (): string => {
-    const whole = answerQuery(replica.index, { dataType: undefined }, replica.wallMs);
-    return versionTagOf((whole as PartsAnswer).record).join(",");
+    return new KeyView(replica.index, replica.wallMs).version.join(",");
   };
   const before = version();
   replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "missing") });

@@ -6,7 +6,7 @@
  * writes can put one path in two rows, whose dots then resolve like siblings in one row.
  *
  * The index holds chunks in their encoded form, which is a fraction of the size of their objects,
- * and decodes one when a request needs it. `answer-query.ts` and `plan-mutation.ts` use the index.
+ * and decodes one when a request needs it. Requests use the index through a `KeyView`.
  */
 import { BTree } from "../../base/b-tree.ts";
 import { counterValueAt } from "../causality/counter.ts";
@@ -23,12 +23,18 @@ import {
   KEY_TTL,
   REGISTER,
 } from "../causality/record.ts";
-import { isExpired, keyExpiryOf, registerValue, siblingsOf } from "../causality/register.ts";
-import { DATA_TYPES, type DataType, dataTypeOfPath, isMarker, partPath } from "./data-type.ts";
-import { isClaim, isClaimed } from "./list-positions.ts";
+import {
+  isExpired,
+  keyExpiryOf,
+  registerValue,
+  siblingsOf,
+  type Sibling,
+} from "../causality/register.ts";
+import { DATA_TYPES, type DataType, dataTypeOfPath, partPath, isPartPath } from "./data-type.ts";
+import { isClaim } from "./list-positions.ts";
 import { PartOrder } from "./part-order.ts";
-import { NO_EXPIRY_CHECK } from "./query.ts";
 import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
+import { NO_EXPIRY_CHECK } from "./stored-parts.ts";
 
 export const HEADER_ROW = 0;
 
@@ -41,9 +47,6 @@ export interface RowLimits {
 }
 
 export const ROW_LIMITS: RowLimits = { parts: 32, bytes: 16 * 1024 };
-/** Keeps all parts in the header. */
-export const SINGLE_ROW: RowLimits = { parts: Infinity, bytes: Infinity };
-
 export interface RowUsage {
   readonly id: number;
   readonly parts: number;
@@ -79,18 +82,19 @@ export class Collection {
   /** The `scoreKey` of each member of a sorted set. A lone header gets it on first use. */
   #scores: BTree<undefined> | undefined = undefined;
   /** The paths of list elements with a claim, whether or not it has expired. */
-  readonly #claims = new Set<string>();
+  readonly claims: Set<string> = new Set();
+  /** The number of visible parts of each type. */
+  readonly #counts = { text: 0, hash: 0, set: 0, "sorted-set": 0, list: 0, stream: 0 };
   #chunkParts = 0;
-  #largestRowBytes = 0;
   #memoryBytes = 0;
 
   constructor(limits: RowLimits = ROW_LIMITS) {
     this.limits = limits;
   }
 
-  /** Returns the index of a key that is and stays one row. */
-  static of(record: CausalRecord): Collection {
-    const collection = new Collection(SINGLE_ROW);
+  /** Returns the index of a key that has no chunks. */
+  static of(record: CausalRecord, limits: RowLimits = ROW_LIMITS): Collection {
+    const collection = new Collection(limits);
     collection.setRow(HEADER_ROW, record);
     return collection;
   }
@@ -109,9 +113,13 @@ export class Collection {
     return this.#chunkParts;
   }
 
-  /** The size of the largest row that the index has ever had. */
-  get largestRowBytes(): number {
-    return this.#largestRowBytes;
+  /** The number of visible parts of all collection types. */
+  get partCount(): number {
+    return this.#paths.size;
+  }
+
+  countOf(dataType: DataType): number {
+    return this.#counts[dataType];
   }
 
   get memoryBytes(): number {
@@ -132,9 +140,8 @@ export class Collection {
     });
     if (id === HEADER_ROW) {
       row.record = record;
-      row.bytes = this.limits === SINGLE_ROW ? 0 : recordBytes(record);
+      row.bytes = encoded?.length ?? recordBytes(record);
     } else this.#storeChunk(row, record, encoded);
-    this.#largestRowBytes = Math.max(this.#largestRowBytes, row.bytes);
     for (const [path, dots] of others) this.#index(path, row, record, dots);
     if (id === HEADER_ROW) return;
     this.#chunkParts += row.parts - partsBefore;
@@ -151,13 +158,7 @@ export class Collection {
   dataType(wallMs: number): DataType | undefined {
     if (this.isExpired(wallMs)) return undefined;
     if (this.header.dots.some((dot) => dot.path === "" && !isExpired(dot, wallMs))) return "text";
-    return DATA_TYPES.find((each) => each !== "text" && this.storedOrder(each).size > 0);
-  }
-
-  size(wallMs: number): number {
-    const dataType = this.dataType(wallMs);
-    if (dataType === undefined) return 0;
-    return dataType === "text" ? 1 : this.nameOrder(dataType, wallMs).size;
+    return DATA_TYPES.find((each) => this.#counts[each] > 0);
   }
 
   /** Returns the ids of the rows that have a part, ascending. */
@@ -173,44 +174,41 @@ export class Collection {
 
   /** Returns the visible value of a part. */
   value(path: string): Uint8Array | undefined {
-    return valueAt(this.parts([path]), path);
+    const rows = this.#paths.get(path);
+    if (rows === undefined) return undefined;
+    if (typeof rows === "number") {
+      const dot = onlyDotAt(this.record(rows), path);
+      if (dot?.kind === REGISTER) return registerValue(dot);
+    }
+    return valueAt(this.#part(path), path);
   }
 
-  /** Returns one record with the dots of these parts from all rows, plus `extra`. */
-  parts(paths: Iterable<string>, extra: readonly Dot[] = []): CausalRecord {
-    const byRow = new Map<number, Set<string>>();
-    for (const path of paths) {
-      for (const id of this.rowsOf(path)) byRow.set(id, (byRow.get(id) ?? new Set()).add(path));
-    }
-    const dots = [...extra];
-    const resets: CounterReset[] = [];
-    for (const [id, wanted] of byRow) {
-      const record = this.record(id);
-      for (const dot of record.dots) if (wanted.has(dot.path)) dots.push(dot);
-      for (const reset of record.resets) if (wanted.has(reset.path)) resets.push(reset);
-    }
-    const context = contextOf([...dots, ...resets]);
-    return new CausalRecord(context, dots.sort(compareDots), resets.sort(compareResets));
+  /** Returns the concurrent values of a part, newest first. */
+  siblings(path: string): readonly Sibling[] {
+    return siblingsOf(this.#part(path), NO_EXPIRY_CHECK, path);
   }
 
-  /** Returns the parts of a type by name, without the list elements that are claimed. */
-  nameOrder(dataType: DataType, wallMs: number): PartOrder {
-    if (dataType !== "list" || this.#claims.size === 0) return this.storedOrder(dataType);
-    const skipped = [...this.#claims]
-      .filter((path) => isClaimed(path, wallMs))
-      .map((path) => this.#paths.rank(path))
-      .sort((left, right) => left - right);
-    return new PartOrder(this.#paths, this.#ranksOf(dataType), 0, skipped);
+  /** Whether a part has more than one dot, which is rare. */
+  hasSiblings(path: string): boolean {
+    const rows = this.#paths.get(path);
+    return typeof rows === "number" ? !onlyDotAt(this.record(rows), path) : rows !== undefined;
+  }
+
+  /** Whether the value at this path, which may be that of a text, sums concurrent increments. */
+  isMergedCounter(path: string): boolean {
+    const { dots } = path === "" ? this.header : this.#part(path);
+    return dots.filter((dot) => dot.kind === COUNT && dot.path === path).length > 1;
   }
 
   /** Returns all parts of a type by name. */
-  storedOrder(dataType: DataType): PartOrder {
-    return new PartOrder(this.#paths, this.#ranksOf(dataType));
+  nameOrder(dataType: DataType): PartOrder {
+    const start = this.#paths.rank(partPath(dataType, ""));
+    return new PartOrder(this.#paths, start, start + this.#counts[dataType]);
   }
 
   scoreOrder(): PartOrder {
     const scores = this.#scoreTree();
-    return new PartOrder(scores, [0, scores.size], SCORE_KEY_BYTES);
+    return new PartOrder(scores, 0, scores.size, SCORE_KEY_BYTES);
   }
 
   /** Yields the chunks whose id is at least `from`, ascending. */
@@ -245,6 +243,19 @@ export class Collection {
       else to = middle;
     }
     return after + 1 + from - first;
+  }
+
+  /** Returns one record with the dots of a part from all rows. */
+  #part(path: string): CausalRecord {
+    const dots: Dot[] = [];
+    const resets: CounterReset[] = [];
+    for (const id of this.rowsOf(path)) {
+      const record = this.record(id);
+      for (const dot of record.dots) if (dot.path === path) dots.push(dot);
+      for (const reset of record.resets) if (reset.path === path) resets.push(reset);
+    }
+    const context = contextOf([...dots, ...resets]);
+    return new CausalRecord(context, dots.sort(compareDots), resets.sort(compareResets));
   }
 
   #row(id: number): Row | undefined {
@@ -292,7 +303,8 @@ export class Collection {
 
   #onPathAdded(path: string): void {
     this.#memoryBytes += entryBytes(path);
-    if (isClaim(path) && dataTypeOfPath(path) === "list") this.#claims.add(path);
+    this.#counts[dataTypeOfPath(path)!]++;
+    if (isClaim(path) && dataTypeOfPath(path) === "list") this.claims.add(path);
   }
 
   /** Removes a row's copy of a part, and the part's score, before the row changes. */
@@ -317,8 +329,10 @@ export class Collection {
       rows.push(row.id);
     }
     if (rows.length === 0) {
-      if (this.#paths.delete(path)) this.#memoryBytes -= entryBytes(path);
-      this.#claims.delete(path);
+      if (!this.#paths.delete(path)) return;
+      this.#memoryBytes -= entryBytes(path);
+      this.#counts[dataTypeOfPath(path)!]--;
+      this.claims.delete(path);
       return;
     }
     const location = rows.length === 1 ? rows[0]! : rows.sort((left, right) => left - right);
@@ -346,13 +360,6 @@ export class Collection {
     }
     return this.#scores;
   }
-
-  #ranksOf(dataType: DataType): [start: number, end: number] {
-    if (dataType === "text") return [0, 0];
-    const prefix = partPath(dataType, "");
-    const next = String.fromCharCode(prefix.charCodeAt(0) + 1);
-    return [this.#paths.rank(prefix), this.#paths.rank(next)];
-  }
 }
 
 const SCORED_PREFIX = partPath("sorted-set", "");
@@ -366,6 +373,16 @@ function entryBytes(path: string): number {
   return path.length + ENTRY_OVERHEAD_BYTES;
 }
 
+function onlyDotAt({ dots }: CausalRecord, path: string): Dot | undefined {
+  let found: Dot | undefined;
+  for (let i = 0; i < dots.length; i++) {
+    if (dots[i]!.path !== path) continue;
+    if (found !== undefined) return undefined;
+    found = dots[i];
+  }
+  return found;
+}
+
 /** Only a text can expire on its own, so the time does not matter. */
 function valueAt(part: CausalRecord, path: string): Uint8Array | undefined {
   return siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
@@ -373,7 +390,7 @@ function valueAt(part: CausalRecord, path: string): Uint8Array | undefined {
 
 /** Returns true for the dots of fields, members and elements. */
 export function isCollectionPart({ kind, path }: Dot): boolean {
-  return kind !== KEY_TTL && path !== "" && !isMarker(path);
+  return kind !== KEY_TTL && path !== "" && isPartPath(path);
 }
 
 /** Returns the paths whose value may differ between two copies of a row, with their new dots. */

@@ -3,9 +3,15 @@
  * the exact difference in the counter. One client therefore gets the results of that arithmetic,
  * and concurrent increments add up without further rounding, in any order.
  */
-import { addDecimals, addExtended, type Decimal, parseDecimal } from "../../base/decimal.ts";
+import {
+  addDecimals,
+  addExtended,
+  type Decimal,
+  parseDecimal,
+  decimalText,
+} from "../../base/decimal.ts";
 import { decodeBinaryString } from "../../base/bytes.ts";
-import { COUNT, type Dot } from "../causality/record.ts";
+import { utf8Encode } from "../../base/utf8.ts";
 import type { MutationStep } from "./mutation.ts";
 import { encodeScore, parseInfinity } from "./score.ts";
 
@@ -55,22 +61,28 @@ export function incremented(
   return arithmetic === "extended" ? addExtended(before, amount) : addDecimals(before, amount);
 }
 
-/** Returns the step that adds the exact difference, or that stores a score outside a counter. */
-export function exactStep(
+/** The new value of a counter, and the exact difference. A score outside a counter has none. */
+interface Increment {
+  readonly value: Uint8Array;
+  readonly amount: Decimal | undefined;
+}
+
+export function increment(
   text: Uint8Array | undefined,
   step: AddStep,
-  dots: readonly Dot[],
-): AddStep | Extract<MutationStep, { kind: "put" }> | IncrementError {
-  const counts = dots.filter((dot) => dot.kind === COUNT && dot.path === step.path);
-  const after = incremented(text, step, counts.length > 1);
+  isMerged: boolean,
+): Increment | IncrementError {
+  const after = incremented(text, step, isMerged);
   if (typeof after === "object") return after;
-  const { path, arithmetic } = step;
-  if (arithmetic === "integer" || arithmetic === "exact") return { ...step, arithmetic: "exact" };
+  const { arithmetic } = step;
+  if (arithmetic === "integer" || arithmetic === "exact") {
+    return { value: utf8Encode(decimalText(after)), amount: step.amount };
+  }
   const before = text === undefined ? 0 : parseDecimal(text);
   if (before === undefined || !Number.isFinite(Number(after))) {
-    return { kind: "put", path, value: encodeScore(Number(after)), when: "always" };
+    return { value: encodeScore(Number(after)), amount: undefined };
   }
-  return { kind: "add", path, amount: addDecimals(after, before, -1), arithmetic: "exact" };
+  return { value: utf8Encode(decimalText(after)), amount: addDecimals(after, before, -1) };
 }
 
 export function incrementError(problem: keyof typeof INCREMENT_PROBLEMS): IncrementError {

@@ -1,19 +1,59 @@
 /**
- * The version of a whole key, which changes with every write except a renewal.
+ * The version of a whole key.
  *
- * A renewal adds members that exist already. It must create dots, because they let the add win over
- * a concurrent removal. One of those dots therefore carries the previous version, together with 32
- * bits of the new digest. The carried version is valid until the digest changes.
+ *     digest of the live dots u64 │ digest of the history u64
+ *
+ * `WATCH` compares the history, because it must notice a member that was added and removed again. A
+ * conditional write compares only the live dots, so that tombstone GC does not count as a change.
+ *
+ * A renewal adds members that exist already, and keeps the history part. It must create dots,
+ * because they let the add win over a concurrent removal. One of those dots therefore carries the
+ * previous version, together with 32 bits of the new digest. The carried version is valid until the
+ * digest changes.
  */
-import { ByteReader } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, bytesEqual } from "../../base/bytes.ts";
 import { contextOf } from "../causality/context.ts";
 import { TIME_ZERO } from "../causality/hybrid-time.ts";
 import { digestOf, encodeRecord, type RecordDigest } from "../causality/record-codec.ts";
 import { CausalRecord, MARKER } from "../causality/record.ts";
-import { distinctPayload, originOf, registerPayload } from "../causality/register.ts";
+import { distinctPayload, originOf, registerPayload, isDead } from "../causality/register.ts";
+import { liveRecord } from "./stored-parts.ts";
 
-/** `record` is the header of the key, or the answer to a query of the whole key. */
-export function keyVersionOf(record: CausalRecord): RecordDigest {
+const DIGEST_BYTES = 8;
+
+/**
+ * Returns the version of a key with this header, after `changeCount` changes that the header does
+ * not have yet. `exists` is the state after those.
+ */
+export function keyVersionOf(
+  header: CausalRecord,
+  wallMs: number,
+  changeCount = 0,
+  exists: boolean = !isDead(header, wallMs),
+): Uint8Array {
+  const live = liveRecord(header, wallMs);
+  const dots = exists ? live.dots : [];
+  const state = digestOf(encodeRecord(new CausalRecord(contextOf(dots), [])));
+  const history = versionOf(live);
+  const writer = new ByteWriter(2 * DIGEST_BYTES);
+  writer.u32(state.high);
+  writer.u32(state.low + (exists ? changeCount : 0));
+  writer.u32(history.high);
+  writer.u32(history.low + changeCount);
+  return writer.finishExact();
+}
+
+/** Returns a copy of the part of a version that changes with every write except a renewal. */
+export function historyOf(version: Uint8Array): Uint8Array {
+  return Uint8Array.from(version.subarray(DIGEST_BYTES));
+}
+
+/** Whether two versions of a key have the same live dots. */
+export function hasSameDots(one: Uint8Array, other: Uint8Array): boolean {
+  return bytesEqual(one.slice(0, DIGEST_BYTES), other.slice(0, DIGEST_BYTES));
+}
+
+function versionOf(record: CausalRecord): RecordDigest {
   const digest = keyDigestOf(record);
   for (const dot of record.dots) {
     const origin = dot.path === "" ? undefined : originOf(dot);
@@ -29,7 +69,7 @@ export function keyVersionOf(record: CausalRecord): RecordDigest {
 export function keepingVersion(header: CausalRecord, delta: CausalRecord): CausalRecord {
   const [dot, ...others] = delta.dots;
   if (dot === undefined) return delta;
-  const origin = { ...keyVersionOf(header), n: keyDigestOf(header.join(delta)).low >>> 0 };
+  const origin = { ...versionOf(header), n: keyDigestOf(header.join(delta)).low >>> 0 };
   const plain = dot.kind === MARKER ? registerPayload(TIME_ZERO, dot.payload) : dot.payload;
   const dots = [{ ...dot, payload: distinctPayload(plain, origin) }, ...others];
   return new CausalRecord(delta.context, dots, delta.resets);

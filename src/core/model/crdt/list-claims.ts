@@ -5,10 +5,10 @@
  *     claim ─▶ hand the elements over ─▶ release
  *       └────▶ a node dies ─▶ the claim expires, and the elements reappear in their places
  */
+import type { KeySummary } from "./answer.ts";
 import { partPath } from "./data-type.ts";
 import { claimed } from "./list-positions.ts";
 import type { MutationStep } from "./mutation.ts";
-import type { KeySummary } from "./summary.ts";
 
 export const CLAIM_MS = 10_000;
 

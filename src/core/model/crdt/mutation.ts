@@ -13,7 +13,7 @@
  *     4 expire-at          until varint                     sets the key TTL; 0 clears it
  *     5 expire-after       ms varint                        sets it from the coordinator's clock
  *     6 require            when u8                          stops unless the key meets `when`
- *     7 require-unchanged  version tag                      stops if the named parts have changed
+ *     7 require-unchanged  version                          stops if the key has another version
  *     8 replace            ttl varint │ value               replaces the key with a plain value
  *     9 push               last u8 │ value                  adds an element at an end of a list
  *    10 pop                claim varint │ selection         removes and returns the selected parts
@@ -74,8 +74,7 @@ export type MutationStep =
   | { readonly kind: "expire-at"; readonly untilMs: number }
   | { readonly kind: "expire-after"; readonly ms: number }
   | { readonly kind: "require"; readonly when: MutationCondition }
-  /** `versionTag` is the `versionTagOf` the parts that the steps name. */
-  | { readonly kind: "require-unchanged"; readonly versionTag: Uint8Array }
+  | { readonly kind: "require-unchanged"; readonly version: Uint8Array }
   /** A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
   | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined }
   | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: Uint8Array }
@@ -140,16 +139,6 @@ const PART_STEPS: ReadonlySet<MutationStep["kind"]> = new Set([
   "push",
 ] as const);
 
-/** Returns the paths that the steps name, or undefined if any step applies to the whole key. */
-export function pathsOf(steps: readonly MutationStep[]): readonly string[] | undefined {
-  const paths: string[] = [];
-  for (const step of steps) {
-    if ("path" in step) paths.push(step.path);
-    else if (step.kind !== "require-unchanged") return undefined;
-  }
-  return paths;
-}
-
 export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   const writer = new ByteWriter();
   writeDataType(writer, dataType);
@@ -168,7 +157,7 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
     else if (step.kind === "expire-at") writer.varint(step.untilMs);
     else if (step.kind === "expire-after") writer.varint(step.ms);
     else if (step.kind === "require") writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
-    else if (step.kind === "require-unchanged") writer.blob(step.versionTag);
+    else if (step.kind === "require-unchanged") writer.blob(step.version);
     else if (step.kind === "replace") {
       const { ttlMs } = step;
       writer.varint(ttlMs === undefined ? 0 : ttlMs === Infinity ? 1 : 1 + ttlMs);
@@ -209,13 +198,11 @@ export function decodeMutation(
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   if (count > stepsMax) return undefined;
   const steps: MutationStep[] = [];
-  let [costlySteps, versionChecks] = [0, 0];
+  let costlySteps = 0;
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);
     if (step === undefined || reader.failed) return undefined;
     if (!PART_STEPS.has(step.kind) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
-    // Each of these reads all parts that the mutation names.
-    if (step.kind === "require-unchanged" && ++versionChecks > 1) return undefined;
     steps.push(step);
   }
   if (count - costlySteps > NAMED_PARTS_MAX) return undefined;
@@ -252,7 +239,7 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       return when === undefined ? undefined : { kind: "require", when };
     }
     case "require-unchanged":
-      return { kind: "require-unchanged", versionTag: reader.blob() };
+      return { kind: "require-unchanged", version: reader.blob() };
     case "replace": {
       const ttl = reader.varint();
       const ttlMs = ttl === 0 ? undefined : ttl === 1 ? Infinity : ttl - 1;

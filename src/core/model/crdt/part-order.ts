@@ -1,56 +1,88 @@
-/** The parts of one data type in name or score order, addressed by rank. */
-import type { BTree } from "../../base/b-tree.ts";
+/**
+ * The parts of one data type in name or score order, addressed by rank. The order reads a range of
+ * an index's tree, and keeps its own additions and deletions apart, so that the tree never changes.
+ */
+import { BTree } from "../../base/b-tree.ts";
 
 export class PartOrder {
-  readonly size: number;
   readonly #tree: BTree<unknown>;
-  /** The number of bytes that precede the path in a key of the tree. */
-  readonly #pathAt: number;
-  /** The tree's rank of the first key of this order. */
+  /** The tree's rank of the first key of this order, and of the first key beyond it. */
   readonly #start: number;
   readonly #end: number;
-  /** The tree's ranks of the keys that this order skips, ascending. */
-  readonly #skipped: readonly number[];
+  /** The number of bytes that precede the path in a key of the tree. */
+  readonly #pathAt: number;
+  /** The keys of the tree that are deleted, and the keys that the tree lacks. */
+  #edits: { readonly deleted: BTree<undefined>; readonly added: BTree<undefined> } | undefined;
 
-  constructor(
-    tree: BTree<unknown>,
-    [start, end]: readonly [start: number, end: number],
-    pathAt = 0,
-    skipped: readonly number[] = [],
-  ) {
+  constructor(tree: BTree<unknown>, start: number, end: number, pathAt = 0) {
     this.#tree = tree;
     this.#start = start;
     this.#end = end;
     this.#pathAt = pathAt;
-    this.#skipped = skipped;
-    this.size = end - start - skipped.length;
+  }
+
+  get size(): number {
+    const edits = this.#edits;
+    return this.#end - this.#start + (edits ? edits.added.size - edits.deleted.size : 0);
+  }
+
+  /** Adds a key that the order does not have. */
+  add(key: string): void {
+    const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
+    if (!deleted.delete(key)) added.set(key, undefined);
+  }
+
+  /** Deletes a key that the order has. */
+  delete(key: string): void {
+    const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
+    if (!added.delete(key)) deleted.set(key, undefined);
   }
 
   /** Returns the number of parts whose key is below `key`. */
   rank(key: string): number {
-    const rank = Math.min(Math.max(this.#tree.rank(key), this.#start), this.#end);
-    return rank - this.#start - this.#skipped.filter((each) => each < rank).length;
+    const edits = this.#edits;
+    return this.#storedRank(key) + (edits ? edits.added.rank(key) - edits.deleted.rank(key) : 0);
   }
 
   pathAt(rank: number): string {
-    return this.#tree.at(this.#treeRank(rank))![0].slice(this.#pathAt);
+    return this.#keyAt(rank).slice(this.#pathAt);
   }
 
-  /** Yields the paths with `from <= rank < to`. */
+  /** Yields the paths with `from <= rank < to`. The order must not change meanwhile. */
   *paths(from: number, to: number, isReverse = false): Generator<string> {
-    if (from >= to) return;
-    const [start, end] = [this.#treeRank(from), this.#treeRank(to - 1) + 1];
-    let rank = isReverse ? end - 1 : start;
-    const skipped = this.#skipped.length === 0 ? undefined : new Set(this.#skipped);
-    for (const [key] of this.#tree.slice(start, end, isReverse)) {
-      if (skipped?.has(rank) !== true) yield key.slice(this.#pathAt);
-      rank += isReverse ? -1 : 1;
+    if (this.#edits !== undefined) {
+      for (let i = 0; i < to - from; i++) yield this.pathAt(isReverse ? to - 1 - i : from + i);
+      return;
+    }
+    for (const [key] of this.#tree.slice(this.#start + from, this.#start + to, isReverse)) {
+      yield key.slice(this.#pathAt);
     }
   }
 
-  #treeRank(rank: number): number {
-    let at = this.#start + rank;
-    for (const each of this.#skipped) if (each <= at) at++;
-    return at;
+  #storedRank(key: string): number {
+    return Math.min(Math.max(this.#tree.rank(key), this.#start), this.#end) - this.#start;
   }
+
+  #keyAt(rank: number): string {
+    if (this.#edits === undefined) return this.#tree.at(this.#start + rank)![0];
+    const { deleted, added } = this.#edits;
+    const addedBefore = countWhile(added, (key) => this.rank(key) < rank);
+    const next = added.at(addedBefore)?.[0];
+    if (next !== undefined && this.rank(next) === rank) return next;
+    const keptBefore = rank - addedBefore;
+    const skipped = countWhile(deleted, (key, at) => this.#storedRank(key) - at <= keptBefore);
+    return this.#tree.at(this.#start + keptBefore + skipped)![0];
+  }
+}
+
+/** Returns the number of leading keys that meet a condition, which no later key may meet. */
+function countWhile(tree: BTree<unknown>, isMet: (key: string, rank: number) => boolean): number {
+  let from = 0;
+  let to = tree.size;
+  while (from < to) {
+    const middle = (from + to) >>> 1;
+    if (isMet(tree.at(middle)![0], middle)) from = middle + 1;
+    else to = middle;
+  }
+  return from;
 }

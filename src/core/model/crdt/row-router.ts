@@ -1,121 +1,127 @@
 /**
- * Assigns the steps of one mutation to rows. A new part goes to a row with room, an existing part
- * is changed in its row, and a removal goes to every row that has the part.
+ * Assigns the changes of a view to rows. A new part goes to a row with room, an existing part is
+ * changed in its row, and a removal goes to every row that has the part. `applySteps` then computes
+ * the delta of each row.
  */
-import {
-  applySteps,
-  type MutationAuthor,
-  type MutationError,
-  type RowStep,
-} from "./apply-steps.ts";
-import { type Collection, HEADER_ROW, type RowUsage } from "./collection.ts";
-import { type DataType, dataTypeOfPath, isMarker } from "./data-type.ts";
-import { exactStep } from "./increment.ts";
+import type { RowStep } from "./apply-steps.ts";
+import { type Collection, type RowUsage, HEADER_ROW } from "./collection.ts";
+import { type DataType, DATA_TYPES, dataTypeOfPath, hasMarker } from "./data-type.ts";
+import type { KeyView, ViewStep } from "./key-view.ts";
 
 export interface RowSteps {
   readonly row: number;
   readonly steps: readonly RowStep[];
 }
 
-type PartStep = Extract<RowStep, { path: string }>;
+type PartStep = Extract<ViewStep, { path: string }>;
 type Filling = { -readonly [Field in keyof RowUsage]: RowUsage[Field] };
 
 /** An estimate of the encoded size of a part, besides its path and value. */
 const PART_OVERHEAD_BYTES = 16;
+const CLEAR: readonly RowStep[] = [{ kind: "clear" }];
 
-export class RowRouter {
+/** Returns the steps of each row that the view has changed, with the header last. */
+export function routeChanges(view: KeyView): readonly RowSteps[] {
+  if (view.steps.length === 0) return [];
+  const router = new RowRouter(view);
+  for (const step of view.steps) router.add(step);
+  return router.finish();
+}
+
+/** Returns the steps that empty the first chunks. */
+export function clearChunks(collection: Collection, rowsMax: number): RowSteps[] {
+  const changes: RowSteps[] = [];
+  for (const { id } of collection.chunksFrom(0)) {
+    if (changes.push({ row: id, steps: CLEAR }) === rowsMax) break;
+  }
+  return changes;
+}
+
+/** Returns the steps that leave a marker exactly if a chunk has parts. */
+export function reconcileMarker(collection: Collection, rowsMax: number): readonly RowSteps[] {
+  const isMarked = hasMarker(collection.header);
+  if (collection.chunkParts === 0) {
+    // Such chunks have only counter dots that a reset hides.
+    const changes = clearChunks(collection, rowsMax);
+    return isMarked ? [...changes, { row: HEADER_ROW, steps: [{ kind: "unmark" }] }] : changes;
+  }
+  const dataType = DATA_TYPES.find((each) => collection.countOf(each) > 0)!;
+  return isMarked ? [] : [{ row: HEADER_ROW, steps: [{ kind: "mark", dataType }] }];
+}
+
+class RowRouter {
+  readonly #view: KeyView;
   readonly #collection: Collection;
-  readonly #author: MutationAuthor;
   readonly #headerSteps: RowStep[] = [];
   readonly #chunkSteps = new Map<number, RowStep[]>();
   /** The rows of the paths that earlier steps have changed. */
   readonly #changed = new Map<string, readonly number[]>();
-  /** True if none of the stored parts count any longer. The key then has no chunks. */
-  #isCleared = false;
   #isChunked: boolean;
   #chunkParts: number;
   /** The row that receives new parts. */
   #filling: Filling | undefined = undefined;
   #openChunks: Iterator<RowUsage, undefined> | undefined = undefined;
   #lastNewId = HEADER_ROW;
-  /** The type of the last part that went to a chunk. */
-  #chunkType: DataType | undefined = undefined;
 
-  constructor(collection: Collection, author: MutationAuthor, isChunked: boolean) {
-    this.#collection = collection;
-    this.#author = author;
-    this.#isChunked = isChunked;
-    this.#chunkParts = collection.chunkParts;
+  constructor(view: KeyView) {
+    const { stored, isCleared } = view;
+    this.#view = view;
+    this.#collection = stored;
+    this.#isChunked = !isCleared && view.isChunked;
+    this.#chunkParts = isCleared ? 0 : stored.chunkParts;
   }
 
-  add(step: RowStep): MutationError | undefined {
-    if (step.kind === "clear" || step.kind === "replace") {
-      this.#isCleared = true;
-      this.#isChunked = false;
-      this.#filling = undefined;
-      this.#changed.clear();
-      this.#chunkSteps.clear();
-      this.#chunkParts = 0;
-    }
-    if ("path" in step && step.path !== "" && !isMarker(step.path)) return this.#addPartStep(step);
-    this.#headerSteps.push(step);
-    return undefined;
+  add(step: ViewStep): void {
+    if ("path" in step && step.path !== "") this.#addPartStep(step);
+    else this.#headerSteps.push(step);
   }
 
   /**
-   * Returns the steps of each row, with the header last. A write to a key with chunks renews the
-   * marker, or removes it together with the last part of the chunks.
+   * A write to a key with chunks renews the marker, or removes it with the last part of a chunk.
    */
-  finish(dataType: DataType | undefined): readonly RowSteps[] {
-    const rows = [...this.#chunkSteps].map(([row, steps]) => ({ row, steps }));
+  finish(): readonly RowSteps[] {
+    const view = this.#view;
+    const rows = view.isCleared ? clearChunks(this.#collection, Infinity) : [];
+    for (const [row, steps] of this.#chunkSteps) rows.push({ row, steps });
     const steps = this.#headerSteps;
-    const markedType = this.#chunkType ?? dataType;
-    if (this.#isChunked && markedType !== undefined && markedType !== "text") {
-      // The marker precedes the TTL steps, which have no effect on an empty header.
-      const at = steps.findLastIndex(({ kind }) => kind === "clear" || kind === "replace") + 1;
-      if (this.#chunkParts === 0 && rows.length > 0) steps.push({ kind: "unmark" });
-      else if (rows.length + steps.length > 0) {
-        steps.splice(at, 0, { kind: "mark", dataType: markedType });
-      }
+    if (this.#isChunked) {
+      // A key that has just expired still needs its marker, so that its chunks are cleared.
+      const dataType = view.dataType ?? this.#collection.dataType(view.wallMs) ?? this.#newType();
+      const isEmptied =
+        this.#chunkParts === 0 && (this.#chunkSteps.size > 0 || dataType === "text");
+      if (isEmptied) steps.push({ kind: "unmark" });
+      else if (dataType !== undefined && dataType !== "text")
+        steps.push({ kind: "mark", dataType });
     }
-    return [...rows, { row: HEADER_ROW, steps }];
+    if (view.changeCount === 0 && view.steps.at(-1)!.kind === "put") {
+      steps.push({ kind: "keep-version" });
+    }
+    if (steps.length > 0) rows.push({ row: HEADER_ROW, steps });
+    return rows;
   }
 
-  #addPartStep(step: PartStep): MutationError | undefined {
+  /** Returns the type of a key that the changes have both created and expired. */
+  #newType(): DataType | undefined {
+    const last = this.#view.steps.findLast((step): step is PartStep => "path" in step);
+    return last && dataTypeOfPath(last.path);
+  }
+
+  #addPartStep(step: PartStep): void {
     const { path } = step;
-    const rows = this.#changed.get(path) ?? (this.#isCleared ? [] : this.#collection.rowsOf(path));
+    const rows =
+      this.#changed.get(path) ?? (this.#view.isCleared ? [] : this.#collection.rowsOf(path));
     if (step.kind === "remove") {
       for (const row of rows) this.#remove(row, path);
-      // The header may have dots that a counter reset hides.
-      if (rows.length === 0 && !this.#isChunked) this.#headerSteps.push(step);
       this.#changed.set(path, []);
-      return undefined;
+      return;
     }
-    const isPut = step.kind === "put";
-    if (isPut && step.when === (rows.length === 0 ? "if-present" : "if-absent")) return undefined;
-    if (!isPut && rows.length > 1) return this.#addToSeveral(step, rows);
     // The highest row keeps the part, so that a scan by row cannot miss it.
-    const row = rows.at(-1) ?? this.#allocate(path, isPut ? step.value.length : 0);
+    const row = rows.at(-1) ?? this.#allocate(path, step.kind === "put" ? step.value.length : 0);
+    this.#stepsOf(row).push(step);
+    // A counter is the sum over all of its rows.
+    if (step.kind === "add" && rows.length > 1) return;
     for (const other of rows) if (other !== row) this.#remove(other, path);
-    this.#stepsOf(row).push(isPut && step.when !== "always" ? { ...step, when: "always" } : step);
     this.#changed.set(path, [row]);
-    return undefined;
-  }
-
-  /** Checks an increment against the sum of all rows, and adds it to a row that accepts it. */
-  #addToSeveral(
-    step: Extract<RowStep, { kind: "add" }>,
-    rows: readonly number[],
-  ): MutationError | undefined {
-    const dots = rows.flatMap((id) => this.#collection.record(id).dots);
-    const exact = exactStep(this.#collection.value(step.path), step, dots);
-    if ("code" in exact) return exact;
-    if (exact.kind === "put") return this.#addPartStep(exact);
-    const row = rows.findLast((id) => {
-      return !("code" in applySteps(this.#collection.record(id), [exact], this.#author));
-    });
-    this.#stepsOf(row ?? rows[0]!).push(exact);
-    return undefined;
   }
 
   #remove(row: number, path: string): void {
@@ -133,9 +139,10 @@ export class RowRouter {
   /** Returns the row for a new part. */
   #allocate(path: string, valueBytes: number): number {
     const { limits } = this.#collection;
+    const { isCleared } = this.#view;
     const bytes = path.length + valueBytes + PART_OVERHEAD_BYTES;
     if (!this.#isChunked) {
-      const stored = this.#isCleared ? emptyRow(HEADER_ROW) : this.#collection.usage(HEADER_ROW);
+      const stored = isCleared ? emptyRow(HEADER_ROW) : this.#collection.usage(HEADER_ROW);
       const header = (this.#filling ??= usageOf(stored));
       const fits = header.parts < limits.parts && header.bytes + bytes <= limits.bytes;
       if (fits || header.parts === 0) return fill(header, bytes);
@@ -143,11 +150,10 @@ export class RowRouter {
       this.#filling = undefined;
     }
     this.#chunkParts++;
-    this.#chunkType = dataTypeOfPath(path);
     if (bytes > limits.bytes / 2) return this.#newChunk().id;
     if (this.#filling === undefined || !this.#collection.hasRoom(this.#filling)) {
-      this.#openChunks ??= this.#collection.openChunks();
-      this.#filling = usageOf(this.#openChunks.next().value ?? this.#newChunk());
+      const open = isCleared ? undefined : (this.#openChunks ??= this.#collection.openChunks());
+      this.#filling = usageOf(open?.next().value ?? this.#newChunk());
     }
     return fill(this.#filling, bytes);
   }

@@ -6,6 +6,7 @@
  *     2 rank      name
  *     3 page      cursor varint │ count varint
  *     4 sample    count varint │ seed varint
+ *     5 record
  *
  *     limit       0 is unlimited · 1 + n is at most n parts
  *     bounds      by 0, rank    start f64 │ stop f64
@@ -55,10 +56,15 @@ export type Selection =
    */
   | { readonly kind: "page"; readonly cursor: number; readonly count: number }
   /** Selects up to `count` distinct parts at random. */
-  | { readonly kind: "sample"; readonly count: number; readonly seed: number };
+  | { readonly kind: "sample"; readonly count: number; readonly seed: number }
+  /**
+   * Selects no part, but the live record of the key's own row, encoded as the value of a part
+   * without a name. It is for tools that need versions, such as a restore.
+   */
+  | { readonly kind: "record" };
 
 /** The index is the wire code. Append only. */
-const KINDS = ["summary", "range", "rank", "page", "sample"] as const;
+const KINDS = ["summary", "range", "rank", "page", "sample", "record"] as const;
 const ORDERS = ["rank", "score", "name"] as const;
 const INCLUSIVE = 1;
 const EXCLUSIVE = 2;
@@ -81,6 +87,8 @@ export function readSelection(reader: ByteReader): Selection | undefined {
   switch (KINDS[reader.u8()]) {
     case "summary":
       return { kind: "summary" };
+    case "record":
+      return { kind: "record" };
     case "range":
       return { kind: "range", range: readRange(reader) };
     case "rank":

@@ -120,12 +120,9 @@ export class LoadedCollection {
     this.#proceedUnlessLoading(now);
   }
 
-  /** Locks and returns the index if it is complete and not locked. */
-  acquire(now: Instant, until: Instant): Collection | undefined {
-    const isLoaded = this.#hasIndex && !this.#isStale && this.#cursor === undefined;
-    if (!isLoaded || now < this.#lockedUntil) return undefined;
-    this.lock(until);
-    return this.#index;
+  /** Returns the index if it is complete and not locked. */
+  index(now: Instant): Collection | undefined {
+    return this.#hasIndex && now >= this.#lockedUntil ? this.#index : undefined;
   }
 
   /** The lock has an end, so that a holder that fails without unlocking blocks nothing for long. */

@@ -1,36 +1,27 @@
 /**
- * The first phase of every request for a large collection. It waits for the key's index, and reads
- * the quorum by synchronizing the local rows with other replicas. The index then stands for the
+ * The quorum read of a large collection, for a query or the prepare of a write. It waits for the
+ * key's index, and synchronizes the local rows with other replicas. The index then stands for the
  * merge of all of them.
  *
- *     queued ──index loaded──▶ reading ──R replicas──▶ queued ──▶ query: respond
- *        │                                               └──────▶ `CollectionWrite`
- *        └── a mutation that needs no read ─────────────────────▶ `CollectionWrite`
+ *     queued ──index loaded──▶ reading ──R replicas──▶ queued ──▶ respond
  *
  * Only primary replicas count, because a fallback has hints for single rows. A session read
  * synchronizes once more after it has computed its result, so that a majority stores that result.
  */
 import type { Instant } from "../../base/instant.ts";
-import { isDead } from "../../model/causality/register.ts";
-import { answerQuery } from "../../model/crdt/answer-query.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
-import { hasMarker } from "../../model/crdt/data-type.ts";
-import { decodeMutation } from "../../model/crdt/mutation.ts";
-import { type CrdtQuery, decodeQuery } from "../../model/crdt/query.ts";
+import { KeyView } from "../../model/crdt/key-view.ts";
 import { COLLECTION_BUSY_DETAIL, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { CollectionWrite, checkAnswerSize, partsOutcome } from "./collection-write.ts";
-import { DeleteOperation } from "./delete.ts";
 import type { CoordinatorEnv, LocalCollection } from "./env.ts";
-import { UNDECODABLE_QUERY } from "./get.ts";
-import { MutationRead, cannotStoreRead } from "./mutate.ts";
+import { cannotStore } from "./local-rows.ts";
 import {
   type AdmittedRequest,
   CoordinatorOperation,
   readTracker,
   writeTracker,
 } from "./operation.ts";
-import { PutOperation, replacesCollection } from "./put.ts";
 import { type QuorumTracker, bitCount } from "./quorum.ts";
+import { queryOutcome } from "./read-outcomes.ts";
 
 /** A queued request fails this early, so that its sender learns the reason. */
 const QUEUED_TIMEOUT_RATIO = 0.9;
@@ -49,8 +40,6 @@ export class CollectionRead extends CoordinatorOperation {
   #rollbacks = 0;
   /** The result of a session read, while it is written back. */
   #result: Outcome | undefined = undefined;
-  /** Set once the write phase may start. */
-  #ready: { readonly collection: LocalCollection; readonly index: Collection } | undefined;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted);
@@ -59,30 +48,15 @@ export class CollectionRead extends CoordinatorOperation {
 
   start(now: Instant): void {
     this.#enqueue(now, (at, index) => {
-      if (!this.#needsRead(at, index)) return this.#run(at, index);
       this.#isQueued = false;
       const collection = this.#collection(at);
       this.#wasDamaged = collection.isDamaged;
       this.#rollbacks = collection.rollbacks;
       this.#countSelf(at);
-      if (this.#tracker.isMet) return this.#run(at, index);
+      if (this.#tracker.isMet) return this.onSynced(at, index);
       this.#scheduleRetry(at);
       this.#proceed(at);
     });
-  }
-
-  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
-    if (this.#ready === undefined) return undefined;
-    const { env } = this;
-    const { collection, index } = this.#ready;
-    const { operation, wallMs } = admitted.request;
-    if (operation === "put") {
-      const isReplaced = replacesCollection(admitted, index.header, Math.min(env.wall.ms, wallMs));
-      if (!isReplaced) return new PutOperation(env, admitted);
-    } else if (operation === "delete" && index.chunkCount === 0 && !hasMarker(index.header)) {
-      return new DeleteOperation(env, admitted);
-    }
-    return new CollectionWrite(env, admitted, { collection, index });
   }
 
   onDeadline(now: Instant): void {
@@ -122,25 +96,6 @@ export class CollectionRead extends CoordinatorOperation {
     this.#collection(now).enqueue(now, (at, index) => {
       if (!this.hasResponded) run(at, index);
     });
-  }
-
-  /** A write to an expired key clears it, and must find the chunks that this node has missed. */
-  #needsRead(now: Instant, index: Collection): boolean {
-    const { env, admitted } = this;
-    if (admitted.request.operation !== "mutate") return true;
-    if (env.isRefilling(admitted.rowId.partition)) return true;
-    if (this.#collection(now).isDamaged) return true;
-    if (hasMarker(index.header) && isDead(index.header, env.wall.ms)) return true;
-    // The header may have arrived before its chunks, so that the key only appears to be empty.
-    if (hasMarker(index.header) && index.chunkParts === 0) return true;
-    return this.#emptyMutation() !== undefined || MutationRead.isNeeded(admitted);
-  }
-
-  /** Returns the query that is equivalent to the request, if that is a mutation without steps. */
-  #emptyMutation(): CrdtQuery | undefined {
-    const { operation, value } = this.admitted.request;
-    const mutation = operation === "mutate" ? decodeMutation(value, 0) : undefined;
-    return mutation && { dataType: mutation.dataType, paths: [] };
   }
 
   #countSelf(now: Instant): void {
@@ -219,23 +174,16 @@ export class CollectionRead extends CoordinatorOperation {
   }
 
   #runAfterSync(now: Instant, index: Collection): void {
-    if (this.#collection(now).rollbacks === this.#rollbacks) return this.#run(now, index);
-    this.#finish(now, cannotStoreRead(this.env.self));
+    if (this.#collection(now).rollbacks === this.#rollbacks) return this.onSynced(now, index);
+    this.#finish(now, cannotStore(this.env));
   }
 
-  #run(now: Instant, index: Collection): void {
+  protected onSynced(now: Instant, index: Collection): void {
     const { env, admitted } = this;
-    if (admitted.isWanted?.() === false) {
-      return this.#finish(now, failed("CONFLICT", "the collection has changed"));
-    }
-    const { operation, value } = admitted.request;
-    // A mutation without steps repairs the marker, which is safe only for a marker check.
-    const noChange = admitted.onOutcome === undefined ? this.#emptyMutation() : undefined;
-    if (operation !== "query" && noChange === undefined) {
-      this.#ready = { collection: this.#collection(now), index };
-      return env.restart(now, admitted.id);
-    }
-    const outcome = this.#answer(index, noChange ?? decodeQuery(value));
+    const view = new KeyView(index, env.wall.ms);
+    const receipt = this.receipt(this.#tracker, this.#tracker.acked, 0);
+    // The response has no context, because that of the header does not cover the chunks.
+    const outcome = queryOutcome(env, admitted.request, view, undefined, receipt);
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
     this.#tracker = writeTracker(admitted);
@@ -244,15 +192,6 @@ export class CollectionRead extends CoordinatorOperation {
     this.#retrying = 0;
     this.#scheduleRetry(now);
     this.#proceed(now);
-  }
-
-  #answer(index: Collection, query: CrdtQuery | undefined): Outcome {
-    if (query === undefined) return UNDECODABLE_QUERY;
-    const excess = checkAnswerSize(this.env, index, query.paths ?? []);
-    if (excess !== undefined) return excess;
-    const answer = answerQuery(index, query, this.env.wall.ms);
-    if ("code" in answer) return failed(answer.code, answer.detail);
-    return partsOutcome(answer, this.receipt(this.#tracker, this.#tracker.acked, 0));
   }
 
   #fail(now: Instant, detail: string): void {

@@ -40,17 +40,8 @@ import {
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { checkDeclaredMode, isHiddenByChange, withBucketDefaults } from "./bucket-defaults.ts";
-import { BatchRead, type StartPart } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { CollectionRead } from "./collection-read.ts";
-import {
-  deletesCollection,
-  isCollectionQuery,
-  isLarge,
-  mayNeedChunk,
-} from "./collection-routing.ts";
-import { MutationRead, MutateOperation } from "./mutate.ts";
-import { DeleteOperation } from "./delete.ts";
 import type {
   RequestSpan,
   CoordinatorEnv,
@@ -61,7 +52,13 @@ import type {
   LocalReplica,
   LocalSizeLimits,
   RowId,
+  RequestChanges,
 } from "./env.ts";
+import { isCollectionQuery, isLarge } from "./local-rows.ts";
+import { MutationPlan } from "./mutation-plan.ts";
+import { OpenKeys } from "./open-keys.ts";
+import type { Plan } from "./plan.ts";
+import { type SlotQueues, RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { CoordinatorFastPath, Slot } from "./fast-path.ts";
@@ -70,17 +67,14 @@ import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet } from "./replica-set.ts";
-import { PutOperation } from "./put.ts";
 import { checkKeyKind } from "./key-rules.ts";
 import { RangeOperation } from "./range.ts";
-import { RefillRead } from "./refill-read.ts";
 import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
-import { MultiRowWrite } from "./multi-row-write.ts";
-import { SlotQueues, TransactionOperation } from "./transaction.ts";
-import { RUN_AGAIN } from "./transaction-buffer.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
+import { ValuePlan } from "./value-plan.ts";
+import { WriteOperation } from "./write.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -90,17 +84,15 @@ export interface CoordinatorDeps extends Omit<
   | "isBusy"
   | "hasTooManyOpen"
   | "openCount"
-  | "takeOver"
-  | "runLocally"
+  | "openKeys"
+  | "nextId"
+  | "startPart"
   | "close"
   | "onResponded"
   | "restart"
-  | "renew"
-  | "restartAsCollection"
 > {
   readonly random: Random;
   readonly scheduler: BackgroundScheduler;
-  readonly gcEpoch: () => number;
 }
 
 /** The burst size of the hedge budget: the hedges available when a replica starts to stall. */
@@ -123,14 +115,12 @@ export class Coordinator implements CoordinatorEnv {
   readonly hedges: RatioBudget;
   readonly layout: () => Layout;
   readonly wall: WallTime;
-  readonly #gcEpoch: () => number;
+  readonly gcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
-  readonly transactions: SlotQueues = new SlotQueues();
-  readonly #startPart: StartPart = (now, create) => {
-    this.#open(now, create(this.#operations.nextId()));
-  };
+  readonly openKeys: OpenKeys = new OpenKeys();
+  readonly #transactions: SlotQueues = new Map();
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -164,7 +154,7 @@ export class Coordinator implements CoordinatorEnv {
     this.layout = deps.layout;
     this.#catalogue = deps.layout().catalogue;
     this.wall = deps.wall;
-    this.#gcEpoch = deps.gcEpoch;
+    this.gcEpoch = deps.gcEpoch;
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
@@ -182,7 +172,6 @@ export class Coordinator implements CoordinatorEnv {
         this.#operations.take(operation.admitted.id);
         this.#operations.set(operation.admitted.id, operation);
       },
-      gcEpoch: deps.gcEpoch,
     });
   }
 
@@ -241,30 +230,33 @@ export class Coordinator implements CoordinatorEnv {
   request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
     const admitted = this.#admit(now, request, forwarder);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
-    let operation = this.#operationFor(now, admitted);
-    if (operation === undefined) {
-      return this.#reject(request, forwarder, this.#notOwner(admitted.epoch));
-    }
-    // A forwarded write is stalled by the node that runs it.
-    if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
-      const stall = this.#checkWrite(now, admitted, this.#scheduler.writeDelayMs(now));
-      if (stall !== undefined && "kind" in stall) return this.#reject(request, forwarder, stall);
-      this.#scheduler.onClientWrite(now, admitted.bytes);
-      operation = stall ?? operation;
-    }
+    const operation = this.#operationFor(now, admitted, true);
+    if ("kind" in operation) return this.#reject(request, forwarder, operation);
     this.#start(now, operation);
   }
 
   /** Runs a step of a transaction's program. It fails if the transaction has ended. */
   step(now: Instant, run: number, request: ClientRequest): Outcome {
-    const operation = this.#operations.get(run);
-    if (!(operation instanceof TransactionOperation)) return RUN_AGAIN;
-    return this.#checkLimits(request) ?? operation.step(now, request);
+    const plan = this.#programOf(run);
+    return plan === undefined ? RUN_AGAIN : (this.#checkLimits(request) ?? plan.step(now, request));
   }
 
   endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {
+    this.#programOf(run)?.endProgram(now, end);
+  }
+
+  nextId(): number {
+    return this.#operations.nextId();
+  }
+
+  startPart(now: Instant, part: CoordinatorOperation): void {
+    this.#open(now, part);
+  }
+
+  #programOf(run: number): ProgramPlan | undefined {
     const operation = this.#operations.get(run);
-    if (operation instanceof TransactionOperation) operation.endProgram(now, end);
+    const plan = operation instanceof WriteOperation ? operation.plan : undefined;
+    return plan instanceof ProgramPlan ? plan : undefined;
   }
 
   /** Returns the failure of a write, its stall, or undefined if it may run at once. */
@@ -303,8 +295,8 @@ export class Coordinator implements CoordinatorEnv {
     const { onOutcome } = own;
     const checked = this.#admit(now, { ...request, forwarded: true }, undefined);
     if ("kind" in checked) return onOutcome(now, checked);
-    const operation = this.#operationFor(now, { ...checked, ...own });
-    if (operation === undefined) return onOutcome(now, this.#notOwner(checked.epoch));
+    const operation = this.#operationFor(now, { ...checked, ...own, skipsStall: true }, false);
+    if ("kind" in operation) return onOutcome(now, operation);
     this.#start(now, operation);
   }
 
@@ -338,7 +330,7 @@ export class Coordinator implements CoordinatorEnv {
     return open instanceof Slot ? this.#fastPath.promote(now, open) : open;
   }
 
-  /** The reads of batches can exceed the limit. Completed requests then make room for them. */
+  /** The reads of writes can exceed the limit. Completed requests then make room for them. */
   #open(now: Instant, operation: CoordinatorOperation): void {
     if (this.#operations.size >= this.config.inFlightMax * 3) {
       for (const id of this.#operations.ids()) {
@@ -372,6 +364,14 @@ export class Coordinator implements CoordinatorEnv {
     const replica = operation.admitted.writeReplicas.indexOf(from);
     if (replica >= 0) operation.onWriteAck(now, replica);
     else operation.onHintAck(now, from);
+  }
+
+  onWriteConflict(now: Instant, from: NodeId, id: number): void {
+    const open = this.#operations.get(id);
+    if (open instanceof Slot && open.hasResponded) return this.onWriteAck(now, from, id);
+    const operation = this.#operationOf(now, from, id);
+    const replica = operation?.admitted.writeReplicas.indexOf(from) ?? -1;
+    if (replica >= 0) operation?.onWriteConflict(now, replica);
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
@@ -471,59 +471,25 @@ export class Coordinator implements CoordinatorEnv {
       }
       if (epoch === layout.epochOf(rowId.partition)) continue;
       if (operation.hasResponded) operation.stopWaiting(now);
-      else if (operation.isOutdated) this.#reroute(now, operation);
+      else if (operation.isOutdated) this.restart(now, id);
     }
   }
 
-  restart(now: Instant, id: number): void {
-    this.#reroute(now, this.#operation(now, id)!);
-  }
-
-  renew(now: Instant, id: number): void {
+  restart(now: Instant, id: number, changes?: RequestChanges): void {
     const before = this.#operation(now, id)!;
-    const { startedAt, deadlineAt } = before.admitted;
-    const timeoutMs = Math.max(deadlineAt - startedAt, this.config.requestTimeoutMs);
-    const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
-    this.#reroute(now, before, { ...before.admitted, ...times, gcEpoch: this.#gcEpoch() });
-  }
-
-  restartAsCollection(now: Instant, id: number): void {
-    const before = this.#operation(now, id)!;
+    const { request, rowId } = before.admitted;
+    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this);
     before.retire(now);
-    const admitted = { ...before.admitted, id: this.#operations.nextId() };
-    const { request, needsIndex, forwarder, replicas } = admitted;
-    // A node without the key could not know that the put needs the preferred coordinator.
-    const isUnrouted =
-      !request.forwarded || (forwarder !== undefined && !replicas.includes(forwarder));
-    // With `needsIndex`, the put is back because no other replica has taken it.
-    const mayForward = request.operation === "put" && isUnrouted && !needsIndex;
-    const operation =
-      mayForward && !this.#isFirstResponsive(admitted)
-        ? new ForwardOperation(this, { ...admitted, needsIndex: true })
-        : new CollectionRead(this, admitted);
-    this.#resume(now, operation);
-  }
-
-  takeOver(now: Instant, id: number): Failed | undefined {
-    const { admitted } = this.#operation(now, id)!;
-    const isWrite = !isReadOnly(admitted.request.operation);
-    const stall = isWrite ? this.#checkWrite(now, admitted, 0) : undefined;
-    if (stall === undefined) {
-      this.runLocally(now, id);
-      return undefined;
+    if ("kind" in replicaSet) {
+      const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
+      return this.#fail(now, before.admitted, outcome);
     }
-    if ("kind" in stall) return stall;
-    this.#take(id);
-    this.#operations.set(id, stall);
-    stall.start(now);
-    return undefined;
-  }
-
-  runLocally(now: Instant, id: number): void {
-    const { admitted } = this.#operation(now, id)!;
-    this.#take(id);
-    const operation = this.#localOperationFor(now, admitted);
-    this.#operations.set(id, operation);
+    const routing = { id: this.nextId(), runsHere: false };
+    const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
+    const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
+    if ("kind" in operation) return this.#fail(now, admitted, operation);
+    this.#openBytes += admitted.bytes;
+    this.#operations.set(admitted.id, operation);
     operation.start(now);
   }
 
@@ -557,108 +523,74 @@ export class Coordinator implements CoordinatorEnv {
     return operation;
   }
 
-  #reroute(now: Instant, before: CoordinatorOperation, base = before.admitted): void {
-    const { request, rowId } = base;
-    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this);
-    before.retire(now);
-    if ("kind" in replicaSet) {
-      // Replicas may have stored a write under the previous layout.
-      if (before instanceof MultiRowWrite) before.emitWritten();
-      const code = isReadOnly(request.operation) ? replicaSet.code : "OUTCOME_UNKNOWN";
-      return this.#fail(now, before.admitted, { ...replicaSet, code });
-    }
-    const admitted = { ...base, ...replicaSet, id: this.#operations.nextId() };
-    const operation = before.successor(admitted) ?? this.#operationFor(now, admitted);
-    if (operation === undefined) {
-      return this.#fail(now, admitted, this.#notOwner(admitted.epoch));
-    }
-    const isUnchecked =
-      (before instanceof StalledWrite || before instanceof ForwardOperation) &&
-      !(operation instanceof ForwardOperation || isReadOnly(request.operation));
-    const stall = isUnchecked ? this.#checkWrite(now, admitted, 0) : undefined;
-    if (stall !== undefined && "kind" in stall) return this.#fail(now, admitted, stall);
-    this.#resume(now, stall ?? operation);
-  }
-
-  #resume(now: Instant, operation: CoordinatorOperation): void {
-    this.#openBytes += operation.admitted.bytes;
-    this.#operations.set(operation.admitted.id, operation);
-    operation.start(now);
-  }
-
   #fail(now: Instant, admitted: AdmittedRequest, outcome: Failed): void {
     this.onResponded(now, admitted);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome);
   }
 
-  #notOwner(epoch: number): Failed {
-    return failed(
-      "NOT_OWNER",
-      `${this.self} is not a replica of this key at layout epoch ${epoch}`,
-    );
-  }
-
-  #operationFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation | undefined {
-    if (!admitted.replicas.includes(this.self)) {
-      return admitted.request.forwarded ? undefined : new ForwardOperation(this, admitted);
+  /** A new write counts toward the write stall. One that restarts waits only for eviction. */
+  #operationFor(
+    now: Instant,
+    admitted: AdmittedRequest,
+    isNew: boolean,
+  ): CoordinatorOperation | Failed {
+    const { request, replicas, epoch } = admitted;
+    if (!replicas.includes(this.self)) {
+      if (!request.forwarded) return new ForwardOperation(this, admitted);
+      return failed(
+        "NOT_OWNER",
+        `${this.self} is not a replica of this key at layout epoch ${epoch}`,
+      );
     }
     if (this.#shouldForward(now, admitted)) return new ForwardOperation(this, admitted);
-    return this.#localOperationFor(now, admitted);
-  }
-
-  #localOperationFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
-    const { request } = admitted;
-    if (request.mode === "cas") return new CasOperation(this, admitted);
-    switch (request.operation) {
-      case "get":
-      case "query":
-      case "range":
-        if (admitted.readNeeded === 1 && this.mayBeBehind(now)) {
-          return new DeferredRead(this, admitted);
-        }
-        if (request.operation === "range") return new RangeOperation(this, admitted);
-        if (isCollectionQuery(request) && isLarge(now, this, admitted.rowId)) {
-          return new CollectionRead(this, admitted);
-        }
-        return request.session
-          ? new SessionGetOperation(this, admitted)
-          : new GetOperation(this, admitted);
-      case "put":
-        return this.#refillReadFor(admitted) ?? new PutOperation(this, admitted);
-      case "batch":
-        return new BatchRead(this, admitted, this.#startPart);
-      case "transaction":
-        return new TransactionOperation(this, admitted, this.transactions, this.#startPart);
-      case "delete":
-        if (deletesCollection(now, this, admitted)) return new CollectionRead(this, admitted);
-        return new DeleteOperation(this, admitted);
-      case "mutate":
-        if (isLarge(now, this, admitted.rowId) || mayNeedChunk(this, admitted)) {
-          return new CollectionRead(this, admitted);
-        }
-        return MutationRead.isNeeded(admitted)
-          ? new MutationRead(this, admitted)
-          : (this.#refillReadFor(admitted) ?? new MutateOperation(this, admitted));
+    if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
+      const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
+      if (stall !== undefined && "kind" in stall) return stall;
+      if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
+      if (stall !== undefined) return stall;
     }
+    if (request.mode === "cas") return new CasOperation(this, admitted);
+    if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
+    const plan = this.#planFor(admitted);
+    return new WriteOperation(this, admitted, { plan, sent: undefined, hasCommitted: false });
   }
 
-  #refillReadFor(admitted: AdmittedRequest): RefillRead | undefined {
-    const isNeeded = this.isRefilling(admitted.rowId.partition) && RefillRead.isNeeded(admitted);
-    return isNeeded ? new RefillRead(this, admitted) : undefined;
+  #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
+    const { request, rowId, readNeeded, needsIndex } = admitted;
+    if (readNeeded === 1 && this.mayBeBehind(now)) return new DeferredRead(this, admitted);
+    if (request.operation === "range") return new RangeOperation(this, admitted);
+    if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
+      return new CollectionRead(this, admitted);
+    }
+    return request.session
+      ? new SessionGetOperation(this, admitted)
+      : new GetOperation(this, admitted);
+  }
+
+  #planFor(admitted: AdmittedRequest): Plan {
+    const { operation } = admitted.request;
+    if (operation === "transaction") return new ProgramPlan(this.#transactions, admitted);
+    const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
+    return isMutation ? new MutationPlan(admitted) : new ValuePlan(this, admitted);
   }
 
   /**
    * Whether this replica should forward a request to another one, for example because its own disk
-   * is degraded. Only `restartAsCollection` forwards a request a second time.
+   * is degraded. Only a put over a large collection may be forwarded a second time.
    */
   #shouldForward(now: Instant, admitted: AdmittedRequest): boolean {
-    const { replicas, request } = admitted;
+    const { replicas, request, forwarder } = admitted;
     const { liveness, self } = this;
-    if (request.forwarded) return false;
+    if (admitted.runsHere === true) return false;
+    // A node without the key could not know that the put needs the preferred coordinator.
+    const isUnrouted =
+      admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);
+    if (request.forwarded && !(isUnrouted && request.operation === "put")) return false;
     // Only the preferred coordinator should hold the index of a large collection.
     const needsIndex =
-      replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId);
+      admitted.needsIndex ??
+      (replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId));
     if (needsIndex || needsPreferredCoordinator(request)) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return coordinatorsOf(admitted).some((replica) => {
@@ -710,7 +642,7 @@ export class Coordinator implements CoordinatorEnv {
       writeNeeded: replicaSet.writeNeeded,
       readPrimaries: replicaSet.readPrimaries,
       writePrimaries: replicaSet.writePrimaries,
-      gcEpoch: this.#gcEpoch(),
+      gcEpoch: this.gcEpoch(),
       context,
       forwarder,
       startedAt: now,

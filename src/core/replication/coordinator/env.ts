@@ -25,6 +25,7 @@ import type { RangeQuery } from "../../protocol/range.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
+import type { OpenKeys } from "./open-keys.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
@@ -149,7 +150,7 @@ export interface EncodedRecord {
 /** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {
   prefetch(rows: readonly RowId[]): void;
-  load(partition: number, key: Key): LocalRow | typeof DAMAGED;
+  load(partition: number, key: Key, known?: CausalRecord): LocalRow | typeof DAMAGED;
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
   page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED;
   nextDot(
@@ -171,7 +172,7 @@ export interface LocalReplica {
   ): Uint8Array | undefined;
   apply(
     rowId: RowId,
-    incoming: EncodedRecord,
+    delta: CausalRecord,
     waiter: { readonly to: NodeId; readonly id: number },
   ): RejectReason | undefined;
   storeRows(
@@ -193,7 +194,7 @@ export interface LocalCollection {
   readonly rollbacks: number;
   unconfirmed: readonly RowChange[];
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
-  acquire(now: Instant, until: Instant): Collection | undefined;
+  index(now: Instant): Collection | undefined;
   lock(until: Instant): void;
   unlock(now: Instant): void;
   verify(row: number): boolean;
@@ -221,6 +222,17 @@ export interface RequestSpan {
   readonly bytes: number;
 }
 
+/** The fields of an admitted request that a restart can change. */
+export interface RequestChanges {
+  readonly needsIndex?: true;
+  readonly runsHere?: boolean;
+  readonly skipsStall?: boolean;
+  readonly startedAt?: Instant;
+  readonly runsAt?: Instant;
+  readonly deadlineAt?: Instant;
+  readonly gcEpoch?: number;
+}
+
 export interface CoordinatorEnv {
   readonly self: NodeId;
   /** This node's part of an actor. The other part is the actor epoch of the dot. */
@@ -246,22 +258,19 @@ export interface CoordinatorEnv {
   /** Whether too many operations are open. If so, operations close as soon as they respond. */
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
+  readonly openKeys: OpenKeys;
+  gcEpoch(): number;
+  nextId(): number;
   /**
-   * Starts the request again under the current layout, with the operation's successor if it has
-   * one.
+   * Starts an operation that does part of another's work. It receives responses under its own ID,
+   * but is not a request, so it must end with `retire`.
    */
-  restart(now: Instant, id: number): void;
-  /** Like `restart`, with a new deadline. The successor must not hold records that it has read. */
-  renew(now: Instant, id: number): void;
-  /** Starts a write again as one to a large collection. It must not have stored anything. */
-  restartAsCollection(now: Instant, id: number): void;
+  startPart(now: Instant, part: { start(now: Instant): void }): void;
   /**
-   * Coordinates the request on this replica, because no other replica has taken it. If the size
-   * limit of its bucket rejects it, this returns the failure, and the operation stays open.
+   * Routes the request again under the current layout and a new ID, with these changes. The
+   * operation's successor continues it, if it has one.
    */
-  takeOver(now: Instant, id: number): Failed | undefined;
-  /** Runs a write whose stall has ended. */
-  runLocally(now: Instant, id: number): void;
+  restart(now: Instant, id: number, changes?: RequestChanges): void;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */

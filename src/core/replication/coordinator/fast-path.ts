@@ -2,12 +2,12 @@
  * Runs the plain gets and puts of a batch of requests without an operation for each of them.
  *
  *     request ──▶ slot ──enough acknowledgments──▶ responded ──the last one──▶ closed
- *                   └── anything else ──▶ promoted: a `GetOperation` or `PutOperation` continues
+ *                   └── anything else ──▶ promoted: a `GetOperation` or `WriteOperation` goes on
  *
  * A slot can only count acknowledgments. The slots of a batch share one deadline and one view of
- * the peers. A slot is promoted if a replica rejects it, returns a different record or is slow, or
- * if a peer or the layout changes. The operation takes over its ID and its progress, so nothing is
- * sent twice. See docs/internals/decisions/0053-batched-requests.md.
+ * the peers. A slot is promoted if a replica rejects it, has other versions of the key or is slow,
+ * or if a peer or the layout changes. The operation takes over its ID and its progress, so nothing
+ * is sent twice. See docs/internals/decisions/0053-batched-requests.md.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -26,20 +26,21 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { BATCHED_BYTES_MAX, read, write } from "../../protocol/messages.ts";
+import { BATCHED_BYTES_MAX, read, write, NO_ROWS } from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
 import { type BucketMode, type ClientRequest, clientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
-import { GetOperation, valueOutcome } from "./get.ts";
+import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
-import { PutOperation } from "./put.ts";
 import { bitCount } from "./quorum.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
+import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet } from "./replica-set.ts";
-import { valueDelta } from "./write.ts";
+import { valueDelta, ValuePlan } from "./value-plan.ts";
+import { WriteOperation } from "./write.ts";
 
 /** The coordinator's table of open requests, which holds slots and operations alike. */
 export interface OpenRequests {
@@ -47,7 +48,6 @@ export interface OpenRequests {
   admit(now: Instant, request: ClientRequest, bytes: number, timeoutMs: number): number | undefined;
   add(slot: Slot): void;
   replace(operation: CoordinatorOperation): void;
-  gcEpoch(): number;
 }
 
 /** The replicas of a partition that is not moving, with quorums that are one count each. */
@@ -164,7 +164,7 @@ export class CoordinatorFastPath {
   ): void {
     const env = this.#env;
     if (env.liveness.isDegraded(env.self)) return requests.forEach(startOperation);
-    const batch = new Batch(this, now, this.#open.gcEpoch());
+    const batch = new Batch(this, now, env.gcEpoch());
     const layout = env.layout();
     const rows = requests.map(({ key }) => ({ partition: layout.partitioner.of(key), key }));
     env.localReplica.prefetch(rows);
@@ -231,7 +231,10 @@ export class CoordinatorFastPath {
     const admitted = admittedOf(slot);
     this.#leaveBatch(slot);
     if (slot.isWrite) {
-      const put = new PutOperation(this.#env, admitted, { record, bytes: slot.encoded });
+      const plan = new ValuePlan(this.#env, admitted);
+      const commit = plan.putCommit(this.#env, admitted, record, true);
+      const sent = { commit, rows: [{ key: slot.request.key, delta: slot.encoded }] };
+      const put = new WriteOperation(this.#env, admitted, { plan, sent, hasCommitted: false });
       this.#open.replace(put);
       put.resume(now, acked, slot.relays, slot.hasResponded);
       return put;
@@ -328,7 +331,17 @@ export class CoordinatorFastPath {
     slot.encoded = delta;
     slot.awaited = (1 << route.replicas.length) - 1;
     this.#add(slot);
-    const message = write(id, route.epoch, batch.gcEpoch, remainingMs, key, delta);
+    const isValidated = route.writeNeeded > 1;
+    const message = write(
+      id,
+      route.epoch,
+      batch.gcEpoch,
+      remainingMs,
+      key,
+      delta,
+      NO_ROWS,
+      isValidated,
+    );
     let direct = slot.awaited;
     if (route.regions !== undefined) {
       for (const region of route.regions.remote) {

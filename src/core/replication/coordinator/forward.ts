@@ -26,7 +26,7 @@ import {
   needsSingleCoordinator,
   withEnvelope,
 } from "../../protocol/requests.ts";
-import { isCollectionQuery, isLarge } from "./collection-routing.ts";
+import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
@@ -242,12 +242,8 @@ export class ForwardOperation extends CoordinatorOperation {
     const isAwaited = this.#isAwaited(now);
     const replica = isAwaited ? this.#nextReplica() : -1;
     if (replica < 0) {
-      if (isAwaited && this.#isLocalReplica()) {
-        env.deadlines.cancel(deadline);
-        const rejection = env.takeOver(now, admitted.id);
-        if (rejection !== undefined) this.#finish(now, rejection);
-        return;
-      }
+      if (isAwaited && this.#isLocalReplica())
+        return env.restart(now, admitted.id, { runsHere: true });
       if (isAwaited && this.#pinged !== 0) return this.#awaitPongs(now);
       const none = failed(
         "QUORUM_NOT_MET",

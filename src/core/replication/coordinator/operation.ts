@@ -61,8 +61,12 @@ export interface AdmittedRequest {
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
   /** Set for an eviction, which is canceled if its collection has changed in the meantime. */
   readonly isWanted?: () => boolean;
-  /** Set once a write has turned out to need the index of a large collection. */
+  /** Set once the request has turned out to need the index of a large collection. */
   readonly needsIndex?: true;
+  /** Set if this node coordinates the request although it would prefer to forward it. */
+  readonly runsHere?: boolean;
+  /** Set for a write that must not wait in a write stall, for example because it has done so. */
+  readonly skipsStall?: boolean;
   /**
    * Set if the bucket's mode changes to or from `cas` while this write is in flight. The check for
    * hidden keys may miss the write, so it must not be acknowledged.
@@ -122,7 +126,7 @@ export function remainingMs({ deadlineAt }: AdmittedRequest, now: Instant): numb
 
 export abstract class CoordinatorOperation implements DeadlineTarget {
   readonly admitted: AdmittedRequest;
-  protected readonly env: CoordinatorEnv;
+  readonly env: CoordinatorEnv;
   protected readonly deadline: Deadline;
   #hasResponded = false;
   #isClosed = false;
@@ -149,6 +153,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   abandon(_now: Instant): void {}
 
   onWriteAck(_now: Instant, _replica: number): void {}
+  onWriteConflict(_now: Instant, _replica: number): void {}
   onDigestMatch(_now: Instant, _replica: number): void {}
   onReadResponse(_now: Instant, _replica: number, _record: Uint8Array): void {}
   onRejected(now: Instant, replica: number, _reason: RejectReason): void {
@@ -281,10 +286,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   protected linger(now: Instant, isComplete: boolean): void {
     if (isComplete) this.close(now);
     else if (this.env.hasTooManyOpen) this.stopWaiting(now);
-  }
-
-  protected seal(context: CausalContext): Uint8Array {
-    return sealContext(this.env.secret, this.admitted.rowId.key, context);
   }
 
   protected receipt(tracker: QuorumTracker, stored: number, siblings: number): CoreReceipt {

@@ -1,5 +1,5 @@
 /**
- * The write phase of an operation. It sends the deltas of one or more rows to the other replicas
+ * The commit phase of a write. It sends the deltas of one or more rows to the other replicas
  * and counts the durable acknowledgments.
  *
  * Every replica receives the write. W determines only when the client gets its response. The
@@ -13,12 +13,18 @@
  * The replicas of another region get the write through a relay (`relay.ts`), or directly if the
  * relay is lost or slow. A replica that does not count toward the quorum never gets a fallback.
  */
-import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { hint, NO_ROWS, type RowDelta, write, type WriteMessage } from "../../protocol/messages.ts";
-import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
+import {
+  hint,
+  NO_ROWS,
+  type RowDelta,
+  write,
+  type WriteMessage,
+  rowsOf,
+  type WrittenRows,
+} from "../../protocol/messages.ts";
+import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount, type QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
@@ -36,21 +42,27 @@ export class QuorumWrite {
   #hintedLocally = 0;
   /** A bitmask of the relays whose regions have not been sent the write directly. */
   #relays = 0;
-  #key: Key;
-  #delta: Uint8Array = EMPTY_BYTES;
-  #more: readonly RowDelta[] = NO_ROWS;
+  /** Rows of the request's partition, which each node stores atomically. */
+  #rows: WrittenRows;
+  readonly #isOverwrite: boolean;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    rows: readonly RowDelta[],
+    isOverwrite: boolean,
+  ) {
     this.#env = env;
     this.#admitted = admitted;
-    this.#key = admitted.rowId.key;
+    this.#rows = inlineFirst(rows);
+    this.#isOverwrite = isOverwrite;
     this.tracker = writeTracker(admitted);
   }
 
   /** The size of the deltas. */
   get bytes(): number {
-    let bytes = this.#delta.length;
-    for (const { delta } of this.#more) bytes += delta.length;
+    let bytes = this.#rows.delta.length;
+    for (const { delta } of this.#rows.more) bytes += delta.length;
     return bytes;
   }
 
@@ -96,18 +108,9 @@ export class QuorumWrite {
     return least;
   }
 
-  /** Sends rows of the request's partition, which each node stores atomically. */
-  startRows(now: Instant, rows: readonly RowDelta[]): void {
-    this.#key = rows[0]!.key;
-    this.#more = rows.slice(1);
-    this.start(now, rows[0]!.delta);
-  }
-
-  /** Sends the delta of the request's key. */
-  start(now: Instant, delta: Uint8Array): void {
+  start(now: Instant): void {
     const { writeReplicas, regions } = this.#admitted;
     const { self, effects, liveness } = this.#env;
-    this.#delta = delta;
     const message = this.#message(now);
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       const target = writeReplicas[replica]!;
@@ -127,39 +130,14 @@ export class QuorumWrite {
     }
   }
 
-  /** Like `start`, for a delta that was already sent to all replicas. The numbers are bitmasks. */
-  resume(delta: Uint8Array, acked: number, relays: number): void {
+  /** Like `start`, for rows that were already sent to all replicas. The numbers are bitmasks. */
+  resume(acked: number, relays: number): void {
     const { writeReplicas } = this.#admitted;
-    this.#delta = delta;
     this.#relays = relays;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       if (writeReplicas[replica] !== this.#env.self) this.#sent |= 1 << replica;
       if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
     }
-  }
-
-  /**
-   * Merges the delta into the local row, if this node is a write replica. It does not use
-   * `LocalReplica.storeLocal`, because no dot is minted here and the context may contain dots of
-   * this node that the row lacks.
-   */
-  storeLocal(delta: EncodedRecord): void {
-    const { localReplica, self } = this.#env;
-    const { rowId, id, writeReplicas } = this.#admitted;
-    const replica = writeReplicas.indexOf(self);
-    if (replica < 0) return;
-    const rejection = localReplica.apply(rowId, delta, { to: self, id });
-    if (rejection !== undefined) this.tracker.reject(replica);
-  }
-
-  /** Like `storeLocal`, for several rows. */
-  storeLocalRows(rows: readonly RowDelta[]): void {
-    const { localReplica, self } = this.#env;
-    const { rowId, id, writeReplicas } = this.#admitted;
-    const replica = writeReplicas.indexOf(self);
-    if (replica < 0) return;
-    const rejection = localReplica.receiveRows(rowId.partition, rows, { to: self, id });
-    if (rejection !== undefined) this.tracker.reject(replica);
   }
 
   abandonPending(now: Instant): void {
@@ -232,12 +210,12 @@ export class QuorumWrite {
     const { regions, rowId, epoch } = this.#admitted;
     if (regions === undefined || (this.pending & ~this.#hintedLocally) === 0) return;
     if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
-    const [first, ...more] = [this.#key, ...this.#more.map(({ key }) => key)].flatMap((key) => {
+    const rows = rowsOf(this.#rows).flatMap(({ key }) => {
       const delta = this.#env.localReplica.recordBytes(rowId.partition, key);
       return typeof delta === "object" ? [{ key, delta: delta.slice() }] : [];
     });
-    if (first === undefined) return;
-    [this.#key, this.#delta, this.#more] = [first.key, first.delta, more];
+    if (rows.length === 0) return;
+    this.#rows = inlineFirst(rows);
     this.hintRemote(now);
   }
 
@@ -282,7 +260,8 @@ export class QuorumWrite {
   #message(now: Instant): WriteMessage {
     const { id, epoch, gcEpoch } = this.#admitted;
     const left = Math.max(0, Math.ceil(this.lingersUntil - now));
-    return write(id, epoch, gcEpoch, left, this.#key, this.#delta, this.#more);
+    const { key, delta, more } = this.#rows;
+    return write(id, epoch, gcEpoch, left, key, delta, more, this.#isOverwrite);
   }
 
   /** Returns the bitmask of the replica's region, or 0 if that is the region of this node. */
@@ -328,8 +307,8 @@ export class QuorumWrite {
     if (node !== undefined) {
       this.tracker.expectFallback(replica);
       const left = remainingMs(this.#admitted, now);
-      const message = hint(id, epoch, gcEpoch, left, target, this.#key, this.#delta, this.#more);
-      this.#env.effects.send(node, message);
+      const { key, delta, more } = this.#rows;
+      this.#env.effects.send(node, hint(id, epoch, gcEpoch, left, target, key, delta, more));
     } else {
       this.#hintLocally(now, replica);
     }
@@ -339,8 +318,7 @@ export class QuorumWrite {
     const target = this.#admitted.writeReplicas[replica]!;
     if (target === this.#env.self || (this.#hintedLocally & (1 << replica)) !== 0) return;
     this.#hintedLocally |= 1 << replica;
-    const rows = [{ key: this.#key, delta: this.#delta }, ...this.#more];
-    this.#env.hints.storeLocalHint(now, rows, target, this.#admitted.startedAt);
+    this.#env.hints.storeLocalHint(now, rowsOf(this.#rows), target, this.#admitted.startedAt);
   }
 
   #onReply(now: Instant, replica: number): void {
@@ -357,10 +335,15 @@ export class QuorumWrite {
  * An expired hint leaves its write on all replicas but one. If hints expire, a write that needs
  * all replicas therefore cannot count a fallback.
  */
-function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRequest): boolean {
+export function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRequest): boolean {
   if (!config.hintedHandoff) return false;
   if (config.hintExpiryMs === 0) return true;
   const { quorumSets, writeNeeded, writeReplicas } = admitted;
   if (quorumSets === undefined) return writeNeeded < writeReplicas.length;
   return quorumSets.every(({ mask, needed }) => needed < bitCount(mask));
+}
+
+function inlineFirst(rows: readonly RowDelta[]): WrittenRows {
+  const { key, delta } = rows[0]!;
+  return { key, delta, more: rows.length === 1 ? NO_ROWS : rows.slice(1) };
 }

@@ -41,9 +41,9 @@ export class RangeOperation extends ReadOperation<RangePage> {
     if (sizeLimits.of(key) !== undefined) {
       for (const { suffix } of result.entries) sizeLimits.onUse(now, (key + suffix) as Key);
     }
-    const parts = encodeRangeResult(result);
+    const encoded = encodeRangeResult(result);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
-    this.respond(now, { kind: "parts", parts, context: EMPTY_BYTES, receipt });
+    this.respond(now, { kind: "result", result: encoded, context: EMPTY_BYTES, receipt });
     this.quorumRead.startReadRepair(now, 0);
   }
 

@@ -20,7 +20,7 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { write, type RejectReason } from "../../protocol/messages.ts";
 import { failed } from "../../protocol/outcomes.ts";
-import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
+import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { type QuorumTracker, bitCount } from "./quorum.ts";
@@ -127,7 +127,7 @@ export class WriteBack {
   readonly record: CausalRecord;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
-  readonly #encoded: EncodedRecord;
+  readonly #encoded: Uint8Array;
   readonly #startedAt: Instant;
   /** A bitmask of the replicas to which the record was sent. */
   #sent = 0;
@@ -142,7 +142,7 @@ export class WriteBack {
     this.record = record;
     this.#env = env;
     this.#admitted = admitted;
-    this.#encoded = { record, bytes: encodeRecord(record) };
+    this.#encoded = encodeRecord(record);
     this.#startedAt = now;
   }
 
@@ -203,13 +203,13 @@ export class WriteBack {
     this.#sent |= 1 << replica;
     effects.emit({ kind: "read-written-back", key: rowId.key, target });
     if (target === self) {
-      const rejection = localReplica.apply(rowId, this.#encoded, { to: self, id });
+      const rejection = localReplica.apply(rowId, this.record, { to: self, id });
       if (rejection !== undefined) this.onLost(now, replica);
       return;
     }
     liveness.onRequestSent(target);
     const left = remainingMs(this.#admitted, now);
-    effects.send(target, write(id, epoch, gcEpoch, left, rowId.key, this.#encoded.bytes));
+    effects.send(target, write(id, epoch, gcEpoch, left, rowId.key, this.#encoded));
   }
 
   #onReply(now: Instant, replica: number): void {

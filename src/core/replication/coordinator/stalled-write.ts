@@ -10,6 +10,7 @@ import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its timeout. It needs the rest for replication. */
 const WAIT_TIMEOUT_RATIO = 3 / 4;
+const RUN = { runsHere: true, skipsStall: true };
 
 export class StalledWrite extends CoordinatorOperation {
   #cancelWait: (() => void) | undefined = undefined;
@@ -37,15 +38,12 @@ export class StalledWrite extends CoordinatorOperation {
     const { env, admitted } = this;
     if (now >= admitted.deadlineAt || this.#cancelWait !== undefined) return this.expire(now);
     const limit = env.sizeLimits.of(admitted.request.key);
-    if (limit?.mustWait(admitted.request) !== true) return env.runLocally(now, admitted.id);
+    if (limit?.mustWait(admitted.request) !== true) return env.restart(now, admitted.id, RUN);
     const { startedAt, deadlineAt } = admitted;
     const giveUpAt = startedAt + (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
     if (now >= giveUpAt) return this.expire(now);
     env.deadlines.set(this.deadline, giveUpAt);
-    this.#cancelWait = limit.wait(now, admitted.request, (at) => {
-      env.deadlines.cancel(this.deadline);
-      env.runLocally(at, admitted.id);
-    });
+    this.#cancelWait = limit.wait(now, admitted.request, (at) => env.restart(at, admitted.id, RUN));
   }
 
   expire(now: Instant): void {

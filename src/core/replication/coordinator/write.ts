@@ -1,153 +1,257 @@
 /**
- * The base class of a request that assigns dots and replicates them.
+ * Coordinates every write outside `cas` buckets. Writes differ only in their plan (`plan.ts`).
  *
- *     ──too few nodes reachable──▶ QUORUM_NOT_MET, nothing is stored anywhere
- *     ──dots minted──▶ writing ──W nodes stored it──▶ responded ──last response──▶ closed
- *                          ├─ too few nodes can still store it ──▶ OUTCOME_UNKNOWN
- *                          └─ deadline ──▶ OUTCOME_UNKNOWN
+ *     prepare ──R replicas responded──▶ plan ──changes──▶ commit ──W nodes stored them──▶ respond
+ *        │  ▲                            │                  │  └─ too few can ─▶ OUTCOME_UNKNOWN
+ *        │  └────────────────────────────│──── again ───────┘
+ *        └─▶ QUORUM_NOT_MET              └─ no changes ─▶ respond
  *
- * Once a delta is sent, the write may become visible at any later time, so reporting a definite
- * failure would be wrong. The values that a put covers (replaces) depend on the bucket's mode and
- * on the put's context; see `coveredBy`.
+ * Prepare brings the local rows up to date, the plan computes the changes from them, and commit
+ * stores and replicates those as one atomic write. A plan runs again after a commit if a replica
+ * has reported a conflict with an overwrite, or if a large removal needs further writes.
+ *
+ * Once rows are sent, the write may become visible at any later time. Every failure from then on is
+ * therefore reported as OUTCOME_UNKNOWN.
  */
-import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Actor } from "../../model/causality/actor.ts";
-import {
-  type CausalContext,
-  contains,
-  EMPTY_CONTEXT,
-  joinContexts,
-} from "../../model/causality/context.ts";
-import { resetsForOtherActors } from "../../model/causality/counter.ts";
-import type { HybridTime } from "../../model/causality/hybrid-time.ts";
-import {
-  type CausalRecord,
-  COUNT,
-  EXPIRING,
-  putDelta,
-  REGISTER,
-} from "../../model/causality/record.ts";
-import {
-  expiringPayload,
-  isDead,
-  nextTime,
-  registerPayload,
-  survivingSiblings,
-  withExpired,
-} from "../../model/causality/register.ts";
-import { sealContext } from "../../model/causality/sealed-context.ts";
-import { clientContextOf } from "../../model/crdt/client-context.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RejectReason } from "../../protocol/messages.ts";
-import { type Failed, type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
-import type { BucketMode, ClientRequest } from "../../protocol/requests.ts";
-import { DAMAGED } from "../../storage/engine.ts";
-import type { CoordinatorEnv, LocalRow } from "./env.ts";
-import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
+import type { RowDelta, RejectReason } from "../../protocol/messages.ts";
+import { type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { damagedRow, noVersion } from "./local-rows.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import type { PlannedWrite, Commit, Plan } from "./plan.ts";
+import { PreparedKeys } from "./prepare.ts";
 import { QuorumWrite } from "./quorum-write.ts";
+import type { QuorumTracker } from "./quorum.ts";
 
 /** A low estimate of the rate at which a healthy replica receives and stores a delta. */
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
 
-export type NewDot = Actor & { readonly n: number };
+/** The state that a write keeps when it restarts, for another commit or under a new layout. */
+export interface WriteProgress {
+  readonly plan: Plan;
+  /** The commit that is being replicated, and its encoded rows. */
+  sent: { readonly commit: Commit; readonly rows: readonly RowDelta[] } | undefined;
+  /** Whether W nodes have stored an earlier commit of the request. */
+  hasCommitted: boolean;
+}
 
-type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
+export class WriteOperation extends CoordinatorOperation implements PlannedWrite {
+  readonly keys: PreparedKeys;
+  readonly #progress: WriteProgress;
+  /** Set in the commit phase. */
+  #quorumWrite: QuorumWrite | undefined = undefined;
+  #hasConflict = false;
 
-export abstract class WriteOperation extends CoordinatorOperation {
-  protected readonly quorumWrite: QuorumWrite;
-
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, progress: WriteProgress) {
     super(env, admitted);
-    this.quorumWrite = new QuorumWrite(env, admitted);
+    this.#progress = progress;
+    this.keys = new PreparedKeys(env, admitted, (now, failure) => {
+      if (failure === undefined) this.proceed(now);
+      else this.#finish(now, failure);
+    });
   }
 
-  /** Stores the write and starts `quorumWrite`, or returns the outcome if nothing is written. */
-  protected abstract replicate(now: Instant): Outcome | undefined;
-  /**
-   * Called once W nodes have stored the write. Unless it responds or restarts the request, it is
-   * called again for each further response, until the deadline.
-   */
-  protected abstract onQuorum(now: Instant, receipt: CoreReceipt): void;
+  get plan(): Plan {
+    return this.#progress.plan;
+  }
 
   start(now: Instant): void {
-    const rejection = this.replicate(now);
-    if (this.isClosed) return;
-    if (rejection !== undefined) {
-      this.respond(now, rejection);
-      return this.close(now);
-    }
-    this.awaitReplicas(now, now);
-    this.#proceed(now);
+    const { sent } = this.#progress;
+    if (sent !== undefined) return this.#resend(now, sent.commit, sent.rows);
+    // A program may turn out to write nothing.
+    const isProgram = this.admitted.request.operation === "transaction";
+    const unreachable = isProgram ? undefined : this.#checkReachable();
+    if (unreachable !== undefined) return this.#finish(now, unreachable);
+    this.proceed(now);
+    if (this.isClosed || this.#quorumWrite !== undefined) return;
+    this.env.deadlines.set(this.deadline, Math.max(now, this.keys.giveUpAt(now)));
   }
 
-  /** Sets the time at which replicas that have not responded since `sentAt` get fallbacks. */
-  protected awaitReplicas(now: Instant, sentAt: Instant): void {
-    const fallbackAt = Math.min(sentAt + this.#fallbackDelayMs(sentAt), this.admitted.deadlineAt);
-    this.env.deadlines.set(this.deadline, Math.max(now, fallbackAt));
+  /** Continues an overwrite that the fast path has stored and sent to all replicas. */
+  resume(now: Instant, acked: number, relays: number, hasResponded: boolean): void {
+    if (hasResponded) this.markResponded();
+    const { commit, rows } = this.#progress.sent!;
+    this.#quorumWrite = new QuorumWrite(this.env, this.admitted, rows, commit.isOverwrite === true);
+    this.#quorumWrite.resume(acked, relays);
+    this.#awaitReplicas(now, this.admitted.startedAt);
+  }
+
+  proceed(now: Instant): void {
+    if (this.hasResponded) return;
+    const { plan } = this.#progress;
+    if (!this.keys.prepare(now, () => plan.reads(now, this))) return;
+    const result = plan.run(now, this);
+    if (result === undefined) return;
+    if (result.kind === "commit") this.#commit(now, result);
+    else this.#finish(now, result);
+  }
+
+  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
+    const { sent, hasCommitted } = this.#progress;
+    if (sent === undefined && !hasCommitted) return undefined;
+    return new WriteOperation(this.env, admitted, this.#progress);
+  }
+
+  override retire(now: Instant): void {
+    const { plan, sent, hasCommitted } = this.#progress;
+    super.retire(now);
+    if (sent === undefined && !hasCommitted) plan.end?.(now, undefined);
   }
 
   override onWriteAck(now: Instant, replica: number): void {
-    this.quorumWrite.onWriteAck(now, replica);
-    this.#proceed(now);
+    this.#quorumWrite?.onWriteAck(now, replica);
+    this.#onResponse(now);
+  }
+
+  override onWriteConflict(now: Instant, replica: number): void {
+    // A replica that does not count, such as one in another region, may have concurrent writes.
+    const counted = this.#quorumWrite?.tracker.counted ?? 0;
+    if ((counted & (1 << replica)) !== 0) this.#hasConflict = true;
+    this.onWriteAck(now, replica);
   }
 
   override onRejected(now: Instant, replica: number, _reason: RejectReason): void {
-    this.quorumWrite.onRejected(now, replica);
-    this.#proceed(now);
+    this.#quorumWrite?.onRejected(now, replica);
+    this.#onResponse(now);
   }
 
   onLost(now: Instant, replica: number): void {
-    this.quorumWrite.onLost(now, replica);
-    this.#proceed(now);
+    this.#quorumWrite?.onLost(now, replica);
+    this.#onResponse(now);
   }
 
   override hasFallback(node: NodeId): boolean {
-    return this.quorumWrite.hasFallback(node);
+    return this.#quorumWrite?.hasFallback(node) === true;
   }
 
   override onHintAck(now: Instant, node: NodeId): void {
-    this.quorumWrite.onHintAck(node);
-    this.#proceed(now);
+    this.#quorumWrite!.onHintAck(node);
+    this.#onResponse(now);
   }
 
   override onFallbackLost(now: Instant, node: NodeId): void {
-    this.quorumWrite.onFallbackLost(now, node);
-    this.#proceed(now);
+    this.#quorumWrite!.onFallbackLost(now, node);
+    this.#onResponse(now);
   }
 
   onDeadline(now: Instant): void {
-    const deadlineAt = this.hasResponded ? this.quorumWrite.lingersUntil : this.admitted.deadlineAt;
+    const quorumWrite = this.#quorumWrite;
+    if (quorumWrite === undefined) return this.#onPrepareDeadline(now);
+    const deadlineAt = this.hasResponded ? quorumWrite.lingersUntil : this.admitted.deadlineAt;
     if (now < deadlineAt) {
       const retryAt = this.hasResponded ? deadlineAt : now + this.#fallbackDelayMs(now);
       this.env.deadlines.set(this.deadline, Math.min(retryAt, deadlineAt));
-      if (!this.hasResponded) this.quorumWrite.replaceUnresponsive(now);
-      return this.#proceed(now);
+      if (!this.hasResponded) quorumWrite.replaceUnresponsive(now);
+      return this.#onResponse(now);
     }
-    this.quorumWrite.hintUnacknowledged(now);
+    quorumWrite.hintUnacknowledged(now);
     this.expire(now);
   }
 
   expire(now: Instant): void {
+    if (this.#quorumWrite === undefined) return this.#finish(now, this.keys.timeoutFailure());
     if (!this.hasResponded) {
       this.#unknown(now, "too few replicas acknowledged the write before the timeout");
     }
-    this.quorumWrite.hintCurrentRows(now);
+    this.#quorumWrite.hintCurrentRows(now);
     this.close(now);
   }
 
   override stopWaiting(now: Instant): void {
-    if (!this.isClosed) this.quorumWrite.hintRemote(now);
+    if (!this.isClosed) this.#quorumWrite?.hintRemote(now);
     super.stopWaiting(now);
   }
 
   override get unacknowledged(): number {
-    return this.quorumWrite.pending;
+    return this.#quorumWrite?.pending ?? 0;
+  }
+
+  /** Ends a write that cannot restart under a new layout, and returns the failure to report. */
+  abort(now: Instant, failure: Failed): Failed {
+    const isSent = this.#progress.sent !== undefined;
+    return this.#end(now, isSent ? { ...failure, code: "OUTCOME_UNKNOWN" } : failure) as Failed;
+  }
+
+  protected override respond(now: Instant, outcome: Outcome): void {
+    super.respond(now, this.#end(now, outcome));
   }
 
   protected override abandonPending(now: Instant): void {
-    this.quorumWrite.abandonPending(now);
+    this.keys.close(now);
+    this.#quorumWrite?.abandonPending(now);
+  }
+
+  #end(now: Instant, outcome: Outcome): Outcome {
+    const { plan, sent, hasCommitted } = this.#progress;
+    plan.end?.(now, outcome);
+    const keys = sent?.commit.keys;
+    if (keys !== undefined) this.env.effects.emit({ kind: "batch-written", keys });
+    if (outcome.kind !== "failed") return outcome;
+    if (outcome.code === "OVERLOADED" && this.admitted.request.operation === "transaction") {
+      // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
+      return { ...outcome, needed: outcome.needed || 1 };
+    }
+    if (!hasCommitted) return outcome;
+    const detail = `only a part of the write is complete, so repeat it: ${outcome.detail}`;
+    return failed("OUTCOME_UNKNOWN", detail, outcome);
+  }
+
+  /** An open read fails by itself, with a more exact reason than this operation has. */
+  #onPrepareDeadline(now: Instant): void {
+    const { keys, admitted } = this;
+    const isLate = now >= keys.deadlineAt;
+    if (now >= admitted.deadlineAt || (isLate && !keys.isReading)) return this.expire(now);
+    this.env.deadlines.set(this.deadline, isLate ? admitted.deadlineAt : keys.deadlineAt);
+    if (!isLate && keys.giveUp(now)) this.proceed(now);
+  }
+
+  #commit(now: Instant, commit: Commit): void {
+    const unreachable = this.#checkReachable();
+    if (unreachable !== undefined) return this.#finish(now, unreachable);
+    const { env, admitted } = this;
+    const { changes } = commit;
+    const waiter = { to: env.self, id: admitted.id };
+    const stored = env.localReplica.storeRows(admitted.rowId.partition, changes, waiter);
+    if (typeof stored !== "string") return this.#replicate(now, commit, stored, true);
+    // This node must know its own dots. A delete has none, so the other replicas can store it.
+    if (changes.some(({ isMinted }) => isMinted)) {
+      return this.#finish(now, stored === "damaged" ? damagedRow(env) : noVersion(env, false));
+    }
+    const rows = changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
+    this.#replicate(now, commit, rows, false);
+  }
+
+  /** Sends the rows again without checking limits, because replicas may already have their dots. */
+  #resend(now: Instant, commit: Commit, rows: readonly RowDelta[]): void {
+    const { localReplica, self } = this.env;
+    const { rowId, id, writeReplicas } = this.admitted;
+    const isStored =
+      writeReplicas.includes(self) &&
+      localReplica.receiveRows(rowId.partition, rows, { to: self, id }) === undefined;
+    this.#replicate(now, commit, rows, isStored);
+  }
+
+  #replicate(now: Instant, commit: Commit, rows: readonly RowDelta[], isStored: boolean): void {
+    const { env, admitted } = this;
+    this.#progress.sent = { commit, rows };
+    this.keys.onCommitted(commit.changes);
+    const quorumWrite = new QuorumWrite(env, admitted, rows, commit.isOverwrite === true);
+    this.#quorumWrite = quorumWrite;
+    const self = admitted.writeReplicas.indexOf(env.self);
+    if (!isStored && self >= 0) quorumWrite.tracker.reject(self);
+    quorumWrite.start(now);
+    this.#awaitReplicas(now, now);
+    this.plan.onCommitted?.(now);
+    this.#onResponse(now);
+  }
+
+  /** Sets the time at which replicas that have not responded since `sentAt` get fallbacks. */
+  #awaitReplicas(now: Instant, sentAt: Instant): void {
+    const fallbackAt = Math.min(sentAt + this.#fallbackDelayMs(sentAt), this.admitted.deadlineAt);
+    this.env.deadlines.set(this.deadline, Math.max(now, fallbackAt));
   }
 
   /**
@@ -156,20 +260,12 @@ export abstract class WriteOperation extends CoordinatorOperation {
    */
   #fallbackDelayMs(now: Instant): number {
     const { fallbackDelayMs } = this.env.config;
-    const transferMs = Math.floor(this.quorumWrite.bytes / TRANSFER_BYTES_PER_MS);
+    const transferMs = Math.floor(this.#quorumWrite!.bytes / TRANSFER_BYTES_PER_MS);
     const halfMs = (this.admitted.deadlineAt - now) / 2;
     return Math.max(fallbackDelayMs, Math.min(fallbackDelayMs + transferMs, halfMs));
   }
 
-  /**
-   * The time up to which expired values are replaced. It is the earlier of two readings, because a
-   * clock that briefly ran ahead would make the put replace live values.
-   */
-  protected get wallMs(): number {
-    return Math.min(this.env.wall.ms, this.admitted.request.wallMs);
-  }
-
-  protected checkReachable(): Failed | undefined {
+  #checkReachable(): Failed | undefined {
     const needed = this.admitted.writeNeeded;
     const got = QuorumWrite.reachable(this.env, this.admitted);
     if (got >= needed) return undefined;
@@ -177,141 +273,45 @@ export abstract class WriteOperation extends CoordinatorOperation {
     return failed("QUORUM_NOT_MET", detail, { needed, got });
   }
 
-  /**
-   * Tombstone GC may already be deleting the parts that a mutation would keep alive. This uses the
-   * last reading, so that a clock that once ran ahead does not block the key.
-   */
-  protected checkNotExpiring(record: CausalRecord): Failed | undefined {
-    if (!isDead(record, this.env.wall.lastReadingMs) || isDead(record, this.wallMs)) {
-      return undefined;
-    }
-    const detail =
-      `the key expired on node ${this.env.self} while the mutation was waiting; nothing was ` +
-      "written, so retry it, and check the clocks of the nodes if this persists";
-    return failed("OVERLOADED", detail, { retryAfterMs: 1 });
-  }
-
-  /** Loads a row of the request's partition. */
-  protected loadRow(key: Key): LocalRow | Failed {
-    const row = this.env.localReplica.load(this.admitted.rowId.partition, key);
-    return row === DAMAGED ? damagedRow(this.env) : row;
-  }
-
-  /** Returns the delta that puts a value into a row under a new dot. */
-  protected putDeltaOf(
-    put: Put,
-    row: LocalRow,
-    context: CausalContext | undefined,
-    time: HybridTime = nextTime(row.record, this.admitted.request.wallMs),
-  ): CausalRecord | Failed {
-    const { mode, wallMs } = this.admitted.request;
-    const covered = withExpired(coveredBy(mode, row.record, context), row.record, this.wallMs);
-    const next =
-      this.#checkSiblingLimits(put, row.record, covered) ??
-      nextDotOf(this.env, put.key, row, context);
-    if ("kind" in next) return next;
-    return valueDelta(put, wallMs, row.record, covered, next, time);
-  }
-
-  /**
-   * Checks the number and size of the siblings that the put would leave. Replicas never reject a
-   * write for these limits, so the coordinator has to.
-   */
-  #checkSiblingLimits(put: Put, current: CausalRecord, covered: CausalContext): Failed | undefined {
-    const { siblingsMax, recordBytesMax } = this.env.config;
-    const left = survivingSiblings(current, covered);
-    const count = left.count + 1;
-    const bytes = left.bytes + put.value.length;
-    if (count <= siblingsMax && bytes <= recordBytesMax) return undefined;
-    const [unit, got, setting, needed] =
-      count > siblingsMax
-        ? (["siblings", count, "request.siblingsMax", siblingsMax] as const)
-        : (["bytes of siblings", bytes, "request.recordBytesMax", recordBytesMax] as const);
-    return failed(
-      "TOO_MANY_SIBLINGS",
-      `the put would leave ${got} ${unit}, but ${setting} is ${needed}; read the key, ` +
-        "merge its siblings, and put the result with the context",
-      { needed, got, context: sealContext(this.env.secret, put.key, clientContextOf(current)) },
-    );
-  }
-
-  #proceed(now: Instant): void {
-    const { tracker } = this.quorumWrite;
-    if (!this.hasResponded) {
-      const lost =
+  #onResponse(now: Instant): void {
+    const tracker = this.#quorumWrite?.tracker;
+    if (tracker === undefined) return;
+    if (!this.hasResponded && tracker.isMet) this.#onQuorum(now, tracker);
+    else if (!this.hasResponded && tracker.isImpossible) {
+      this.#unknown(
+        now,
         "too few replicas stored the write; the others disconnected or rejected it (for " +
-        "example, because of a full disk)";
-      if (tracker.isMet) this.onQuorum(now, this.receipt(tracker, tracker.acked, 1));
-      else if (tracker.isImpossible) this.#unknown(now, lost);
+          "example, because of a full disk)",
+      );
     }
     if (this.hasResponded) this.linger(now, tracker.isComplete);
   }
 
+  #onQuorum(now: Instant, tracker: QuorumTracker): void {
+    const { env, admitted } = this;
+    const progress = this.#progress;
+    const acks = { admitted, failed: tracker.failed, hasConflict: this.#hasConflict };
+    const result = progress.sent!.commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
+    if (result === undefined) return;
+    if (result !== "again") return this.respond(now, result);
+    progress.sent = undefined;
+    progress.hasCommitted = true;
+    // Each commit has its own deadline, so that a large removal ends even if its client has left.
+    const timeoutMs = Math.max(
+      admitted.deadlineAt - admitted.startedAt,
+      env.config.requestTimeoutMs,
+    );
+    const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
+    env.restart(now, admitted.id, { ...times, gcEpoch: env.gcEpoch() });
+  }
+
   #unknown(now: Instant, detail: string): void {
-    const { needed, got } = this.quorumWrite.tracker;
+    const { needed, got } = this.#quorumWrite!.tracker;
     this.respond(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
   }
-}
 
-export function damagedRow({ self }: CoordinatorEnv): Failed {
-  return failed("DAMAGED", `the copy of this key on the disk of node ${self} is corrupt`);
-}
-
-export function nextDotOf(
-  env: CoordinatorEnv,
-  key: Key,
-  row: LocalRow,
-  context: CausalContext | undefined,
-): NewDot | Failed {
-  const { localReplica, identity } = env;
-  const next = localReplica.nextDot(key, row, context);
-  if (next === undefined) return noVersion(env, localReplica.isBlockedByFullDisk(key));
-  return { high: identity.high, low: identity.low, epoch: next.epoch, n: next.n };
-}
-
-export function noVersion({ self }: CoordinatorEnv, isDiskFull: boolean): Failed {
-  const cause = isDiskFull
-    ? "its disk or memory is full; free up space on it"
-    : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
-  const detail = `node ${self} cannot assign a version to the write, because ${cause}`;
-  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
-}
-
-/** Returns the delta that replaces the covered dots of `current` with a value under a new dot. */
-export function valueDelta(
-  { value, ttlMs }: Put,
-  wallMs: number,
-  current: CausalRecord,
-  covered: CausalContext,
-  next: NewDot,
-  time: HybridTime,
-): CausalRecord {
-  // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
-  const { high, low, epoch, n } = next;
-  const kind = ttlMs === 0 ? REGISTER : EXPIRING;
-  const payload =
-    ttlMs === 0 ? registerPayload(time, value) : expiringPayload(time, wallMs + ttlMs, value);
-  const dot = { high, low, epoch, n, kind, path: "", payload };
-  if (!current.dots.some((each) => each.kind === COUNT)) return putDelta(covered, dot);
-  const replaced = current.dots.filter((each) => contains(covered, each, each.n));
-  return putDelta(covered, dot, resetsForOtherActors(current, replaced, next));
-}
-
-/** Returns the context that a put replaces, both in `current` and on other replicas. */
-export function coveredBy(
-  mode: BucketMode,
-  current: CausalRecord,
-  context: CausalContext | undefined,
-): CausalContext {
-  switch (mode) {
-    case "overwrite":
-      return context ?? current.context;
-    case "lww":
-      return context === undefined ? current.context : joinContexts(current.context, context);
-    case "siblings":
-    case "merge":
-      return context ?? EMPTY_CONTEXT;
-    case "cas":
-      return unreachable(mode as never);
+  #finish(now: Instant, outcome: Outcome): void {
+    this.respond(now, outcome);
+    this.close(now);
   }
 }

@@ -202,7 +202,7 @@ class Model {
   #delete(site: Site): void {
     const delta = deleteDelta(this.#clientKnows.context);
     this.#replace(this.#clientKnows);
-    site.replica.apply(ROW_ID, { record: delta, bytes: encodeRecord(delta) }, NO_TOKEN);
+    site.replica.apply(ROW_ID, delta, NO_TOKEN);
     this.#replicate(site, delta, undefined);
   }
 
@@ -221,7 +221,8 @@ class Model {
     const isDoubled = this.#world.isCareful !== true && this.#random.chance(0.1);
     if (!isDoubled) this.#sent.splice(index, 1);
     const incoming = { record: delta, bytes: encodeRecord(delta) };
-    if (to.replica.apply(ROW_ID, incoming, NO_TOKEN) === undefined) put?.holders.add(to.index);
+    if (to.replica.apply(ROW_ID, incoming.record, NO_TOKEN) === undefined)
+      put?.holders.add(to.index);
   }
 
   #repair(target: Site, source: Site): void {

@@ -14,9 +14,9 @@ import { type Key, keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type DiskWriteResult, type RowRead, DAMAGED } from "../../storage/engine.ts";
+import { type RowRead, DAMAGED } from "../../storage/engine.ts";
 import { EpochLease } from "../../model/causality/epoch-lease.ts";
-import { Replica } from "./replica.ts";
+import { Replica, type ReplicaWriteResult } from "./replica.ts";
 import { type Row, decodeRow, encodeRow } from "./row.ts";
 import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
 
@@ -35,7 +35,7 @@ class Fixture {
   isFull = false;
   readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
-  readonly acks: [to: string, id: number, answer: DiskWriteResult][] = [];
+  readonly acks: [to: string, id: number, answer: ReplicaWriteResult][] = [];
 
   constructor(lease = new EpochLease({ next: 1, end: 100, bootFloor: 0 })) {
     this.lease = lease;
@@ -115,7 +115,7 @@ test("replica: the first put of a key takes an epoch, and later puts reuse it", 
 
 test("replica: a put on a row with only other nodes' dots takes a new epoch", () => {
   const fixture = new Fixture();
-  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER);
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 0);
   assert.deepEqual(fixture.put(), dot(1, 1));
   assert.deepEqual(fixture.reasons, ["first"]);
@@ -159,7 +159,7 @@ test("replica: a peer record with an unknown dot of this node reserves an epoch 
     const fixture = new Fixture();
     fixture.put();
     const ahead = putDelta(EMPTY_CONTEXT, ownDot(1, 5));
-    if (path === "apply") fixture.replica.apply(ROW_ID, encoded(ahead), WAITER);
+    if (path === "apply") fixture.replica.apply(ROW_ID, ahead, WAITER);
     else fixture.replica.repair(ROW_ID, encoded(ahead));
     assert.deepEqual(fixture.reasons, ["first", "replica-ahead"]);
     assert.equal(fixture.stored.reservedEpoch, 2);
@@ -169,17 +169,13 @@ test("replica: a peer record with an unknown dot of this node reserves an epoch 
 
 test("replica: a reserved epoch survives merges, restarts and further unknown dots", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 10);
-  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER);
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
   fixture.replica.repair(ROW_ID, encoded(peerDelta(2)));
-  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 6))), WAITER);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 6)), WAITER);
   fixture.boot(new EpochLease({ next: 30, end: 40, bootFloor: 0 }));
-  fixture.replica.apply(
-    ROW_ID,
-    encoded(deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)])),
-    WAITER,
-  );
+  fixture.replica.apply(ROW_ID, deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)]), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 10, "none of these dots is above the reservation");
   assert.deepEqual(fixture.put(), dot(10, 1));
   assert.equal(fixture.stored.reservedEpoch, 0);
@@ -189,7 +185,7 @@ test("replica: a reserved epoch survives merges, restarts and further unknown do
 
 test("replica: a reserved epoch is not reused after the row rolls back", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
   const before = fixture.row;
   fixture.put();
   const seen = fixture.stored.record;
@@ -202,7 +198,7 @@ test("replica: a reserved epoch is not reused after the row rolls back", () => {
 
 test("replica: an epoch reserved before a crash is not used", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
   fixture.boot(new EpochLease({ next: 20, end: 30, bootFloor: 19 }));
   assert.deepEqual(fixture.put(), dot(20, 1));
   assert.equal(fixture.stored.reservedEpoch, 0);
@@ -213,7 +209,7 @@ test("replica: a damaged row is never treated as absent", () => {
   for (const damage of [DAMAGED, Uint8Array.of(0, 9, 9)] as const) {
     fixture.row = damage;
     assert.equal(fixture.replica.load(ROW_ID.partition, KEY), DAMAGED);
-    assert.equal(fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER), "damaged");
+    assert.equal(fixture.replica.apply(ROW_ID, peerDelta(1), WAITER), "damaged");
     assert.equal(fixture.row, damage, "the row was not overwritten");
   }
   fixture.row = DAMAGED;
@@ -244,18 +240,18 @@ test("replica: without a leased epoch, dots and merges that need one are rejecte
   const fixture = new Fixture(lease);
   const ahead = encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5)));
   assert.equal(fixture.replica.nextDot(KEY, fixture.loaded(), undefined), undefined);
-  assert.equal(fixture.replica.apply(ROW_ID, ahead, WAITER), "epochs-exhausted");
+  assert.equal(fixture.replica.apply(ROW_ID, ahead.record, WAITER), "epochs-exhausted");
   fixture.replica.repair(ROW_ID, ahead);
   assert.equal(fixture.row, undefined);
-  assert.equal(fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER), undefined);
+  assert.equal(fixture.replica.apply(ROW_ID, peerDelta(1), WAITER), undefined);
   lease.extend(10);
   assert.deepEqual(fixture.put(), dot(1, 1));
 });
 
 test("replica: every apply is persisted and acknowledged when durable, even if it changes nothing", () => {
   const fixture = new Fixture();
-  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("x"), id: 1 });
-  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("y"), id: 2 });
+  fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("x"), id: 1 });
+  fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("y"), id: 2 });
   assert.equal(fixture.tokens.length, 2);
   assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 2]);
   fixture.replica.completed(0, fixture.tokens[1]!, "full");
@@ -286,7 +282,7 @@ test("replica: a dot that a full disk rejected and a peer returns needs no new e
   const rejected = putDelta(fixture.stored.record.context, ownDot(epoch, n));
   fixture.isFull = false;
   fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
-  fixture.replica.apply(ROW_ID, encoded(rejected), WAITER);
+  fixture.replica.apply(ROW_ID, rejected, WAITER);
   assert.deepEqual(fixture.put(), dot(epoch, n + 1));
   assert.deepEqual(fixture.reasons, ["first"]);
 });
@@ -314,7 +310,7 @@ test("replica: at the limit of unpersisted dots, other keys get no dot until one
 test("replica: the stored row does not alias the incoming bytes", () => {
   const fixture = new Fixture();
   const incoming = encoded(peerDelta(1));
-  fixture.replica.apply(ROW_ID, incoming, WAITER);
+  fixture.replica.apply(ROW_ID, incoming.record, WAITER);
   incoming.bytes.fill(0);
   assert.deepEqual(fixture.stored.record, peerDelta(1));
 });
@@ -323,7 +319,7 @@ test("replica: digest returns the record's digest, or the absent digest for a mi
   const fixture = new Fixture();
   assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), { high: 0, low: 0 });
   assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), undefined);
-  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
   const bytes = encodeRecord(fixture.stored.record);
   assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), digestOf(bytes));
   assert.deepEqual(fixture.replica.recordBytes(ROW_ID.partition, KEY), bytes);

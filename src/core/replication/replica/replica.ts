@@ -30,8 +30,14 @@ import {
   decodeRecord,
   encodeRecord,
   type RecordDigest,
+  joinEncoded,
 } from "../../model/causality/record-codec.ts";
-import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
+import {
+  type CausalRecord,
+  deleteDelta,
+  EMPTY_RECORD,
+  compareDots,
+} from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import {
   isSimpleOverwrite,
@@ -71,8 +77,11 @@ import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
-  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
+  onStored(now: Instant, to: NodeId, id: number, result: ReplicaWriteResult): void;
 }
+
+/** `conflict` is a durable overwrite whose row has kept other live dots beside it. */
+export type ReplicaWriteResult = DiskWriteResult | "conflict";
 
 export interface ReplicaDeps {
   readonly identity: ActorId;
@@ -109,6 +118,7 @@ interface EncodedRecord {
 interface Waiter {
   readonly to: NodeId;
   readonly id: number;
+  readonly hasConflict?: true;
 }
 
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
@@ -129,6 +139,8 @@ interface MergedRow {
   readonly before: RowRead;
   readonly row: Uint8Array;
   readonly dot: LocalDot | undefined;
+  /** Whether the row's record is the delta. */
+  readonly isReplaced: boolean;
 }
 
 export class Replica {
@@ -172,8 +184,16 @@ export class Replica {
     this.#rows.prefetch?.(rows);
   }
 
-  load(partition: number, key: Key): Row | typeof DAMAGED {
+  /** Pass the row's record as `known` if it is at hand, so that it is not decoded again. */
+  load(partition: number, key: Key, known?: CausalRecord): Row | typeof DAMAGED {
     const bytes = this.#read(partition, key);
+    if (known !== undefined && typeof bytes === "object" && !hasReservation(bytes)) {
+      return { reservedEpoch: 0, record: known };
+    }
+    return this.#decode(partition, key, bytes);
+  }
+
+  #decode(partition: number, key: Key, bytes: RowRead): Row | typeof DAMAGED {
     if (bytes === undefined) return EMPTY_ROW;
     if (bytes === DAMAGED && this.#isNewChunk(partition, key)) return EMPTY_ROW;
     const row = bytes === DAMAGED ? undefined : decodeRow(bytes);
@@ -274,15 +294,22 @@ export class Replica {
 
   /**
    * Merges an encoded delta from another coordinator. In the common case the delta simply replaces
-   * the row, and nothing is decoded.
+   * the row, and nothing is decoded. With `isOverwrite`, the waiter learns of a conflict.
    */
-  receive(rowId: RowId, delta: Uint8Array, waiter: Waiter): RejectReason | "malformed" | undefined {
+  receive(
+    rowId: RowId,
+    delta: Uint8Array,
+    waiter: Waiter,
+    isOverwrite = false,
+  ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined);
       return undefined;
     }
     const record = decodeRecord(delta);
-    return record === undefined ? "malformed" : this.apply(rowId, { record, bytes: delta }, waiter);
+    if (record === undefined) return "malformed";
+    const hasConflict = isOverwrite && this.#keepsOtherDots(rowId, record);
+    return this.apply(rowId, record, hasConflict ? { ...waiter, hasConflict } : waiter);
   }
 
   /**
@@ -290,13 +317,10 @@ export class Replica {
    * notified once the row is durable. The row is written even if it is unchanged, because an
    * earlier copy of the record may not be durable yet.
    */
-  apply(rowId: RowId, incoming: EncodedRecord, waiter: Waiter): RejectReason | undefined {
-    const row = this.load(rowId.partition, rowId.key);
-    if (row === DAMAGED) return "damaged";
-    const reserved = this.#reservedAfter(rowId.key, row, incoming.record);
-    if (reserved === undefined) return "epochs-exhausted";
-    const joined = row.record.join(incoming.record);
-    this.#persistJoined(rowId, reserved, joined, incoming, waiter);
+  apply({ partition, key }: RowId, delta: CausalRecord, waiter: Waiter): RejectReason | undefined {
+    const merged = this.#merge(partition, { key, delta, isMinted: false });
+    if (typeof merged === "string") return merged;
+    this.#persist({ partition, key }, merged.row, waiter, merged.dot);
     return undefined;
   }
 
@@ -309,10 +333,12 @@ export class Replica {
     changes: readonly RowChange[],
     waiter: Waiter,
   ): readonly RowDelta[] | RejectReason {
-    return (
-      this.#mergeRows(partition, changes, waiter) ??
-      changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }))
-    );
+    const merged = this.#mergeRows(partition, changes, waiter);
+    if (typeof merged === "string") return merged;
+    return changes.map(({ key, delta }, at) => {
+      const { row, isReplaced } = merged[at]!;
+      return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
+    });
   }
 
   /** Like `receive`, for several rows. It stores all of them with one atomic write, or none. */
@@ -327,7 +353,8 @@ export class Replica {
       if (delta === undefined) return "malformed";
       changes.push({ key, delta, isMinted: false });
     }
-    return this.#mergeRows(partition, changes, waiter);
+    const merged = this.#mergeRows(partition, changes, waiter);
+    return typeof merged === "string" ? merged : undefined;
   }
 
   /**
@@ -345,7 +372,11 @@ export class Replica {
     const joined = row.record.join(incoming.record);
     const changes = joined !== row.record || reserved !== row.reservedEpoch;
     if (changes || loaded === DAMAGED) {
-      this.#persistJoined(rowId, reserved, joined, incoming, undefined);
+      const bytes =
+        joined === incoming.record
+          ? wrapRecord(reserved, incoming.bytes)
+          : encodeRow(reserved, joined);
+      this.#persist(rowId, bytes, undefined, this.#unpersisted.seenBy(joined.context, rowId.key));
     }
     return true;
   }
@@ -399,33 +430,27 @@ export class Replica {
     if (more !== undefined && result === "durable") {
       for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
     }
-    if (waiter !== undefined) this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
+    if (waiter === undefined) return;
+    const isConflict = waiter.hasConflict === true && result === "durable";
+    this.#acknowledger.onStored(now, waiter.to, waiter.id, isConflict ? "conflict" : result);
   }
 
   #mergeRows(
     partition: number,
     changes: readonly RowChange[],
     waiter: Waiter,
-  ): RejectReason | undefined {
+  ): readonly MergedRow[] | RejectReason {
     const merged: MergedRow[] = [];
     let loadedBytes = 0;
-    for (const { key, delta, isMinted } of changes) {
+    for (const change of changes) {
       // The coordinator of a batch checks only its own rows, which may be much smaller than these.
       if (loadedBytes > this.#recordBytesMax) return "full";
-      const row = this.load(partition, key);
-      if (row === DAMAGED) return "damaged";
-      if (typeof this.#lastRow === "object" && kindOf(key) === "tuple") {
-        loadedBytes += recordBytesOf(this.#lastRow).length;
+      const row = this.#merge(partition, change);
+      if (typeof row === "string") return row;
+      if (typeof row.before === "object" && kindOf(change.key) === "tuple") {
+        loadedBytes += recordBytesOf(row.before).length;
       }
-      // As in `storeLocal`, a new dot clears the reservation.
-      const reserved = isMinted ? 0 : this.#reservedAfter(key, row, delta);
-      if (reserved === undefined) return "epochs-exhausted";
-      const joined = row.record.join(delta);
-      const dot = isMinted
-        ? highestDotOf(delta.context, this.#identity)
-        : this.#unpersisted.seenBy(joined, key);
-      assert(dot !== undefined || !isMinted, "a locally coordinated write has no dot of this node");
-      merged.push({ key, before: this.#lastRow, row: encodeRow(reserved, joined), dot });
+      merged.push(row);
     }
     for (const { key, delta, isMinted } of changes) {
       for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
@@ -433,7 +458,43 @@ export class Replica {
       }
     }
     this.#persistRows(partition, merged, waiter);
-    return undefined;
+    return merged;
+  }
+
+  /** Returns the row with the delta joined into it. The row is rarely decoded for this. */
+  #merge(partition: number, { key, delta, isMinted }: RowChange): MergedRow | RejectReason {
+    const before = this.#read(partition, key);
+    const isPlain = typeof before === "object" && !hasReservation(before);
+    const encoded = isPlain ? joinEncoded(before, UNRESERVED_HEAD_BYTES, delta) : undefined;
+    // The choice of an epoch depends only on the context.
+    const stored = encoded
+      ? { reservedEpoch: 0, record: deleteDelta(encoded.before) }
+      : this.#decode(partition, key, before);
+    if (stored === DAMAGED) return "damaged";
+    // A new dot uses the reserved epoch or a later one, so it clears the reservation.
+    const reserved = isMinted ? 0 : this.#reservedAfter(key, stored, delta);
+    if (reserved === undefined) return "epochs-exhausted";
+    const joined = encoded === undefined ? stored.record.join(delta) : undefined;
+    const dot = isMinted
+      ? highestDotOf(delta.context, this.#identity)
+      : this.#unpersisted.seenBy((encoded ?? joined!).context, key);
+    assert(dot !== undefined || !isMinted, "a locally coordinated write has no dot of this node");
+    const row =
+      encoded === undefined
+        ? encodeRow(reserved, joined!)
+        : reserved === 0
+          ? encoded.bytes
+          : wrapRecord(reserved, recordBytesOf(encoded.bytes));
+    return { key, before, row, dot, isReplaced: encoded?.isDelta ?? joined === delta };
+  }
+
+  /** Whether the row would have both the value of an overwrite and other live dots. */
+  #keepsOtherDots({ partition, key }: RowId, delta: CausalRecord): boolean {
+    const row = this.load(partition, key);
+    const [own] = delta.dots;
+    if (row === DAMAGED || own === undefined) return false;
+    const { dots } = row.record.join(delta);
+    return dots.length > 1 && dots.some((dot) => compareDots(dot, own) === 0);
   }
 
   #persistRows(partition: number, rows: readonly MergedRow[], waiter: Waiter): void {
@@ -510,21 +571,6 @@ export class Replica {
     const isStored = this.#effects.persist([{ partition, key, row }], token);
     this.#onWritten(rowId, before, isStored ? row : before);
     return isStored;
-  }
-
-  /** If the merged record is the incoming one, its bytes are copied instead of encoded again. */
-  #persistJoined(
-    rowId: RowId,
-    reserved: number,
-    joined: CausalRecord,
-    incoming: EncodedRecord,
-    waiter: Waiter | undefined,
-  ): void {
-    const row =
-      joined === incoming.record
-        ? wrapRecord(reserved, incoming.bytes)
-        : encodeRow(reserved, joined);
-    this.#persist(rowId, row, waiter, this.#unpersisted.seenBy(joined, rowId.key));
   }
 
   /**

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_CONTEXT, createEntry } from "../../model/causality/context.ts";
-import { deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { UNPERSISTED_MAX, UnpersistedDots } from "./unpersisted-dots.ts";
 
@@ -13,10 +12,10 @@ test("unpersisted dots: a dot is tracked until a row that covers it is durable",
   const dot = { epoch: 3, n: 4 };
   dots.onWritten(KEY, dot, false);
   assert.equal(dots.get(KEY), dot);
-  assert.equal(dots.seenBy(EMPTY_RECORD, KEY), undefined);
-  assert.equal(dots.seenBy(deleteDelta([createEntry({ ...SELF, epoch: 3 }, 3)]), KEY), undefined);
-  assert.equal(dots.seenBy(deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)]), KEY), undefined);
-  const row = deleteDelta([createEntry({ ...SELF, epoch: 3 }, 4)]);
+  assert.equal(dots.seenBy(EMPTY_CONTEXT, KEY), undefined);
+  assert.equal(dots.seenBy([createEntry({ ...SELF, epoch: 3 }, 3)], KEY), undefined);
+  assert.equal(dots.seenBy([createEntry({ ...SELF, epoch: 4 }, 9)], KEY), undefined);
+  const row = [createEntry({ ...SELF, epoch: 3 }, 4)];
   assert.equal(dots.seenBy(row, keyOf("b", "other")), undefined);
   assert.equal(dots.seenBy(row, KEY), dot);
   dots.onDurable(KEY, dot);
@@ -44,5 +43,5 @@ test("unpersisted dots: the number of tracked keys is bounded", () => {
   assert.ok(dots.isFull);
   dots.onDurable(keyOf("b", "0"), dots.get(keyOf("b", "0"))!);
   assert.ok(!dots.isFull);
-  assert.equal(dots.seenBy(deleteDelta(EMPTY_CONTEXT), keyOf("b", "0")), undefined);
+  assert.equal(dots.seenBy(EMPTY_CONTEXT, keyOf("b", "0")), undefined);
 });

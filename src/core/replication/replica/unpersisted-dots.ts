@@ -7,8 +7,7 @@
  * the local row lacks it. An entry lasts until any node writes the key again.
  */
 import type { ActorId } from "../../model/causality/actor.ts";
-import { contains } from "../../model/causality/context.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
+import { contains, type CausalContext } from "../../model/causality/context.ts";
 import type { Key } from "../../model/ring/key.ts";
 
 /** The epoch and counter of one of this node's dots. */
@@ -42,12 +41,12 @@ export class UnpersistedDots {
     if (!isStored || this.get(key) !== undefined) this.#dots.set(key, dot);
   }
 
-  /** Returns the key's unpersisted dot if the record covers it. */
-  seenBy(record: CausalRecord, key: Key): LocalDot | undefined {
+  /** Returns the key's unpersisted dot if the context has it. */
+  seenBy(context: CausalContext, key: Key): LocalDot | undefined {
     const dot = this.get(key);
     if (dot === undefined) return undefined;
     const actor = { ...this.#identity, epoch: dot.epoch };
-    return contains(record.context, actor, dot.n) ? dot : undefined;
+    return contains(context, actor, dot.n) ? dot : undefined;
   }
 
   /** Removes the dot once a row that covers it is durable. A later dot of the key stays. */

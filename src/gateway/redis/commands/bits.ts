@@ -1,13 +1,13 @@
 /** The bitmap commands, which treat a string value as an array of bits. */
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
 import { optionValue, parseInteger, parseLong, parseChoice } from "../resp/arguments.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { CommandResult } from "../session/command-spec.ts";
-import type { Part } from "../session/key-snapshot.ts";
 import type { DataSession, TransactionSession } from "../session/data-session.ts";
 import { type DataCommand, readCommand, writeCommand, isolatedCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";

@@ -3,7 +3,8 @@
  * (see `session/blocked-clients.ts`), and a list element stays claimed until the reply is written.
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { PAGE_PARTS_MAX } from "../../../core/model/crdt/answer-query.ts";
+import type { Part } from "../../../core/model/crdt/answer.ts";
+import { PAGE_PARTS_MAX } from "../../../core/model/crdt/run-query.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { parseChoice, parseDouble } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -12,7 +13,7 @@ import { DoubleReply, NullArray, type RespReply, ErrorReply } from "../resp/repl
 import { type Attempted, TRY_LATER } from "../session/blocked-clients.ts";
 import { type KeySpec, NO_KEYS, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { KeySnapshot, type Part, summaryRequest } from "../session/key-snapshot.ts";
+import { KeySnapshot, summaryRequest } from "../session/key-snapshot.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type BlockingCommand, BLOCKS } from "./command.ts";

@@ -3,6 +3,7 @@
  * position (see `core/model/crdt/list-positions.ts`).
  */
 import { randomUUID } from "node:crypto";
+import type { Part } from "../../../core/model/crdt/answer.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { positionBetween } from "../../../core/model/crdt/list-positions.ts";
@@ -26,7 +27,6 @@ import { firstOf, type Pages, loaded } from "./support/part-pages.ts";
 import { arityError, RedisError } from "../resp/redis-error.ts";
 import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
 import {
-  type Part,
   selectionRequest,
   KeySnapshot,
   mutationRequest,

@@ -194,7 +194,8 @@ function claimIds(session: TransactionSession, args: CommandArgs): RespReply {
   for (const id of ids) {
     if (seen.has(idKey(id))) group.stream.save();
     seen.add(idKey(id));
-    const values = new Map(group.stream.list(ENTRIES, idRange(ENTRIES, id, id)));
+    const entries = group.stream.list(ENTRIES, idRange(ENTRIES, id, id));
+    const values = new Map(entries.map(([name, value]) => [name, value]));
     const pending = groupBy([...group.pending(id, id)], String);
     if (isForced && pending.size === 0) for (const entry of values.keys()) pending.set(entry, []);
     for (const [entry, holders] of pending) claim.take(group, entry, holders, values.get(entry));

@@ -1,6 +1,6 @@
 /**
  * Runs Redis commands on a `cas` bucket, where a key is a register that holds a single string. The
- * gateway reads the register, evaluates the command or script on a temporary CRDT record, and
+ * gateway reads the register, evaluates the command or script on a view of its value, and
  * writes the result back if the version is unchanged. On a conflict it retries.
  *
  * This makes `SET NX`, `GETSET` and `INCR` linearizable: they fail without a majority, and never
@@ -12,21 +12,15 @@ import { Context } from "../../../client/request/context.ts";
 import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
 import { requestContext } from "../../../client/request/version.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../../core/model/causality/record.ts";
-import { siblingsOf } from "../../../core/model/causality/register.ts";
-import { applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
+import { EMPTY_RECORD, type CausalRecord } from "../../../core/model/causality/record.ts";
 import { applySteps } from "../../../core/model/crdt/apply-steps.ts";
+import { Collection } from "../../../core/model/crdt/collection.ts";
+import { KeyView } from "../../../core/model/crdt/key-view.ts";
+import { runMutation } from "../../../core/model/crdt/run-mutation.ts";
+import { runQuery } from "../../../core/model/crdt/run-query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../../core/protocol/outcomes.ts";
-import { mutationOf } from "../../../core/replication/coordinator/collection-write.ts";
-import { checkDataType } from "../../../core/model/crdt/data-type.ts";
-import {
-  decodeQuery,
-  effectiveExpiryOf,
-  selectParts,
-  visibleText,
-} from "../../../core/model/crdt/query.ts";
+import { decodeQuery } from "../../../core/model/crdt/query.ts";
 import {
   type CasOptions,
   decodeCasOptions,
@@ -38,6 +32,7 @@ import {
   type OperationKind,
   TTL_MS_MAX,
 } from "../../../core/protocol/requests.ts";
+import { mutationOf } from "../../../core/replication/coordinator/mutation-plan.ts";
 import { RedisError } from "../resp/redis-error.ts";
 
 type SendRequest = (request: ClientRequest) => Promise<SuccessOutcome>;
@@ -45,7 +40,7 @@ type SendRequest = (request: ClientRequest) => Promise<SuccessOutcome>;
 type RegisterTtl = Pick<ClientRequest, "ttlMs"> & Pick<CasOptions, "keepsTtl">;
 
 const ROUNDS_MAX = 100;
-const NO_TIME = 0;
+const MUTATION_OPTIONS = { origin: "", defaultTtlMs: undefined, removalRows: Infinity };
 
 export async function executeOnRegister(
   request: ClientRequest,
@@ -71,12 +66,12 @@ export async function updateRegister<T>(
 ): Promise<readonly [T, SuccessOutcome]> {
   for (let round = 1; ; round++) {
     const read = await send(registerRequest(request, "get", EMPTY_BYTES, EMPTY_BYTES));
-    const copy = new RegisterCopy(request.key, read);
-    const { record: before, wallMs } = copy;
-    const result = await run((step) => copy.step(step));
-    if (copy.record === before) return [result, read];
-    const text = textOf(copy.record, wallMs);
-    const ttl = text === undefined ? { ttlMs: 0 } : ttlFor(before, copy.record);
+    const view = viewOf(read);
+    const { expiresAtMs } = view;
+    const result = await run((step) => runStep(view, request.key, read.receipt, step));
+    if (view.steps.length === 0) return [result, read];
+    const text = textOf(view);
+    const ttl = text === undefined ? { ttlMs: 0 } : ttlFor(expiresAtMs, view.expiresAtMs);
     const operation = text ? "put" : "delete";
     try {
       return [
@@ -103,77 +98,50 @@ function registerRequest(
   return { ...request, operation, value, context, ttlMs };
 }
 
-class RegisterCopy {
-  record: CausalRecord;
-  /** Only the replicas decide that a value has expired, so it must be alive for the steps. */
-  readonly wallMs: number;
-  readonly #key: Key;
-  readonly #receipt: CoreReceipt;
-  #writes = 0;
-
-  constructor(key: Key, read: SuccessOutcome) {
-    this.record = recordFor(read);
-    this.wallMs = Math.min(Date.now(), effectiveExpiryOf(this.record, NO_TIME) - 1);
-    this.#key = key;
-    this.#receipt = read.receipt;
+function runStep(view: KeyView, own: Key, receipt: CoreReceipt, request: ClientRequest): Outcome {
+  const { operation, key, value } = request;
+  if (key !== own) {
+    return failed("MODE_MISMATCH", "in a cas bucket, a script or transaction can use only one key");
   }
-
-  step(request: ClientRequest): Outcome {
-    const { operation, key, value } = request;
-    if (key !== this.#key) {
-      return failed(
-        "MODE_MISMATCH",
-        "in a cas bucket, a script or transaction can use only one key",
-      );
-    }
-    const { record, wallMs } = this;
-    const shared = { context: EMPTY_BYTES, receipt: this.#receipt };
-    if (operation === "get") {
-      const siblings = siblingsOf(record, wallMs);
-      return siblings.length > 0
-        ? { kind: "found", siblings, ...shared }
-        : { kind: "not-found", ...shared };
-    }
-    if (operation === "query") {
-      const detail = checkDataType(record, decodeQuery(value)!.dataType, wallMs);
-      if (detail !== undefined) return failed("WRONG_TYPE", detail);
-      const parts = encodeRecord(selectParts(record, undefined, wallMs));
-      return { kind: "parts", parts, ...shared };
-    }
-    const change = mutationOf(request)!;
-    const author = { high: 0, low: 0, epoch: ++this.#writes, n: 1, wallMs };
-    const result = applyMutation(record, change, author);
-    if ("code" in result) return failed(result.code, result.detail);
-    if (result.delta.context.length > 0) this.record = record.join(result.delta);
-    if (operation === "put") return { kind: "stored", ...shared };
-    if (operation === "mutate") {
-      return { kind: "parts", parts: encodeRecord(result.before), ...shared };
-    }
-    return { kind: "deleted", existed: visibleText(record, wallMs) !== undefined, ...shared };
+  const shared = { context: EMPTY_BYTES, receipt };
+  if (operation === "get") {
+    const siblings = view.siblings();
+    return siblings.length > 0
+      ? { kind: "found", siblings, ...shared }
+      : { kind: "not-found", ...shared };
   }
+  const result =
+    operation === "query"
+      ? runQuery(view, decodeQuery(value)!)
+      : runMutation(view, mutationOf(request)!, MUTATION_OPTIONS);
+  if ("code" in result) return failed(result.code, result.detail);
+  const answer = "answer" in result ? result.answer! : result;
+  if (operation === "put") return { kind: "stored", ...shared };
+  if (operation !== "delete") return { kind: "parts", ...answer, ...shared };
+  return { kind: "deleted", existed: answer.summary.dataType !== undefined, ...shared };
 }
 
-/** Builds a CRDT record from the register's value. Its dots are derived from the version. */
-function recordFor(read: SuccessOutcome): CausalRecord {
-  if (read.kind !== "found") return EMPTY_RECORD;
+/** Builds a view of the register's value. Its version is derived from that of the register. */
+function viewOf(read: SuccessOutcome): KeyView {
+  if (read.kind !== "found") return new KeyView(new Collection(), Date.now());
   const put = { kind: "put", path: "", value: read.siblings[0]!.value, when: "always" } as const;
   const { operationId, expiresAtMs: untilMs } = decodeVersion(read.context)!;
-  const steps = untilMs === 0 ? [put] : [put, { kind: "expire-at", untilMs } as const];
   const actor = { high: (operationId / 2 ** 32) | 0, low: operationId | 0, epoch: 1 };
-  return applySteps(EMPTY_RECORD, steps, { ...actor, n: 1, wallMs: NO_TIME }) as CausalRecord;
+  const author = { ...actor, n: 1, wallMs: 0 };
+  const record = applySteps(EMPTY_RECORD, [put, { kind: "expire-at", untilMs }], author);
+  // Only the replicas decide that a value has expired, so it must be alive for the steps.
+  const wallMs = Math.min(Date.now(), (untilMs || Infinity) - 1);
+  return new KeyView(Collection.of(record as CausalRecord), wallMs);
 }
 
-function ttlFor(before: CausalRecord, after: CausalRecord): RegisterTtl {
-  const expiresAtMs = effectiveExpiryOf(after, NO_TIME);
-  if (expiresAtMs === Number.POSITIVE_INFINITY) return { ttlMs: 0 };
-  if (expiresAtMs === effectiveExpiryOf(before, NO_TIME)) return { ttlMs: 0, keepsTtl: true };
-  return { ttlMs: Math.min(Math.max(1, expiresAtMs - Date.now()), TTL_MS_MAX) };
+function ttlFor(beforeMs: number, afterMs: number): RegisterTtl {
+  if (afterMs === Infinity) return { ttlMs: 0 };
+  if (afterMs === beforeMs) return { ttlMs: 0, keepsTtl: true };
+  return { ttlMs: Math.min(Math.max(1, afterMs - Date.now()), TTL_MS_MAX) };
 }
 
-function textOf(record: CausalRecord, wallMs: number): Uint8Array | undefined {
-  if (record.dots.every(({ path, kind }) => path === "" || kind === KEY_TTL)) {
-    return visibleText(record, wallMs);
-  }
+function textOf(view: KeyView): Uint8Array | undefined {
+  if ((view.dataType ?? "text") === "text") return view.get("");
   throw new RedisError(
     "ERR a cas bucket holds only strings; for other types, use a bucket in another mode",
   );

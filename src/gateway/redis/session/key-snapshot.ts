@@ -2,42 +2,25 @@
  * The state of a key as returned by a query, or by a mutation before it was applied. Commands build
  * their replies from it. This file also builds the query and mutation requests.
  */
-import {
-  collectionRecord,
-  type Part,
-  summaryOf,
-} from "../../../client/api/collections/collection-handle.ts";
+import { answerOf } from "../../../client/api/collections/collection-handle.ts";
+import { type Part, type KeySummary, valuesOf } from "../../../core/model/crdt/answer.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
-import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../../core/model/crdt/mutation.ts";
-import {
-  NO_EXPIRY_CHECK,
-  encodeQuery,
-  orderedParts,
-  visibleParts,
-} from "../../../core/model/crdt/query.ts";
-import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
-import type { KeySummary } from "../../../core/model/crdt/summary.ts";
+import { encodeQuery } from "../../../core/model/crdt/query.ts";
+import type { Selection } from "../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
-import { siblingsOf } from "../../../core/model/causality/register.ts";
-
-export type { Part };
 
 export class KeySnapshot {
-  /** The parts that the request named or selected. */
-  readonly record: CausalRecord;
-  readonly #done: SuccessOutcome;
-  #summary: KeySummary | undefined = undefined;
+  readonly summary: KeySummary;
+  /** The parts that the request selected or popped, in that order, and then those that it named. */
+  readonly ordered: readonly Part[];
 
   constructor(done: SuccessOutcome) {
-    this.record = collectionRecord(done);
-    this.#done = done;
-  }
-
-  get summary(): KeySummary {
-    return (this.#summary ??= summaryOf(this.#done));
+    const { parts, summary } = answerOf(done);
+    this.summary = summary;
+    this.ordered = parts;
   }
 
   /** The key's data type, or undefined if the key does not exist. */
@@ -46,23 +29,20 @@ export class KeySnapshot {
   }
 
   get text(): Uint8Array | undefined {
-    return this.parts("text").get("");
+    return this.dataType === "text" ? this.ordered[0]?.[1] : undefined;
   }
 
+  /** Returns the parts by name, or none if the key has another type. */
   parts(dataType: DataType): ReadonlyMap<string, Uint8Array> {
-    return visibleParts(this.record, dataType, NO_EXPIRY_CHECK);
-  }
-
-  /** Returns the parts in the order of the range that selected them. */
-  ordered(dataType: DataType, range: PartRange): readonly Part[] {
-    return orderedParts(this.record, dataType, range);
+    const parts = new Map<string, Uint8Array>();
+    if (dataType === this.dataType)
+      for (const [name, value] of this.ordered) parts.set(name, value);
+    return parts;
   }
 
   /** Returns the concurrent values of a part, newest first. */
-  siblings(dataType: DataType, name: string): readonly Uint8Array[] {
-    return siblingsOf(this.record, NO_EXPIRY_CHECK, partPath(dataType, name)).map(
-      ({ value }) => value,
-    );
+  siblings(name: string): readonly Uint8Array[] {
+    return valuesOf(this.ordered.find(([each]) => each === name));
   }
 
   /** The expiry as a Unix time in milliseconds, or Infinity if the key does not expire. */

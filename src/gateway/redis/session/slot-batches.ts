@@ -132,7 +132,7 @@ export class SlotBatches {
     const key: Key = request.key;
     const value = encodeBatch({ key, programs: batch.map(({ program }) => program), sources });
     const outcome = await sendRequest(this.#scope, { ...request, value });
-    const ended = decodeResults(outcome.kind === "parts" ? outcome.parts : value);
+    const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
     if (ended.status === "done") return { results: ended.results, outcome };
     if (ended.status === "aborted") throw new RedisError(ended.error);
     if (sources.length > 0) throw new RedisError("ERR the transaction has too many scripts");

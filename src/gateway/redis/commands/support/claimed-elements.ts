@@ -1,6 +1,7 @@
 /** List elements that a command has claimed. See `core/model/crdt/list-claims.ts`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
+import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { partPath } from "../../../../core/model/crdt/data-type.ts";
 import {
   CLAIM_MS,
@@ -13,12 +14,7 @@ import { claimed } from "../../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { isTransient } from "../../session/blocked-clients.ts";
-import {
-  KeySnapshot,
-  mutationRequest,
-  type Part,
-  queryRequest,
-} from "../../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest, queryRequest } from "../../session/key-snapshot.ts";
 import type { Task } from "../../session/task.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import { type InternalCommand, internalCommand } from "../command.ts";
@@ -69,7 +65,7 @@ export class ClaimedElements {
         if (parts.length > 0 && GrammeError.is(error)) break;
         throw error;
       }
-      const page = before.ordered("list", { by: "name", reverse: end === "last" });
+      const page = before.ordered;
       for (const part of page) {
         bytes += part[1].length;
         this.#deadlines.push(claimDeadlineOf(before.summary));

@@ -3,12 +3,12 @@
  * hash fields, set members or list elements. A command either queries some parts, or mutates them
  * in one write and computes its reply from their previous values.
  */
+import type { KeySummary } from "../../../../core/model/crdt/answer.ts";
 import { redisKey } from "../../session/redis-key.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import type { MutationCondition, MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Selection } from "../../../../core/model/crdt/selection.ts";
-import type { KeySummary } from "../../../../core/model/crdt/summary.ts";
 import { type CommandResult, StoreCall, countedKeys } from "../../session/command-spec.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { Glob } from "../../session/glob.ts";
@@ -198,10 +198,7 @@ export function nameReply(name: string): Uint8Array {
   return binaryToBytes(name);
 }
 
-export function nameElements([name]: readonly [
-  name: string,
-  value: unknown,
-]): readonly RespReply[] {
+export function nameElements([name]: readonly [name: string, ...unknown[]]): readonly RespReply[] {
   return [nameReply(name)];
 }
 

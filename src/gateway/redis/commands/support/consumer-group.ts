@@ -13,10 +13,11 @@ import {
   section,
 } from "../../../../client/api/collections/stream-entries.ts";
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
+import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { textOf } from "../../resp/arguments.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { TransactionSession } from "../../session/data-session.ts";
-import type { KeySnapshot, Part } from "../../session/key-snapshot.ts";
+import type { KeySnapshot } from "../../session/key-snapshot.ts";
 import { greater, lesser, idKey } from "./stream-id.ts";
 import {
   delimited,

@@ -1,10 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
-import { createEntry } from "../../../../core/model/causality/context.ts";
-import { encodeRecord } from "../../../../core/model/causality/record-codec.ts";
-import { CausalRecord, REGISTER } from "../../../../core/model/causality/record.ts";
-import { impliedSummary } from "../../../../core/model/crdt/summary.ts";
 import { keyOf } from "../../../../core/model/ring/key.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { PartPages, allOf } from "./part-pages.ts";
@@ -12,22 +8,11 @@ import { runTask, waitFor } from "../../session/task.ts";
 
 /** Pops from a set of a constant size. A response is an error, or has one member per letter. */
 async function pop(...responses: (string | GrammeError)[]): Promise<string> {
-  const actor = { high: 1, low: 1, epoch: 1 };
   const send = async (): Promise<unknown> => {
     const response = responses.shift()!;
     if (typeof response !== "string") throw response;
-    const dots = Array.from(response, (name, at) => {
-      return {
-        ...actor,
-        n: at + 1,
-        kind: REGISTER,
-        path: `m${name}`,
-        payload: new Uint8Array(8),
-      } as const;
-    });
-    const record = new CausalRecord([createEntry(actor, 9)], dots);
-    const summary = { ...impliedSummary(record), size: 99 };
-    return { kind: "parts", parts: encodeRecord(record), summary };
+    const parts = Array.from(response, (name) => [name, new Uint8Array(0)]);
+    return { kind: "parts", parts, summary: { dataType: "set", size: 99, count: 0 } };
   };
   const pages = new PartPages(
     { send: () => waitFor(send()), pause: () => waitFor(undefined) } as unknown as Keyspace,

@@ -8,19 +8,15 @@ import { randomInt } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
-import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/answer-query.ts";
+import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
+import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/run-query.ts";
 import type { PartRange, Selection } from "../../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
-import {
-  KeySnapshot,
-  mutationRequest,
-  type Part,
-  selectionRequest,
-} from "../../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest, selectionRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { restOfRange } from "../../../../client/api/collections/range-pages.ts";
 import type { Task } from "../../session/task.ts";
@@ -72,7 +68,7 @@ export class PartPages {
   ): Pages<Item> {
     for (let range: PartRange | undefined = first; ; yield* this.#keyspace.pause()) {
       const page: KeySnapshot = yield* this.select({ kind: "range", range });
-      const parts = page.ordered(this.#dataType, range);
+      const parts = page.ordered;
       yield convert(parts, page.summary.size);
       range = restOfRange(range, parts, page.summary);
       if (range === undefined) return;
@@ -108,7 +104,7 @@ export class PartPages {
       let selected: readonly Part[] = [];
       let before: KeySnapshot;
       try {
-        if (!isFirst) selected = (yield* this.select(select)).ordered(this.#dataType, range);
+        if (!isFirst) selected = (yield* this.select(select)).ordered;
         if (!isFirst && selected.length === 0) return;
         before = yield* this.#mutate(
           isFirst
@@ -122,7 +118,7 @@ export class PartPages {
         return;
       }
       if (before.summary.size === 0) return;
-      const parts = before.ordered(this.#dataType, range);
+      const parts = before.ordered;
       // Nobody else has taken the selected parts, so a stale replica has returned them.
       if (parts.length === 0 && before.summary.size === size) return;
       size = before.summary.size;

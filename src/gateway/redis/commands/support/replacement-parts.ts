@@ -5,10 +5,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
+import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
-import { type KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
+import { type KeySnapshot, mutationRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { expiryStep } from "./expiry.ts";
 import { inPages, type Pages, PartPages, loaded } from "./part-pages.ts";

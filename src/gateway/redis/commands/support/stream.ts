@@ -25,6 +25,7 @@ import {
 } from "../../../../client/api/collections/stream-entries.ts";
 import { EMPTY_BYTES } from "../../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
+import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../../../core/model/crdt/query.ts";
@@ -33,7 +34,7 @@ import type { Key } from "../../../../core/model/ring/key.ts";
 import { clientRequest, type ClientRequest } from "../../../../core/protocol/requests.ts";
 import type { RespReply } from "../../resp/reply.ts";
 import type { DataSession, TransactionSession } from "../../session/data-session.ts";
-import { KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest } from "../../session/key-snapshot.ts";
 import { redisKey } from "../../session/redis-key.ts";
 import { mapPages, type Pages, PartPages, loaded } from "./part-pages.ts";
 import { greater } from "./stream-id.ts";
@@ -253,7 +254,7 @@ export function wordsOf(value: Uint8Array): readonly string[] {
 
 /** Returns the numbers of each concurrent version of a part, newest first. */
 export function versionsOf(snapshot: KeySnapshot, name: string): readonly (readonly bigint[])[] {
-  return snapshot.siblings("stream", name).map((value) => wordsOf(value).map(BigInt));
+  return snapshot.siblings(name).map((value) => wordsOf(value).map(BigInt));
 }
 
 export function idReply(name: string): string {

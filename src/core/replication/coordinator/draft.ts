@@ -1,0 +1,160 @@
+/**
+ * One run of a plan on plain views of its keys (`model/crdt/key-view.ts`). Requests change only the
+ * views. `changes` then turns those into deltas, once for each row.
+ */
+import type { Instant } from "../../base/instant.ts";
+import { resetsFor } from "../../model/causality/counter.ts";
+import { recordBytes } from "../../model/causality/record-codec.ts";
+import { deleteDelta, type CausalRecord } from "../../model/causality/record.ts";
+import { isDead } from "../../model/causality/register.ts";
+import { type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
+import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
+import { KeyView } from "../../model/crdt/key-view.ts";
+import type { CrdtMutation } from "../../model/crdt/mutation.ts";
+import type { RowSteps } from "../../model/crdt/row-router.ts";
+import { runMutation, type MutationResult } from "../../model/crdt/run-mutation.ts";
+import { rowKeyOf } from "../../model/ring/collection-row.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { type Failed, failed } from "../../protocol/outcomes.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { LocalCollection, CoordinatorEnv } from "./env.ts";
+import { damagedRow, cannotStore, nextDotOf } from "./local-rows.ts";
+import type { PlannedWrite } from "./plan.ts";
+import type { PreparedRow } from "./prepare.ts";
+
+const REMOVAL_ROWS_DEFAULT = 32;
+/** The steps of a removal, which also renews the marker and may drop the TTL. */
+const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
+  "remove",
+  "clear",
+  "mark",
+  "unmark",
+  "expire-at",
+] as const);
+
+export interface DraftKey {
+  readonly key: Key;
+  readonly view: KeyView;
+  /** Set if the key is a large collection, whose index the view reads. */
+  readonly collection: LocalCollection | undefined;
+}
+
+export class Draft {
+  readonly #write: PlannedWrite;
+  /** No key expires during a run. */
+  readonly #wallMs: number;
+
+  constructor(write: PlannedWrite, wallMs: number) {
+    this.#write = write;
+    this.#wallMs = wallMs;
+  }
+
+  /** Returns a new view of the key. Returns undefined if its index is loading or locked. */
+  open(now: Instant, key: Key): DraftKey | Failed | undefined {
+    const { env, keys } = this.#write;
+    const collection = keys.collection(now, key);
+    if (collection !== undefined) {
+      const index = collection.index(now);
+      if (index === undefined) return undefined;
+      return keys.isCurrent(key, index) ? this.viewOf(key, index, collection) : cannotStore(env);
+    }
+    const row = keys.row(key);
+    if (row === DAMAGED) return damagedRow(env);
+    return this.viewOf(key, Collection.of(row.record, env.collections.rowLimits), undefined);
+  }
+
+  viewOf(key: Key, index: Collection, collection: LocalCollection | undefined): DraftKey {
+    return { key, view: new KeyView(index, this.#wallMs), collection };
+  }
+
+  mutate(
+    { key, view }: DraftKey,
+    mutation: CrdtMutation,
+    removalRows: number,
+  ): MutationResult | Failed {
+    const { env, admitted } = this.#write;
+    const origin = `${env.identity.low}.${admitted.id}`;
+    const defaultTtlMs = env.layout().catalogue.of(key)?.ttlMs;
+    const result = runMutation(view, mutation, { origin, defaultTtlMs, removalRows });
+    return "code" in result ? failed(result.code, result.detail) : result;
+  }
+
+  /**
+   * Whether the key has expired since the run began. Tombstone GC may then already be deleting the
+   * parts that a write would keep alive. This uses the last reading of the clock, so that a clock
+   * that once ran ahead does not block the key.
+   */
+  isExpiring({ view }: DraftKey): boolean {
+    const { header } = view.stored;
+    if (view.steps.length === 0 || view.isCleared) return false;
+    return isDead(header, this.#write.env.wall.lastReadingMs) && !isDead(header, this.#wallMs);
+  }
+
+  /** Returns the deltas of these rows of a key. */
+  changes(opened: DraftKey, rows: readonly RowSteps[]): RowChange[] | Failed {
+    const changes: RowChange[] = [];
+    for (const { row, steps } of rows) {
+      const change = this.#changeOf(opened, row, steps);
+      if ("kind" in change) return change;
+      if (change.delta.context.length > 0) changes.push(change);
+    }
+    return changes;
+  }
+
+  #changeOf(opened: DraftKey, number: number, steps: readonly RowStep[]): RowChange | Failed {
+    const { env } = this.#write;
+    const key = rowKeyOf(opened.key, number);
+    const row = this.#row(opened, number, key);
+    if ("kind" in row) return row;
+    const { record } = row;
+    if (steps.length === 1 && steps[0]!.kind === "clear") {
+      // A delete needs no dot, so clearing many chunks takes no epochs from the lease.
+      return { key, delta: deleteDelta(record.context, resetsFor(record.dots)), isMinted: false };
+    }
+    const next = nextDotOf(env, key, row.stored, record.context);
+    if ("kind" in next) return next;
+    const { high, low, epoch, n } = next;
+    const delta = applySteps(record, steps, { high, low, epoch, n, wallMs: this.#wallMs });
+    if ("code" in delta) return failed(delta.code, delta.detail);
+    // A removal is never rejected, because it is the only way to free space.
+    const isRemoval = steps.every(({ kind }) => REMOVAL_STEPS.has(kind));
+    const excess = isRemoval ? undefined : checkRowSize(env, record, delta, opened.view.isChunked);
+    return excess ?? { key, delta, isMinted: true };
+  }
+
+  #row({ view, collection }: DraftKey, number: number, key: Key): PreparedRow | Failed {
+    const { env, admitted, keys } = this.#write;
+    if (collection === undefined && number === HEADER_ROW) {
+      const row = keys.row(key);
+      return row === DAMAGED ? damagedRow(env) : row;
+    }
+    // The index has no record for a chunk that is a tombstone.
+    const indexed = view.stored.record(number);
+    const isVerified = collection?.verify(number) ?? true;
+    const known = isVerified && !indexed.isTombstone ? indexed : undefined;
+    const stored = env.localReplica.load(admitted.rowId.partition, key, known);
+    if (stored === DAMAGED) return damagedRow(env);
+    return isVerified ? { stored, record: stored.record } : cannotStore(env);
+  }
+}
+
+/** Returns the most rows that one write of a large removal changes. */
+export function removalRowsOf({ collections }: CoordinatorEnv): number {
+  return collections.rowLimits.removalRows ?? REMOVAL_ROWS_DEFAULT;
+}
+
+function checkRowSize(
+  { config: { recordBytesMax } }: CoordinatorEnv,
+  record: CausalRecord,
+  delta: CausalRecord,
+  isChunked: boolean,
+): Failed | undefined {
+  if (recordBytes(record) + recordBytes(delta) <= recordBytesMax) return undefined;
+  const bytes = recordBytes(record.join(delta));
+  if (bytes <= recordBytesMax) return undefined;
+  const subject = isChunked ? "one row of the collection" : "the key";
+  const detail =
+    `${subject} would have ${bytes} bytes, but ` + `request.recordBytesMax is ${recordBytesMax}`;
+  return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
+}

@@ -1,0 +1,63 @@
+/** The questions that requests ask about the coordinator's own rows, and the failures of those. */
+import { ByteReader } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Actor } from "../../model/causality/actor.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
+import { isMarkedRecord } from "../../model/causality/record-codec.ts";
+import { readDataType } from "../../model/crdt/mutation.ts";
+import { type Key, isOrdered } from "../../model/ring/key.ts";
+import { failed, type Failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
+
+export type NewDot = Actor & { readonly n: number };
+
+/** Whether the request is a query that needs the index if its key turns out to have chunks. */
+export function isCollectionQuery({ operation, mode, value }: ClientRequest): boolean {
+  return operation === "query" && mode !== "cas" && dataTypeIn(value) !== "text";
+}
+
+/** Whether the key is a large collection, according to the local rows. */
+export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: RowId): boolean {
+  if (isOrdered(key)) return false;
+  const header = env.localReplica.recordBytes(partition, key);
+  if (typeof header === "object" && isMarkedRecord(header)) return true;
+  return env.collections.hasChunks(now, partition, key);
+}
+
+/** Returns the dot of a new write. `seen` is the context that the write is based on. */
+export function nextDotOf(
+  env: CoordinatorEnv,
+  key: Key,
+  row: LocalRow,
+  seen: CausalContext,
+): NewDot | Failed {
+  const { localReplica, identity } = env;
+  const next = localReplica.nextDot(key, row, seen);
+  if (next === undefined) return noVersion(env, localReplica.isBlockedByFullDisk(key));
+  return { high: identity.high, low: identity.low, epoch: next.epoch, n: next.n };
+}
+
+export function noVersion({ self }: CoordinatorEnv, isDiskFull: boolean): Failed {
+  const cause = isDiskFull
+    ? "its disk or memory is full; free up space on it"
+    : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
+  const detail = `node ${self} cannot assign a version to the write, because ${cause}`;
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+}
+
+export function damagedRow({ self }: CoordinatorEnv): Failed {
+  return failed("DAMAGED", `the copy of this key on the disk of node ${self} is corrupt`);
+}
+
+/** The failure of a coordinator that lacks rows of a large collection, and cannot store them. */
+export function cannotStore({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} cannot store the latest rows of this large collection; check whether its disk ` +
+    "or memory is full, or its disk is damaged";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+}
+
+function dataTypeIn(query: Uint8Array): ReturnType<typeof readDataType> {
+  return readDataType(new ByteReader(query));
+}

@@ -1,0 +1,403 @@
+/**
+ * The first phase of a write. It brings the local rows of the write's keys up to date from a read
+ * quorum, and gives the plan access to them.
+ *
+ *     a key in one row     a quorum read, whose result is merged into the local row
+ *     a large collection   a sync of all its rows with R replicas, once its index is loaded
+ *
+ * Each key is read by an operation of its own, so the reads use digests, hedges and fallbacks like
+ * any other. These operations are parts of the write, and do not count as requests.
+ *
+ * A plan that only adds data may run without the quorum. It does so if the read cannot succeed, or
+ * if the read is slow and the write can succeed with fewer replicas.
+ */
+import type { Instant } from "../../base/instant.ts";
+import { descends } from "../../model/causality/context.ts";
+import { encodeRecord } from "../../model/causality/record-codec.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import type { Collection } from "../../model/crdt/collection.ts";
+import { hasMarker } from "../../model/crdt/data-type.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
+import {
+  type Outcome,
+  type Failed,
+  COLLECTION_BUSY_DETAIL,
+  failed,
+} from "../../protocol/outcomes.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { CollectionRead } from "./collection-read.ts";
+import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
+import { isLarge } from "./local-rows.ts";
+import type { OpenKey } from "./open-keys.ts";
+import type { AdmittedRequest } from "./operation.ts";
+import { mayUseFallbacks } from "./quorum-write.ts";
+import { ReadOperation } from "./read-operation.ts";
+import { RecordRead } from "./record-read.ts";
+
+/** The commit needs the rest of the timeout. A failure before it has no effect. */
+const PREPARE_TIMEOUT_RATIO = 3 / 4;
+/** The number of keys that one write reads at the same time. On a busy node, it is one. */
+const READS_MAX = 16;
+
+/** The keys whose local rows must be brought up to date before a plan runs. */
+export interface Reads {
+  readonly keys: readonly Key[];
+  /** If false, the plan only adds data, and may run without a read quorum to stay available. */
+  readonly needsQuorum: boolean;
+}
+
+export const NO_READS: Reads = { keys: [], needsQuorum: false };
+
+/** The local state of a key's own row. */
+export interface PreparedRow {
+  /** The row as it is stored. The next dot follows from it. */
+  readonly stored: LocalRow;
+  /** The stored record, joined with everything else that this node knows of it. */
+  readonly record: CausalRecord;
+}
+
+class PreparedKey {
+  readonly open: OpenKey;
+  /** The rollback count of a large collection at its read, or -1 for the read of a single row. */
+  readAt: number | undefined = undefined;
+  hasQuorum = false;
+  /** These two are cached for one version of the key. */
+  row: PreparedRow | undefined = undefined;
+  isLarge: boolean | undefined = undefined;
+  version: number;
+
+  constructor(open: OpenKey) {
+    this.open = open;
+    this.version = open.version;
+  }
+}
+
+export class PreparedKeys {
+  /** The time by which the plan must have run. */
+  readonly deadlineAt: Instant;
+  readonly #env: CoordinatorEnv;
+  readonly #admitted: AdmittedRequest;
+  readonly #onReady: (now: Instant, failure: Failed | undefined) => void;
+  readonly #keys: Map<Key, PreparedKey> = new Map();
+  readonly #reads: Set<RowRead | ChunksRead> = new Set();
+  #unread: Key[] = [];
+  #needsQuorum = false;
+  #hasGivenUp = false;
+  /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
+  #isStarting = false;
+  #isClosed = false;
+
+  /** `onReady` is called after `prepare` has returned false. */
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    onReady: (now: Instant, failure: Failed | undefined) => void,
+  ) {
+    const { startedAt, runsAt, deadlineAt } = admitted;
+    this.#env = env;
+    this.#admitted = admitted;
+    this.#onReady = onReady;
+    this.deadlineAt = Math.max(startedAt, runsAt) + (deadlineAt - runsAt) * PREPARE_TIMEOUT_RATIO;
+  }
+
+  get isReading(): boolean {
+    return this.#reads.size > 0;
+  }
+
+  /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
+  prepare(now: Instant, reads: () => Reads): boolean {
+    for (;;) {
+      const { keys, needsQuorum } = reads();
+      this.#needsQuorum = needsQuorum;
+      this.#unread = keys.filter((key) => !this.#isRead(now, key));
+      if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
+      this.#startReads(now);
+      if (this.#isClosed || this.isReading) return false;
+    }
+  }
+
+  /** The time at which `giveUp` is due. The write must keep enough time to try a fallback. */
+  giveUpAt(now: Instant): Instant {
+    if (this.#needsQuorum || !this.isReading) return this.deadlineAt;
+    const { fallbackDelayMs } = this.#env.config;
+    const leftMs = this.#admitted.deadlineAt - now;
+    return now + (leftMs > fallbackDelayMs ? leftMs - fallbackDelayMs : leftMs) / 2;
+  }
+
+  /** Ends slow reads if the plan may run without them, and returns true in that case. */
+  giveUp(now: Instant): boolean {
+    const env = this.#env;
+    const admitted = this.#admitted;
+    const { readNeeded, writeNeeded, writePrimaries, writeReplicas } = admitted;
+    const hasSpareNodes = env.layout().nodes.length > writeReplicas.length;
+    const primaries =
+      hasSpareNodes && mayUseFallbacks(env, admitted) ? writePrimaries : writeNeeded;
+    if (this.#needsQuorum || !this.isReading || primaries >= readNeeded) return false;
+    for (const read of this.#reads) read.giveUp(now);
+    this.#reads.clear();
+    return (this.#hasGivenUp = true);
+  }
+
+  timeoutFailure(): Failed {
+    if (this.isReading) {
+      const detail = "too few replicas responded before the timeout; nothing was written";
+      return failed("QUORUM_NOT_MET", detail, { needed: this.#admitted.readNeeded });
+    }
+    const isProgram = this.#admitted.request.operation === "transaction";
+    const cause = isProgram
+      ? "is busy with other transactions of the slot"
+      : COLLECTION_BUSY_DETAIL;
+    // `needed` keeps a forwarder from trying a second coordinator.
+    return failed("OVERLOADED", `node ${this.#env.self} ${cause}; nothing was written, so retry`, {
+      needed: 1,
+      retryAfterMs: 1,
+    });
+  }
+
+  /** Whether R replicas have responded to a read of the key. */
+  hasQuorum(key: Key): boolean {
+    return this.#key(key).hasQuorum;
+  }
+
+  /** Whether another open write uses the key. */
+  isShared(key: Key): boolean {
+    return this.#key(key).open.users > 1;
+  }
+
+  /** A number that differs after every change to the key. */
+  versionOf(key: Key): number {
+    return this.#key(key).open.version;
+  }
+
+  row(key: Key): PreparedRow | typeof DAMAGED {
+    const prepared = this.#key(key);
+    if (prepared.row !== undefined) return prepared.row;
+    const stored = this.#env.localReplica.load(this.#admitted.rowId.partition, key);
+    if (stored === DAMAGED) return stored;
+    return (prepared.row = { stored, record: stored.record.join(prepared.open.known) });
+  }
+
+  /** Returns the state of the key if it is a large collection. */
+  collection(now: Instant, key: Key): LocalCollection | undefined {
+    const prepared = this.#key(key);
+    const { partition } = this.#admitted.rowId;
+    prepared.isLarge ??=
+      hasMarker(prepared.open.known) || isLarge(now, this.#env, { partition, key });
+    return prepared.isLarge ? this.#env.collections.use(now, partition, key) : undefined;
+  }
+
+  /** Whether the index of a large collection has everything that this node knows of its header. */
+  isCurrent(key: Key, { header }: Collection): boolean {
+    return descends(header.context, this.#key(key).open.known.context);
+  }
+
+  onCommitted(changes: readonly RowChange[]): void {
+    for (const { key, delta } of changes) {
+      if (kindOf(key) === "chunk") continue;
+      const { open } = this.#key(key);
+      open.known = open.known.join(delta);
+      open.version++;
+    }
+  }
+
+  close(now: Instant): void {
+    this.#isClosed = true;
+    for (const read of this.#reads) read.retire(now);
+    this.#reads.clear();
+    for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
+  }
+
+  #key(key: Key): PreparedKey {
+    let prepared = this.#keys.get(key);
+    if (prepared === undefined) {
+      this.#keys.set(key, (prepared = new PreparedKey(this.#env.openKeys.acquire(key))));
+    } else if (prepared.version !== prepared.open.version) {
+      prepared.version = prepared.open.version;
+      prepared.row = prepared.isLarge = undefined;
+    }
+    return prepared;
+  }
+
+  /** A key that has become large, or whose chunks have lost writes, must be read again. */
+  #isRead(now: Instant, key: Key): boolean {
+    const { readAt, hasQuorum } = this.#key(key);
+    if (!hasQuorum) return !this.#needsQuorum && (readAt !== undefined || this.#hasGivenUp);
+    return readAt === (this.collection(now, key)?.rollbacks ?? readAt);
+  }
+
+  #hasIndex(now: Instant, key: Key): boolean {
+    const collection = this.collection(now, key);
+    if (collection === undefined || collection.index(now) !== undefined) return true;
+    collection.enqueue(now, (at) => {
+      if (!this.#isClosed) this.#onReady(at, undefined);
+    });
+    return false;
+  }
+
+  #startReads(now: Instant): void {
+    const env = this.#env;
+    this.#isStarting = true;
+    while (!this.#isClosed && this.#unread.length > 0) {
+      const isBusy = env.isBusy || env.openCount >= env.config.inFlightMax;
+      if (this.#reads.size >= (isBusy ? 1 : READS_MAX)) break;
+      this.#startRead(now, this.#unread.pop()!);
+    }
+    this.#isStarting = false;
+  }
+
+  #startRead(now: Instant, key: Key): void {
+    const env = this.#env;
+    const prepared = this.#key(key);
+    const collection = this.collection(now, key);
+    const onRead: OnRead = (at, failure) => {
+      this.#reads.delete(read);
+      if (failure !== undefined && (this.#needsQuorum || failure.code !== "QUORUM_NOT_MET")) {
+        return this.#onReady(at, failure);
+      }
+      prepared.readAt = collection?.rollbacks ?? -1;
+      prepared.hasQuorum = failure === undefined;
+      if (this.#isStarting) return;
+      this.#startReads(at);
+      if (!this.#isClosed && !this.isReading) this.#onReady(at, undefined);
+    };
+    const isDamaged = collection === undefined && this.row(key) === DAMAGED;
+    const part = this.#partOf(now, key, isDamaged);
+    const read: RowRead | ChunksRead = collection
+      ? new ChunksRead(env, part, onRead)
+      : new RowRead(env, part, prepared.open, !this.#needsQuorum, onRead);
+    this.#reads.add(read);
+    env.startPart(now, read);
+  }
+
+  /**
+   * Returns the read of a key as a request of its own, whose bytes the write counts. A damaged row
+   * is replaced with the result, which needs a majority or all other replicas, whatever R is. With
+   * several regions, no majority has every write of every level.
+   */
+  #partOf(now: Instant, key: Key, isDamaged: boolean): AdmittedRequest {
+    const write = this.#admitted;
+    const { replicas, regions } = write;
+    const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
+    const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
+    // Copied field by field, because V8 gives each result of a spread its own hidden class.
+    return {
+      id: this.#env.nextId(),
+      request: write.request,
+      rowId: key === write.rowId.key ? write.rowId : { partition: write.rowId.partition, key },
+      replicas,
+      writeReplicas: write.writeReplicas,
+      quorumSets: write.quorumSets,
+      regions: isDamaged && regions ? { ...regions, readSets: undefined } : regions,
+      epoch: write.epoch,
+      readNeeded: isDamaged ? repairNeeded : write.readNeeded,
+      writeNeeded: write.writeNeeded,
+      readPrimaries: isDamaged ? repairNeeded : write.readPrimaries,
+      writePrimaries: write.writePrimaries,
+      gcEpoch: write.gcEpoch,
+      context: undefined,
+      forwarder: write.forwarder,
+      startedAt: now,
+      runsAt: now,
+      deadlineAt: Math.max(now, this.deadlineAt),
+      bytes: 0,
+    };
+  }
+}
+
+type OnRead = (now: Instant, failure: Failed | undefined) => void;
+
+/** Merges the rows of R replicas into the local row. */
+class RowRead extends ReadOperation<CausalRecord> {
+  readonly #open: OpenKey;
+  readonly #isOptional: boolean;
+  readonly #onRead: OnRead;
+
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    open: OpenKey,
+    isOptional: boolean,
+    onRead: OnRead,
+  ) {
+    super(env, admitted, new RecordRead(env, admitted));
+    this.#open = open;
+    this.#isOptional = isOptional;
+    this.#onRead = onRead;
+  }
+
+  /** The write is rerouted instead, and reads again. */
+  override get isOutdated(): boolean {
+    return false;
+  }
+
+  /** A write takes effect even if its client leaves. */
+  override abandon(): void {}
+
+  /** Keeps the responses so far. A damaged row must not be replaced with those. */
+  giveUp(now: Instant): void {
+    const { partition, key } = this.admitted.rowId;
+    this.retire(now);
+    if (this.env.localReplica.load(partition, key) !== DAMAGED)
+      this.#merge(this.quorumRead.merged());
+  }
+
+  protected override proceed(now: Instant): void {
+    super.proceed(now);
+    // The replicas that are refilling cannot count, but they can store the write.
+    if (this.#isOptional && !this.hasResponded && this.quorumRead.isComplete) {
+      this.fail(now, "some replicas are still refilling");
+    }
+  }
+
+  protected succeed(now: Instant, record: CausalRecord, stored: number): void {
+    const self = 1 << this.admitted.replicas.indexOf(this.env.self);
+    this.retire(now);
+    if ((stored & self) === 0) this.#merge(record);
+    else this.#open.known = this.#open.known.join(record);
+    this.quorumRead.startReadRepair(now, self);
+    this.#onRead(now, undefined);
+  }
+
+  protected override fail(now: Instant, detail: string): void {
+    const counts = this.quorumRead.tracker.readFailureCounts;
+    this.giveUp(now);
+    this.#onRead(now, failed("QUORUM_NOT_MET", `${detail}; nothing was written`, counts));
+  }
+
+  #merge(record: CausalRecord): void {
+    this.env.localReplica.repair(this.admitted.rowId, { record, bytes: encodeRecord(record) });
+    this.#open.known = this.#open.known.join(record);
+    this.#open.version++;
+  }
+}
+
+/** Loads a large collection, and synchronizes it with R replicas. */
+class ChunksRead extends CollectionRead {
+  readonly #onRead: OnRead;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, onRead: OnRead) {
+    super(env, admitted);
+    this.#onRead = onRead;
+  }
+
+  override get isOutdated(): boolean {
+    return false;
+  }
+
+  override abandon(): void {}
+
+  giveUp(now: Instant): void {
+    this.retire(now);
+  }
+
+  protected override onSynced(now: Instant): void {
+    this.retire(now);
+    this.#onRead(now, undefined);
+  }
+
+  protected override respond(now: Instant, outcome: Outcome): void {
+    this.retire(now);
+    this.#onRead(now, outcome as Failed);
+  }
+}

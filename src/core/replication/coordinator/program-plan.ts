@@ -1,0 +1,255 @@
+/**
+ * The plan of a transaction: a program that reads and writes the keys of one slot, in isolation and
+ * with one atomic write. It runs on the slot's preferred coordinator, one at a time for each slot.
+ *
+ *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
+ *                   ▲           └─ a used key has changed ─┐
+ *                   └──────────────────────────────────────┘
+ *
+ * The keys of a program are not known in advance, so it first runs on views of the local rows, and
+ * the keys that it used are prepared afterwards. If that or any other write changes one of them,
+ * the program runs again. A key is read only once, so a repeated run normally commits at once. See
+ * docs/internals/decisions/0059-transactions.md.
+ */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import { recordBytes } from "../../model/causality/record-codec.ts";
+import { routeChanges } from "../../model/crdt/row-router.ts";
+import { checkType } from "../../model/crdt/run-query.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
+import { slotOf } from "../../model/ring/slot.ts";
+import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import { isReadOnly, type ClientRequest } from "../../protocol/requests.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import { type ProgramEnd, abortsProgram } from "../../protocol/transaction.ts";
+import { modeMismatch, hasPlainValue } from "./cas.ts";
+import { type DraftKey, Draft } from "./draft.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
+import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
+import type { PlannedWrite, Commit, Plan } from "./plan.ts";
+import { type Reads, NO_READS } from "./prepare.ts";
+import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
+
+/** Every replica merges the rows of a transaction in one step. */
+const ROWS_MAX = 8_192;
+
+/** The failure of every step after the run has become useless. The program then runs again. */
+export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
+
+/** The transactions that this node coordinates, by slot. The first one of each slot is active. */
+export type SlotQueues = Map<number, ProgramPlan[]>;
+
+interface UsedKey extends DraftKey {
+  /** The version of the key when the view was opened. */
+  readonly version: number;
+}
+
+/** One run of the program. */
+class Run {
+  /** Created at the first step, which has the time of the run. */
+  draft: Draft | undefined = undefined;
+  readonly opened: Map<Key, UsedKey> = new Map();
+  /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
+  blockedKey: Key | undefined = undefined;
+  /** Why the run cannot commit. */
+  failure: Failed | undefined = undefined;
+  end: ProgramEnd | Failed | undefined = undefined;
+}
+
+export class ProgramPlan implements Plan {
+  readonly #queues: SlotQueues;
+  readonly #slot: number;
+  /** Set while the transaction is in the queue of its slot. */
+  #write: PlannedWrite | undefined = undefined;
+  #run: Run | undefined = undefined;
+
+  constructor(queues: SlotQueues, { rowId }: AdmittedRequest) {
+    this.#queues = queues;
+    this.#slot = slotOf(rowId.key);
+  }
+
+  reads(): Reads {
+    const run = this.#run;
+    if (run?.end === undefined) return NO_READS;
+    const { opened, blockedKey } = run;
+    if (blockedKey !== undefined)
+      return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
+    // A run that has failed needs no validation, unless it is going to be repeated.
+    const isAborted = run.failure !== undefined || "kind" in run.end;
+    return isAborted && !this.#isOutdated(run)
+      ? NO_READS
+      : { keys: [...opened.keys()], needsQuorum: true };
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    if (this.#write === undefined) {
+      this.#write = write;
+      const queue = this.#queues.get(this.#slot) ?? [];
+      this.#queues.set(this.#slot, queue);
+      if (queue.push(this) > 1) return undefined;
+    }
+    if (now >= write.keys.deadlineAt) return write.keys.timeoutFailure();
+    const run = this.#run;
+    if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
+      return this.#finish(run, run.end);
+    }
+    this.#run = new Run();
+    const { id, request } = write.admitted;
+    write.env.effects.emit({ kind: "program-due", run: id, program: request.value });
+    return undefined;
+  }
+
+  /** Answers a request of the program from the views. */
+  step(now: Instant, request: ClientRequest): Outcome {
+    const run = this.#run!;
+    if (run.failure !== undefined) return run.failure;
+    const { env, keys } = this.#write!;
+    if (run.draft === undefined) {
+      env.wall.observe(request.wallMs);
+      run.draft = new Draft(this.#write!, request.wallMs);
+    }
+    const opened = run.opened.get(request.key) ?? this.#open(now, run, request.key);
+    const outcome =
+      "kind" in opened
+        ? opened
+        : opened.version === keys.versionOf(opened.key)
+          ? this.#answer(now, run, opened, request)
+          : RUN_AGAIN;
+    if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
+    return outcome;
+  }
+
+  endProgram(now: Instant, end: ProgramEnd | Failed): void {
+    this.#run!.end = end;
+    this.#write!.proceed(now);
+  }
+
+  /** The next transaction of the slot starts before this one is acknowledged. */
+  onCommitted(now: Instant): void {
+    this.end(now);
+  }
+
+  end(now: Instant): void {
+    if (this.#write === undefined) return;
+    this.#write = undefined;
+    this.#run = undefined;
+    const queue = this.#queues.get(this.#slot)!;
+    const at = queue.indexOf(this);
+    queue.splice(at, 1);
+    if (queue.length === 0) this.#queues.delete(this.#slot);
+    else if (at === 0) queue[0]!.#write!.proceed(now);
+  }
+
+  /** Whether a key has changed or expired since the run opened it. */
+  #isOutdated({ opened, draft }: Run): boolean {
+    const { keys } = this.#write!;
+    for (const used of opened.values()) {
+      if (used.version !== keys.versionOf(used.key) || draft!.isExpiring(used)) return true;
+    }
+    return false;
+  }
+
+  #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
+    const { env, admitted, keys } = this.#write!;
+    const { partition } = admitted.rowId;
+    if (kindOf(key) !== "plain" || slotOf(key) !== this.#slot) {
+      return failed("INVALID_REQUEST", "a transaction can use only plain keys of one slot");
+    }
+    const hasCasValue = env.registers.hasValue(partition, key);
+    const isCas = env.layout().catalogue.of(key)?.mode === "cas";
+    if (isCas || (hasCasValue && !hasPlainValue(env, { partition, key }))) {
+      return modeMismatch(admitted.request, "a value of a cas bucket");
+    }
+    const opened = run.draft!.open(now, key);
+    if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
+    if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
+    const { view, collection } = opened;
+    const used = { key, view, collection, version: keys.versionOf(key) };
+    run.opened.set(key, used);
+    return used;
+  }
+
+  #answer(now: Instant, run: Run, opened: UsedKey, request: ClientRequest): Outcome {
+    const { env, admitted } = this.#write!;
+    const { operation, key } = request;
+    const { view } = opened;
+    const receipt = emptyReceipt(env, admitted);
+    if (operation !== "put" && operation !== "delete") env.sizeLimits.onUse(now, key);
+    if (operation === "get") {
+      const problem = checkType(view, "text");
+      if (problem !== undefined) return failed(problem.code, problem.detail);
+      return siblingsOutcome(env, request, view.siblings(), EMPTY_BYTES, receipt);
+    }
+    if (isReadOnly(operation)) return queryOutcome(env, request, view, undefined, receipt);
+    const mutation = mutationOf(request);
+    if (mutation === undefined) return UNDECODABLE_MUTATION;
+    const result =
+      this.#checkQuota(run, opened, request) ?? run.draft!.mutate(opened, mutation, ROWS_MAX);
+    if ("kind" in result) return result;
+    if (result.rest !== undefined) return (run.failure = tooLarge(env));
+    return outcomeOf(env, request, result.answer!, undefined, receipt);
+  }
+
+  /** The keys and bytes that earlier steps have added count toward the bucket's limit. */
+  #checkQuota({ opened }: Run, own: UsedKey, request: ClientRequest): Failed | undefined {
+    const { env, admitted } = this.#write!;
+    const limit = env.sizeLimits.of(request.key);
+    if (limit === undefined) return undefined;
+    let [otherKeys, bytes] = [0, 0];
+    for (const { view } of opened.values()) {
+      bytes += view.addedBytes;
+      if (view === own.view || view.steps.length === 0) continue;
+      otherKeys += Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
+    }
+    return limit.check(request, admitted.rowId.partition, otherKeys, bytes);
+  }
+
+  #finish(run: Run, end: ProgramEnd | Failed): Commit | Outcome {
+    const { env, admitted } = this.#write!;
+    if (run.failure !== undefined) return run.failure;
+    if ("kind" in end) return end;
+    const onQuorum = (receipt: CoreReceipt): Outcome => {
+      return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
+    };
+    const written = end.commits ? [...run.opened.values()].filter(isWritten) : [];
+    const changes = this.changesOf(env, run.draft!, written);
+    if ("kind" in changes) return changes;
+    if (changes.length === 0) return onQuorum(emptyReceipt(env, admitted));
+    return { kind: "commit", changes, keys: written.map(({ key }) => key), onQuorum };
+  }
+
+  /** Returns one change for each written row. */
+  changesOf(env: CoordinatorEnv, draft: Draft, written: readonly DraftKey[]): RowChange[] | Failed {
+    const changes: RowChange[] = [];
+    let bytes = 0;
+    for (const opened of written) {
+      const { view, collection } = opened;
+      if (view.isCleared && view.stored.chunkCount > ROWS_MAX) return tooLarge(env);
+      const own = draft.changes(opened, routeChanges(view));
+      if ("kind" in own) return own;
+      for (const { key, delta } of own) bytes += key.length + recordBytes(delta);
+      // The failed step of an earlier removal must reach every replica that stores this write.
+      for (const earlier of collection?.unconfirmed ?? []) {
+        const at = own.findIndex(({ key }) => key === earlier.key);
+        if (at < 0) own.push(earlier);
+        else own[at] = { ...own[at]!, delta: earlier.delta.join(own[at]!.delta) };
+      }
+      for (const change of own) changes.push(change);
+      if (changes.length > ROWS_MAX || bytes > env.config.recordBytesMax) return tooLarge(env);
+    }
+    return changes;
+  }
+}
+
+function isWritten({ view }: DraftKey): boolean {
+  return view.steps.length > 0;
+}
+
+function tooLarge({ config }: CoordinatorEnv): Failed {
+  const detail =
+    `the transaction changes more than ${ROWS_MAX} rows or ${config.recordBytesMax} bytes ` +
+    "(request.recordBytesMax); nothing was written, so split it, and delete very large " +
+    "collections outside of it";
+  return failed("VALUE_TOO_LARGE", detail);
+}

@@ -1,0 +1,46 @@
+/** Injected bugs in the phases of a write. Each makes a lagging coordinator trust its own row. */
+import { keyExpiryOf } from "../../core/model/causality/register.ts";
+import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
+import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
+import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
+import { withSequentialClient } from "../runner/sequential-run.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { patchMethod } from "./patch.ts";
+
+export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "skipped-prepare",
+    {
+      description: "a mutation that only adds data does not wait for a read quorum",
+      checker: "S58",
+      apply: () =>
+        patchMethod(MutationPlan.prototype, "reads", (original) => {
+          return function (this: MutationPlan, now, write) {
+            const reads = original.call(this, now, write);
+            const { key } = write.admitted.rowId;
+            const isSmall = write.keys.collection(now, key) === undefined;
+            const row = write.keys.row(key);
+            const hasNoTtl = row !== DAMAGED && keyExpiryOf(row.record) === Infinity;
+            return !reads.needsQuorum && isSmall && hasNoTtl ? NO_READS : reads;
+          };
+        }),
+      provoke: withSequentialClient,
+    },
+  ],
+  [
+    "skipped-validation",
+    {
+      description:
+        "a coordinator takes the report of a conflict with an overwrite for an acknowledgment",
+      checker: "S58",
+      apply: () =>
+        patchMethod(Coordinator.prototype, "onWriteConflict", () => {
+          return function (this: Coordinator, now, from, id) {
+            this.onWriteAck(now, from, id);
+          };
+        }),
+      provoke: withSequentialClient,
+    },
+  ],
+]);

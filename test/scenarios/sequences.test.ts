@@ -1,0 +1,165 @@
+/**
+ * Commands in sequence act as on one server, even if their coordinator has missed earlier ones.
+ * In each scenario a node is down for some commands, and coordinates the next ones before its hints
+ * arrive. Checker S58 compares every reply, and the final state, with a single server.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sequences } from "#src/sim/checks/sequences.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import {
+  type Command,
+  type KeyCommand,
+  keysOf,
+  readAll,
+  type Step,
+  type ValueType,
+} from "#src/sim/cluster/commands.ts";
+import { Simulation } from "#src/sim/index.ts";
+
+interface Sequence {
+  /** These commands reach all replicas. */
+  readonly before?: readonly Command[];
+  /** One replica misses these commands. */
+  readonly missed: readonly Command[];
+  /** The time for which that replica then stays down. */
+  readonly downMs?: number;
+  /** These commands go to that replica as soon as it is back. */
+  readonly after: readonly Command[];
+}
+
+const HOUR_MS = 3_600_000;
+const HINT_DELAY_MS = 5_000;
+const key = "k";
+/** These names fill several chunks. */
+const MANY = "abcdefgh".split("");
+const TUPLE = '["ada","cart"]';
+
+const mutate = (type: ValueType | undefined, ...steps: Step[]): KeyCommand => {
+  return { kind: "mutate", key, type, steps };
+};
+const putParts = (type: ValueType, value: string, names: readonly string[]): KeyCommand => {
+  return mutate(type, ...names.map((name): Step => ({ kind: "put", name, value, when: "always" })));
+};
+const set = (value: string): KeyCommand => ({ kind: "put", key, value });
+const del: KeyCommand = { kind: "delete", key };
+const expire = (ms: number): KeyCommand => mutate(undefined, { kind: "expire-after", ms });
+const persist = mutate(undefined, { kind: "expire-at", untilMs: 0 });
+const incrBy = (amount: number): KeyCommand => {
+  return mutate("text", { kind: "add", name: "", amount, arithmetic: "integer" });
+};
+const hset = (...names: string[]): KeyCommand => putParts("hash", names.join(""), names);
+const sadd = (...names: string[]): KeyCommand => putParts("set", "", names);
+const zadd = (score: number, name: string): KeyCommand =>
+  putParts("sorted-set", `${score}`, [name]);
+const remove = (type: ValueType, name: string): KeyCommand =>
+  mutate(type, { kind: "remove", name });
+const rpush = (value: string): KeyCommand => mutate("list", { kind: "push", end: "last", value });
+const lpop = mutate("list", {
+  kind: "pop",
+  select: { kind: "range", range: { by: "rank", start: 0, stop: 0 } },
+});
+const script = (...commands: KeyCommand[]): Command => ({
+  kind: "script",
+  commands,
+  commits: true,
+});
+const batch = (value: string, ttlMs = 0): Command => {
+  return { kind: "batch", commands: [{ kind: "put", key: TUPLE, value, ...(ttlMs && { ttlMs }) }] };
+};
+
+const SEQUENCES: Readonly<Record<string, Sequence>> = {
+  "a write keeps the fields of a hash whose TTL was extended": {
+    before: [hset("user"), expire(1_000)],
+    missed: [expire(HOUR_MS)],
+    downMs: 1_000,
+    after: [hset("seen")],
+  },
+  "a write keeps the chunks of a hash whose TTL was removed": {
+    before: [hset(...MANY), expire(1_000)],
+    missed: [persist],
+    downMs: 1_000,
+    after: [hset("seen")],
+  },
+  "an increment continues a counter whose TTL was extended": {
+    before: [incrBy(5), expire(1_000)],
+    missed: [expire(HOUR_MS)],
+    downMs: 1_000,
+    after: [incrBy(1)],
+  },
+  "an old value does not come back when its successor expires": {
+    missed: [set("old")],
+    after: [{ kind: "put", key, value: "new", ttlMs: 1_000 }],
+  },
+  "an old value does not come back when its successor from a batch expires": {
+    missed: [batch("old")],
+    after: [batch("new", 1_000)],
+  },
+  "a put resets a counter": { missed: [incrBy(5)], after: [set("0")] },
+  "a put removes the TTL": { missed: [set("a"), expire(HOUR_MS)], after: [set("b")] },
+  "a put leaves no sibling": { missed: [set("a")], after: [set("b")] },
+  "a put replaces a hash": { missed: [hset(...MANY)], after: [set("b"), del] },
+  "a put in a script resets a counter": { missed: [incrBy(5)], after: [script(set("0"))] },
+  "an increment returns the current value": { missed: [incrBy(5)], after: [incrBy(1)] },
+  "an increment adds to the last put": {
+    before: [incrBy(5)],
+    missed: [set("100")],
+    after: [incrBy(1)],
+  },
+  "a write to a deleted hash does not inherit its TTL": {
+    before: [hset("a"), expire(HOUR_MS)],
+    missed: [del],
+    after: [hset("b")],
+  },
+  "a write of another type is rejected": { missed: [hset("a")], after: [sadd("a")] },
+  "a delete removes the latest members": { missed: [sadd(...MANY)], after: [del] },
+  "a removal finds the latest member": { missed: [sadd("a")], after: [remove("set", "a")] },
+  "a lower score replaces a higher one": { missed: [zadd(2, "a")], after: [zadd(1, "a")] },
+  "a list keeps its order": {
+    before: [rpush("a")],
+    missed: [rpush("b"), rpush("c"), lpop],
+    after: [rpush("d"), lpop],
+  },
+};
+
+for (const [title, sequence] of Object.entries(SEQUENCES)) {
+  test(`sequences: ${title}`, () => {
+    // Any replica coordinates a put, but only the first one coordinates a mutation.
+    for (const stale of ["n1", "n2", "n3"]) assert.deepEqual(violationsOf(sequence, stale), []);
+  });
+}
+
+function violationsOf(sequence: Sequence, stale: string): readonly string[] {
+  const { before = [], missed, downMs = 0, after } = sequence;
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 3,
+    config: { hintDeliveryDelayMs: HINT_DELAY_MS },
+    collections: { rowLimits: { parts: 3, bytes: 1_024 } },
+  });
+  const client = new CommandClient(sim);
+  const run = (commands: readonly Command[], node: string): void => {
+    for (const command of commands) assert.equal(client.run(command, node)?.status, "ok");
+  };
+  const other = sim.nodes.find((node) => node !== stale)!;
+  sim.runFor(100);
+  run(before, other);
+  sim.runFor(100);
+  sim.node(stale).stop();
+  sim.runFor(100);
+  run(missed, other);
+  sim.runFor(downMs);
+  sim.node(stale).restart();
+  sim.runFor(50);
+  assert.notDeepEqual(sim.hints, [], "the hints must be late");
+  run(after, stale);
+  sim.runFor(4 * HINT_DELAY_MS);
+  assert.deepEqual(sim.hints, []);
+  const [written] = keysOf(after[0]!);
+  for (const node of sim.nodes) run([{ kind: "get", key: written! }], node);
+  if (written === key) for (const node of sim.nodes) run([readAll(key)], node);
+  const checker = sequences(sim);
+  const violations = checker.finish(sim);
+  if (violations.length === 0) assert.ok(checker.checked >= sim.commandHistory.length);
+  return violations;
+}
