@@ -170,6 +170,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   writeReply(reply: RespReply): void {
+    this.#socket.uncork();
     if (this.#socket.isOpen) writeReply(this.#socket.writer, reply, this.#session.protocol);
   }
 
@@ -188,6 +189,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   onDequeued(): void {
+    this.#socket.uncork();
     this.#serve();
   }
 
@@ -334,6 +336,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
       const result = this.#run(invocation);
+      // The replies to `MULTI` and to the queued commands share a system call with that of `EXEC`.
+      if (invocation.command.name === "exec" && this.isWritable) this.#socket.cork();
       const isScript = invocation.command.isScript === true && result instanceof Promise;
       this.#enqueueReply(isScript ? result.catch(this.#onScriptFailed) : result);
     } catch (error) {

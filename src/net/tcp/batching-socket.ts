@@ -56,6 +56,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   #attachment: { readonly at: number; readonly bytes: Uint8Array } | undefined = undefined;
   #inFlightBytes = 0;
   #isFlushScheduled = false;
+  #isCorked = false;
   #isEnding = false;
   #isClosed = false;
   #reason = "closed by the other side";
@@ -161,7 +162,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
 
   onTickEnd(): void {
     this.#isFlushScheduled = false;
-    if (this.#isClosed || this.#inFlight !== undefined) return;
+    if (this.#isClosed || this.#isCorked || this.#inFlight !== undefined) return;
     const writer = this.#pending;
     if (writer !== undefined && writer.length > 0) {
       const attachment = this.#attachment;
@@ -179,6 +180,17 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     } else if (this.#isEnding) {
       this.#socket.end();
     }
+  }
+
+  /** Keeps the pending bytes until `uncork`, so that they share a write with later ones. */
+  cork(): void {
+    this.#isCorked = true;
+  }
+
+  uncork(): void {
+    if (!this.#isCorked) return;
+    this.#isCorked = false;
+    this.#scheduleFlush();
   }
 
   /** Receives input in arbitrary chunks. */

@@ -12,7 +12,7 @@ import {
 } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { EncodedList, NullArray, type RespReply } from "../resp/reply.ts";
+import { EncodedList, NullArray, type RespReply, DoubleReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import { type CommandResult, ONE_KEY, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
@@ -132,9 +132,10 @@ function parseUnit(arg: Uint8Array | undefined): number {
 }
 
 /** RESP3 has doubles here, but with 17 decimal places, unlike a `DoubleReply`. */
-function positionReply({ protocol }: DataSession, position: Position): RespReply {
+function positionReply({ protocol, isInScript }: DataSession, position: Position): RespReply {
   const texts = position.map((each) => each.toFixed(17).replace(/\.?0+$/, ""));
   if (protocol === 2) return texts;
+  if (isInScript === true) return texts.map((text) => new DoubleReply(Number(text)));
   return new EncodedList(
     "array",
     2,

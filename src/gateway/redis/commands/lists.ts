@@ -22,10 +22,10 @@ import {
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { ClaimedElements } from "./support/claimed-elements.ts";
 import { CollectionOps, popFirst } from "./support/collection-ops.ts";
-import { pagedReply } from "./support/paged-reply.ts";
+import { pagedReply, isEmptyList } from "./support/paged-reply.ts";
 import { firstOf, type Pages, loaded } from "./support/part-pages.ts";
 import { arityError, RedisError } from "../resp/redis-error.ts";
-import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { NullArray, OK, type RespReply } from "../resp/reply.ts";
 import {
   selectionRequest,
   KeySnapshot,
@@ -131,7 +131,7 @@ function onlyElement(snapshot: KeySnapshot): Part | undefined {
   return element;
 }
 
-function valuesReply(session: DataSession, pages: Pages): Task<EncodedList> {
+function valuesReply(session: DataSession, pages: Pages): Task<RespReply> {
   return pagedReply(session, "array", pages, ([, value]) => [value]);
 }
 
@@ -177,10 +177,14 @@ function pop(end: End): DataRunner {
   return function* (session, args) {
     if (args.length > 3) throw arityError(end === "first" ? "lpop" : "rpop");
     const count = args[2] && parseCount(args[2]);
-    const pages = elements.pages(session, args[1]!).pop(end, count ?? 1);
+    const list = elements.pages(session, args[1]!);
+    if (count === 0) {
+      return (yield* list.select({ kind: "summary" })).summary.size === 0 ? new NullArray() : [];
+    }
+    const pages = list.pop(end, count ?? 1);
     if (count === undefined) return (yield* firstOf(pages))?.[1] ?? null;
     const popped = yield* valuesReply(session, pages);
-    return popped.pages.length === 0 ? new NullArray() : popped;
+    return isEmptyList(popped) ? new NullArray() : popped;
   };
 }
 

@@ -17,7 +17,7 @@ import {
   STEP_PER_ARGUMENT,
 } from "./command.ts";
 import { ConsumerGroup, noGroup } from "./support/consumer-group.ts";
-import { pagedReply } from "./support/paged-reply.ts";
+import { pagedReply, isEmptyList } from "./support/paged-reply.ts";
 import { parseId } from "./support/stream-id.ts";
 import { entryReply, idReply, GROUPS, readHead, StreamPages } from "./support/stream.ts";
 import { type Task, waitFor } from "../session/task.ts";
@@ -180,7 +180,7 @@ function* readerOf(
     for (const at of positions) {
       const pages = streams[at]!.byId(ENTRIES, starts[at]!, ID_MAX, count);
       const entries = yield* pagedReply(session, "array", pages, (entry) => [entryReply(entry)]);
-      if (entries.length > 0) found.push([keys[at]!, entries]);
+      if (!isEmptyList(entries)) found.push([keys[at]!, entries]);
     }
     return replyOf(session, found);
   };

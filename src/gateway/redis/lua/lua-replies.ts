@@ -2,7 +2,6 @@
 import { toBinary } from "../../../core/base/utf8.ts";
 import {
   DoubleReply,
-  EncodedList,
   ErrorReply,
   NullArray,
   PushReply,
@@ -29,7 +28,6 @@ function pushAggregate(lua: LuaState, reply: RespReply, protocol: RespVersion): 
   if (Array.isArray(reply)) pushList(lua, reply as RespReply[], protocol);
   else if (reply instanceof StatusReply) pushField(lua, "ok", toBinary(reply.text));
   else if (reply instanceof ErrorReply) pushField(lua, "err", toBinary(reply.text));
-  else if (reply instanceof EncodedList) pushReply(lua, decodeList(reply), protocol);
   else if (reply instanceof PushReply) pushList(lua, reply.lists, protocol);
   else if (reply instanceof DoubleReply) {
     if (protocol === 2) lua.push(floatText(reply.value));
@@ -78,33 +76,6 @@ export function pushField(
   if (typeof value === "function") value();
   else lua.push(value);
   lua.set();
-}
-
-function decodeList({ kind, length, pages }: EncodedList): RespReply {
-  const bytes = Buffer.concat(pages);
-  let at = 0;
-  const aggregate = (mark: string, count: number): RespReply => {
-    const items = Array.from({ length: count }, next);
-    if (mark !== "%") return mark === "~" ? new Set(items) : items;
-    const map = new Map<RespReply, RespReply>();
-    for (let index = 0; index < count; index += 2) map.set(items[index]!, items[index + 1]!);
-    return map;
-  };
-  const next = (): RespReply => {
-    const end = bytes.indexOf(13, at);
-    const mark = String.fromCharCode(bytes[at]!);
-    const line = bytes.toString("utf8", at + 1, end);
-    const value = Number(line.replace("inf", "Infinity"));
-    at = end + 2;
-    if (mark === ":") return value;
-    if (mark === ",") return new DoubleReply(value);
-    if (mark === "+" || mark === "-") return new (mark === "+" ? StatusReply : ErrorReply)(line);
-    if (mark === "_" || value < 0) return null;
-    if (mark !== "$") return aggregate(mark, mark === "%" ? 2 * value : value);
-    at += value + 2;
-    return bytes.subarray(end + 2, at - 2);
-  };
-  return aggregate({ array: "*", set: "~", map: "%" }[kind], length);
 }
 
 /** Converts the value at an absolute index. It runs no Lua code, because it ignores metatables. */

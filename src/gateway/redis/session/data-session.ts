@@ -17,6 +17,8 @@ export interface DataSession {
   readonly bucket: string;
   readonly keyspace: Keyspace;
   readonly protocol: RespVersion;
+  /** A script reads the replies, so they must not be encoded. */
+  readonly isInScript?: boolean;
   readonly valueBytesMax: number;
   /** Runs a command that builds its reply over time, and limits the size of that reply. */
   buildReply<Reply>(build: (size: ReplySize) => Task<Reply>): Task<Reply>;

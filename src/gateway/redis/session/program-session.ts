@@ -123,6 +123,7 @@ class ProgramSession implements TransactionSession, Keyspace {
   readonly valueBytesMax: number;
   /** The protocol of the running command. A script chooses its own. */
   protocol: RespVersion;
+  isInScript = false;
   readonly #commands: CommandFinder;
   readonly #program: Program;
   readonly #slot: number;
@@ -176,6 +177,7 @@ class ProgramSession implements TransactionSession, Keyspace {
       if (replies.length > 0) this.#checkTime();
       for (let wait; (wait = isSliceOver() ? nextSlice() : this.#store.whenRoom());) await wait;
       this.protocol = protocol;
+      this.isInScript = call.sha !== undefined;
       const reply = call.sha === undefined ? this.#call(call) : this.#eval(call.sha, call);
       replies.push(size.add(reply instanceof Promise ? await reply : reply));
     }

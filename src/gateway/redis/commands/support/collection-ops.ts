@@ -13,7 +13,7 @@ import { type CommandResult, StoreCall, countedKeys } from "../../session/comman
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { Glob } from "../../session/glob.ts";
 import { RedisError, SYNTAX_ERROR } from "../../resp/redis-error.ts";
-import { type EncodedList, NullArray, type RespReply } from "../../resp/reply.ts";
+import { NullArray, type RespReply } from "../../resp/reply.ts";
 import {
   mutationRequest,
   queryRequest,
@@ -34,6 +34,7 @@ import {
 import { ReplacementParts } from "./replacement-parts.ts";
 import { firstOf, type Pages, PartPages } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
+import { isEmptyList } from "./paged-reply.ts";
 
 /** Maps part names, as binary strings, to their values. */
 export type PartMap = ReadonlyMap<string, Uint8Array>;
@@ -165,12 +166,12 @@ export class CollectionOps {
 export function* popFirst<const End extends string>(
   args: CommandArgs,
   ends: readonly End[],
-  pop: (key: Uint8Array, end: End, count: number) => Task<EncodedList>,
+  pop: (key: Uint8Array, end: End, count: number) => Task<RespReply>,
 ): Task<RespReply> {
   const { keys, side: end, count } = parseMultiPop(args, ends);
   for (const key of keys) {
     const popped = yield* pop(key, end, count);
-    if (popped.length > 0) return [key, popped];
+    if (!isEmptyList(popped)) return [key, popped];
   }
   return new NullArray();
 }

@@ -3,7 +3,7 @@ import { ByteWriter } from "../../../../core/base/bytes.ts";
 import { writeReply } from "../../resp/reply-writer.ts";
 import { EncodedList, type RespReply } from "../../resp/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import type { Pages } from "./part-pages.ts";
+import { type Pages, loaded } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
 
 /** `format` returns the elements for one item. Those of a map alternate between key and value. */
@@ -12,27 +12,33 @@ export function pagedReply<Item>(
   kind: EncodedList["kind"],
   pages: Pages<Item>,
   format: (item: Item) => readonly RespReply[],
-): Task<EncodedList> {
+): Task<RespReply> {
   return session.buildReply(function* (size) {
-    const writer = new ByteWriter();
+    const elements: RespReply[] = [];
     const encoded: Uint8Array[] = [];
     let length = 0;
-    for (const page of pages) {
-      if (page instanceof Promise) {
-        yield page;
-        continue;
+    for (const next of pages) {
+      for (const item of yield* loaded(next)) {
+        for (const element of format(item)) elements.push(size.add(element));
       }
-      writer.reset();
-      for (const item of page) {
-        for (const element of format(item)) {
-          writeReply(writer, size.add(element), session.protocol);
-          length++;
-        }
-      }
+      if (session.isInScript === true || elements.length === 0) continue;
+      length += elements.length;
+      const writer = new ByteWriter();
+      for (const element of elements.splice(0)) writeReply(writer, element, session.protocol);
       encoded.push(writer.finish());
     }
-    return new EncodedList(kind, length, encoded);
+    if (session.isInScript !== true) return new EncodedList(kind, length, encoded);
+    if (kind === "array" || session.protocol === 2) return elements;
+    if (kind === "set") return new Set(elements);
+    return new Map(
+      elements.flatMap((key, at) => (at % 2 === 0 ? [[key, elements[at + 1]!] as const] : [])),
+    );
   });
+}
+
+/** `reply` is the result of `pagedReply` for an array. */
+export function isEmptyList(reply: RespReply): boolean {
+  return (reply as EncodedList | readonly RespReply[]).length === 0;
 }
 
 /** RESP3 nests a name and its value in an array of their own. RESP2 uses one flat array. */
