@@ -136,8 +136,9 @@ test("sequences: nothing that was removed comes back after a node was paused", a
       });
       // An addition that has failed may still take effect, so its removal would prove nothing.
       if (!(await isAcknowledged(client, add!, `m${number}`))) continue;
-      if (await isAcknowledged(client, remove!, `m${number}`))
+      if (await isAcknowledged(client, remove!, `m${number}`)) {
         removed.push([exists!, `m${number}`]);
+      }
     }
   };
   const progress = (): Promise<void> => {

@@ -41,6 +41,7 @@ import {
   type WriteRelay,
   writeRelay,
   writeConflict,
+  type AckBatch,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
@@ -304,9 +305,7 @@ export class Node {
       case "write-relay":
         return this.#onWriteRelay(now, message);
       case "ack-batch":
-        for (const id of message.written) this.#onWriteAck(now, from, id);
-        for (const id of message.matched) this.#coordinator.onDigestMatch(now, from, id);
-        return undefined;
+        return this.#onAckBatch(now, from, message);
       case "range-read":
         this.background.onClientOperation(now);
         return this.#handler.onRangeRead(from, message);
@@ -316,8 +315,7 @@ export class Node {
         return this.#coordinator.onReadResponse(now, from, message.id, message.record);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
-        // The rejection is not passed on, because the request is sent again once the newer layout
-        // arrives.
+        // A request with a stale epoch does not fail, but is sent again under the newer layout.
         if (message.reason === "stale-epoch") return;
         return this.#onRejected(now, from, message.id, message.reason);
       case "read-repair":
@@ -739,6 +737,11 @@ export class Node {
     const passedOn = writeRelay(origin, [], writes);
     for (const target of targets) this.#effects.send(target, passedOn);
     this.receive(now, origin, requestBatch(writes));
+  }
+
+  #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {
+    for (const id of batch.written) this.#onWriteAck(now, from, id);
+    for (const id of batch.matched) this.#coordinator.onDigestMatch(now, from, id);
   }
 
   #onWriteAck(now: Instant, from: NodeId, id: number): void {

@@ -24,8 +24,9 @@ export class Rewrites {
       for (const dot of this.#conflicts.size === 0 ? [] : (record?.dots ?? [])) {
         const value = valueOf(dot);
         const first = this.#conflicts.get(`${node} ${value}`);
-        if (first === undefined || compareDots(first, dot) === 0 || !sameIdentity(first, dot))
+        if (first === undefined || compareDots(first, dot) === 0 || !sameIdentity(first, dot)) {
           continue;
+        }
         if (this.#rewrites.has(value) || !contains(record!.context, first, first.n)) continue;
         this.#rewrites.set(value, dot);
         onRewrite(key, dot);

@@ -1,5 +1,5 @@
 /** Injected bugs in conditional writes. */
-import { CausalRecord } from "../../core/model/causality/record.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { keyVersionOf } from "../../core/model/crdt/key-version.ts";
 import { KeyView } from "../../core/model/crdt/key-view.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
@@ -26,8 +26,9 @@ function checkAgainstEarlierRow(): Undo {
     patchMethod(WriteOperation.prototype, "start", (original) => {
       return function (this: WriteOperation, now) {
         const row = this.keys.row(this.admitted.rowId.key);
-        if (row !== DAMAGED && this.plan instanceof MutationPlan)
+        if (row !== DAMAGED && this.plan instanceof MutationPlan) {
           earlier.set(this.plan, row.record);
+        }
         original.call(this, now);
       };
     }),

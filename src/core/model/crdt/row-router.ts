@@ -90,8 +90,9 @@ class RowRouter {
       const isEmptied =
         this.#chunkParts === 0 && (this.#chunkSteps.size > 0 || dataType === "text");
       if (isEmptied) steps.push({ kind: "unmark" });
-      else if (dataType !== undefined && dataType !== "text")
+      else if (dataType !== undefined && dataType !== "text") {
         steps.push({ kind: "mark", dataType });
+      }
     }
     if (view.changeCount === 0 && view.steps.at(-1)!.kind === "put") {
       steps.push({ kind: "keep-version" });

@@ -238,25 +238,31 @@ function apply(view: KeyView, step: ResolvedStep): MutationError | undefined {
       if (problem !== undefined) return problem;
       const isAlways = step.kind !== "put-score" && step.when === "always";
       if (!isAlways && !isPut(step, view.get(step.path))) return undefined;
-      return void view.put(step.path, step.value, step.kind === "put-member");
+      view.put(step.path, step.value, step.kind === "put-member");
+      return undefined;
     }
     case "add":
       return checkType(view, dataTypeOfPath(step.path)) ?? add(view, step);
     case "remove":
-      return void view.remove(step.path);
+      view.remove(step.path);
+      return undefined;
     case "remove-span":
       for (const path of step.paths) view.remove(path);
       return undefined;
     case "clear":
-      return void view.clear();
+      view.clear();
+      return undefined;
     case "replace": {
       const { value, ttlMs } = step;
-      return void view.replace(value, ttlMs === undefined ? view.expiresAtMs : view.wallMs + ttlMs);
+      view.replace(value, ttlMs === undefined ? view.expiresAtMs : view.wallMs + ttlMs);
+      return undefined;
     }
     case "expire-at":
-      return void view.expireAt(step.untilMs || Infinity);
+      view.expireAt(step.untilMs || Infinity);
+      return undefined;
     case "expire-after":
-      return void view.expireAt(view.wallMs + step.ms);
+      view.expireAt(view.wallMs + step.ms);
+      return undefined;
   }
 }
 

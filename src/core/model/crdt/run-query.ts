@@ -60,8 +60,9 @@ export function checkType(
 
 /** Returns the key's version and the parts of its first rows, by name. Cursor 0 means all parts. */
 export function wholeKey(view: KeyView): Answer {
-  if (view.dataType === "text")
+  if (view.dataType === "text") {
     return viewAnswer(view, { parts: partsAt(view, [""]) }, view.version);
+  }
   const { parts, cursor = 0 } = select(view, FIRST_ROWS);
   const sorted = parts.toSorted(([one], [other]) => (one < other ? -1 : 1));
   return viewAnswer(view, { parts: sorted, cursor }, view.version);

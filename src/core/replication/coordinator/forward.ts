@@ -242,8 +242,9 @@ export class ForwardOperation extends CoordinatorOperation {
     const isAwaited = this.#isAwaited(now);
     const replica = isAwaited ? this.#nextReplica() : -1;
     if (replica < 0) {
-      if (isAwaited && this.#isLocalReplica())
+      if (isAwaited && this.#isLocalReplica()) {
         return env.restart(now, admitted.id, { runsHere: true });
+      }
       if (isAwaited && this.#pinged !== 0) return this.#awaitPongs(now);
       const none = failed(
         "QUORUM_NOT_MET",

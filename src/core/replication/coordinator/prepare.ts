@@ -338,8 +338,9 @@ class RowRead extends ReadOperation<CausalRecord> {
   giveUp(now: Instant): void {
     const { partition, key } = this.admitted.rowId;
     this.retire(now);
-    if (this.env.localReplica.load(partition, key) !== DAMAGED)
+    if (this.env.localReplica.load(partition, key) !== DAMAGED) {
       this.#merge(this.quorumRead.merged());
+    }
   }
 
   protected override proceed(now: Instant): void {

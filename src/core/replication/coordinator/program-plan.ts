@@ -73,8 +73,9 @@ export class ProgramPlan implements Plan {
     const run = this.#run;
     if (run?.end === undefined) return NO_READS;
     const { opened, blockedKey } = run;
-    if (blockedKey !== undefined)
+    if (blockedKey !== undefined) {
       return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
+    }
     // A run that has failed needs no validation, unless it is going to be repeated.
     const isAborted = run.failure !== undefined || "kind" in run.end;
     return isAborted && !this.#isOutdated(run)

@@ -117,8 +117,9 @@ export class ValuePlan implements Plan {
         keyExpiryOf(row.record) <= planTimeOf(env, admitted);
       const isRequired = isExpired || (item.operation === "delete" && item.context === undefined);
       needsQuorum ||= isRequired;
-      if (isRequired || (isBlind && !isValidated) || (isBatch && row === DAMAGED))
+      if (isRequired || (isBlind && !isValidated) || (isBatch && row === DAMAGED)) {
         keys.push(item.key);
+      }
     }
     this.#hasRead ||= keys.length > 0;
     return { keys, needsQuorum };
@@ -142,8 +143,11 @@ export class ValuePlan implements Plan {
       if (!isLive || record.dots.length === 1) return outcome;
     }
     if (this.#clearsChunks(write, item, record)) {
-      if (this.#mustForward(write)) return void env.restart(now, admitted.id, { needsIndex: true });
-      return (this.#clearing = new MutationPlan(admitted)).run(now, write);
+      if (!this.#mustForward(write)) {
+        return (this.#clearing = new MutationPlan(admitted)).run(now, write);
+      }
+      env.restart(now, admitted.id, { needsIndex: true });
+      return undefined;
     }
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
     const delta = putDeltaOf(write, item, row, nextTime(record, admitted.request.wallMs));

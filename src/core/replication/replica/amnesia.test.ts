@@ -221,8 +221,9 @@ class Model {
     const isDoubled = this.#world.isCareful !== true && this.#random.chance(0.1);
     if (!isDoubled) this.#sent.splice(index, 1);
     const incoming = { record: delta, bytes: encodeRecord(delta) };
-    if (to.replica.apply(ROW_ID, incoming.record, NO_TOKEN) === undefined)
+    if (to.replica.apply(ROW_ID, incoming.record, NO_TOKEN) === undefined) {
       put?.holders.add(to.index);
+    }
   }
 
   #repair(target: Site, source: Site): void {

@@ -35,8 +35,9 @@ export class KeySnapshot {
   /** Returns the parts by name, or none if the key has another type. */
   parts(dataType: DataType): ReadonlyMap<string, Uint8Array> {
     const parts = new Map<string, Uint8Array>();
-    if (dataType === this.dataType)
+    if (dataType === this.dataType) {
       for (const [name, value] of this.ordered) parts.set(name, value);
+    }
     return parts;
   }
 
