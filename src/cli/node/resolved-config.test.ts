@@ -1,5 +1,5 @@
 /**
- * Sets every setting from each of its sources. test/acceptance/effects-shown.ts lists the tests
+ * Sets every setting from each of its sources. test/acceptance/setting-coverage.ts lists the tests
  * that show the effect of each setting on a node.
  */
 import assert from "node:assert/strict";

@@ -1,7 +1,7 @@
 /**
  * Large collections on one node: the loaded digests and indexes, their syncs with other replicas,
  * and the checks of their markers. The coordinator's side is in `coordinator/collection-read.ts`
- * and `collection-write.ts`. See docs/internals/large-collections.md.
+ * and `coordinator/prepare.ts`. See docs/internals/large-collections.md.
  */
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
