@@ -80,7 +80,7 @@ test("cli: sim --blocking checks blocking pops", async () => {
 });
 
 test("cli: sim --sequential compares replies with a single server", async () => {
-  const { code, stdout } = await gramme(["sim", "--sequential", "--seed", "2", ...QUICK, "--json"]);
+  const { code, stdout } = await gramme(["sim", "--sequential", "--seed", "2", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
   assert.ok(checked["S58"]! > 0);

@@ -129,8 +129,9 @@ export const NAMED_PARTS_MAX = 65_536;
 const COSTLY_STEPS_MAX = 64;
 /** What a valid mutation looks like, for the error about one that `decodeMutation` rejects. */
 export const MUTATION_RULES: string =
-  `it may name at most ${NAMED_PARTS_MAX} members and have ${COSTLY_STEPS_MAX} other steps, its ` +
-  "numbers must be finite, and a claim must be shorter than 2^48 ms";
+  `it may name at most ${NAMED_PARTS_MAX} members and have ${COSTLY_STEPS_MAX} other steps ` +
+  "with one version check, its numbers must be finite, and a claim must be shorter than " +
+  "2^48 ms";
 const PART_STEPS: ReadonlySet<MutationStep["kind"]> = new Set([
   "put",
   "put-score",
@@ -198,11 +199,12 @@ export function decodeMutation(
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   if (count > stepsMax) return undefined;
   const steps: MutationStep[] = [];
-  let costlySteps = 0;
+  let [costlySteps, versionChecks] = [0, 0];
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);
     if (step === undefined || reader.failed) return undefined;
     if (!PART_STEPS.has(step.kind) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
+    if (step.kind === "require-unchanged" && ++versionChecks > 1) return undefined;
     steps.push(step);
   }
   if (count - costlySteps > NAMED_PARTS_MAX) return undefined;
