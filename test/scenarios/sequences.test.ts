@@ -129,6 +129,33 @@ for (const [title, sequence] of Object.entries(SEQUENCES)) {
   });
 }
 
+test("sequences: a write whose read has timed out writes nothing, and can be retried", () => {
+  for (const stale of ["n1", "n2", "n3"]) {
+    const sim = new Simulation({
+      seed: 1,
+      nodes: 3,
+      config: { hintDeliveryDelayMs: HINT_DELAY_MS },
+    });
+    const client = new CommandClient(sim);
+    const others = sim.nodes.filter((node) => node !== stale);
+    sim.runFor(100);
+    sim.node(stale).stop();
+    sim.runFor(100);
+    assert.equal(client.run(incrBy(5), others[0]!)?.status, "ok");
+    sim.node(stale).restart();
+    sim.runFor(50);
+    // The other replicas return in the last quarter of the timeout, which is left for the commit.
+    for (const node of others) sim.node(node).pause();
+    sim.after(850, () => {
+      for (const node of others) sim.node(node).resume();
+    });
+    assert.equal(client.run(incrBy(1), stale)?.status, "ok");
+    sim.runFor(4 * HINT_DELAY_MS);
+    for (const node of sim.nodes) client.run({ kind: "get", key }, node);
+    assert.deepEqual(sequences(sim).finish(sim), []);
+  }
+});
+
 function violationsOf(sequence: Sequence, stale: string): readonly string[] {
   const { before = [], missed, downMs = 0, after } = sequence;
   const sim = new Simulation({

@@ -252,7 +252,9 @@ export class PreparedKeys {
     const collection = this.collection(now, key);
     const onRead: OnRead = (at, failure) => {
       this.#reads.delete(read);
-      if (failure !== undefined && (this.#needsQuorum || failure.code !== "QUORUM_NOT_MET")) {
+      // Replicas that were only slow could still acknowledge a commit from outdated rows.
+      const isRequired = this.#needsQuorum || at >= this.deadlineAt;
+      if (failure !== undefined && (isRequired || failure.code !== "QUORUM_NOT_MET")) {
         return this.#onReady(at, failure);
       }
       prepared.readAt = collection?.rollbacks ?? -1;

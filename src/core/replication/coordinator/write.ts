@@ -195,7 +195,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
       return { ...outcome, needed: outcome.needed || 1 };
     }
     if (!hasCommitted) return outcome;
-    const detail = `only a part of the write is complete, so repeat it: ${outcome.detail}`;
+    const detail = `the write was stored but not completed, so repeat it: ${outcome.detail}`;
     return failed("OUTCOME_UNKNOWN", detail, outcome);
   }
 
