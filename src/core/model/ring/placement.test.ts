@@ -181,11 +181,11 @@ test("placement: handles fewer nodes than replicas, including a single node", ()
 test("placement: is deterministic and independent of node order", () => {
   const nodes = nodesOf(7).map((one, index) => ({ ...one, zone: `z${index % 3}` }));
   const shape = { partitionCount: 256, replicas: 3 };
-  // These values change only if a strategy changes. They are the same on every engine and machine.
+  // These values change with a strategy or the fingerprint, but not with the engine or machine.
   const golden = {
-    balanced: "0cc95abbf8e119dd",
-    ring: "7055a1bbac8f246d",
-    xor: "07eb35a26322310d",
+    balanced: "7d2757e21a72bfda",
+    ring: "39745a584e43855f",
+    xor: "4286592d0d19df4e",
   };
   for (const strategy of STRATEGIES) {
     const print = plan(strategy, shape, nodes).fingerprint();
