@@ -55,8 +55,11 @@ export class ByteWriter {
   bytes: Uint8Array;
   length = 0;
 
-  /** Takes an initial capacity, or an array to write into if the caller knows the exact size. */
-  constructor(target: number | Uint8Array = 256) {
+  /**
+   * Takes an initial capacity, or an array to write into if the caller knows the exact size. V8
+   * allocates an array of up to 64 bytes on its heap, which is much cheaper than a larger one.
+   */
+  constructor(target: number | Uint8Array = 64) {
     this.bytes = typeof target === "number" ? new Uint8Array(target) : target;
   }
 

@@ -35,12 +35,10 @@ export function decodeQuery(bytes: Uint8Array): CrdtQuery | undefined {
   const count = reader.varint();
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   if (count > NAMED_PARTS_MAX) return undefined;
-  const paths = Array.from({ length: count }, () => reader.binary());
-  const query = {
-    dataType: dataType === "any" ? undefined : dataType,
-    paths: count === 0 ? undefined : paths,
-  };
-  if (reader.finished) return query;
+  const paths: string[] | undefined = count === 0 ? undefined : [];
+  for (let i = 0; i < count; i++) paths!.push(reader.binary());
+  const type = dataType === "any" ? undefined : dataType;
+  if (reader.finished) return { dataType: type, paths };
   const select = readSelection(reader);
-  return select !== undefined && reader.finished ? { ...query, select } : undefined;
+  return select !== undefined && reader.finished ? { dataType: type, paths, select } : undefined;
 }

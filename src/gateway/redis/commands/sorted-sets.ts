@@ -339,7 +339,8 @@ function rangeOf(args: CommandArgs, { order, isReverse, offset, count }: RangeOp
   const isSwapped = isReverse && order !== "rank";
   const bounds = parseBounds(order, args[isSwapped ? 3 : 2]!, args[isSwapped ? 2 : 3]!);
   const limit = offset < 0 ? 0 : count < 0 ? Infinity : count;
-  return { ...bounds, reverse: isReverse, offset: Math.max(0, offset), limit };
+  // V8 is slow to add fields to the copy that a leading spread makes.
+  return { reverse: isReverse, offset: Math.max(0, offset), limit, ...bounds };
 }
 
 function parseRangeOptions(
