@@ -45,12 +45,16 @@ const MUTATION: CrdtMutation = {
     { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },
     { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
-    { kind: "push", end: "last", value: utf8Encode("v") },
     { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimMs: 1 },
     { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
     { kind: "require-unchanged", version: Uint8Array.of(1) },
     { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
   ],
+};
+/** A push needs a mutation of its own, because a hash rejects it. */
+const PUSH: CrdtMutation = {
+  dataType: undefined,
+  steps: [{ kind: "clear" }, { kind: "push", end: "last", value: utf8Encode("v") }],
 };
 const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as { delta: CausalRecord }).delta;
 const HUGE = 2 ** 29;
@@ -128,7 +132,7 @@ fuzz("queries", QUERIES, (input) => {
   return query !== undefined && !("code" in runQuery(viewOfRow(RECORD, 0), query));
 });
 
-fuzz("mutations", [encodeMutation(MUTATION)], (input) => {
+fuzz("mutations", [encodeMutation(MUTATION), encodeMutation(PUSH)], (input) => {
   const mutation = decodeMutation(input);
   const changed = mutation && applyMutation(RECORD, mutation, { ...AUTHOR, n: 9 });
   if (changed === undefined || "code" in changed) return false;

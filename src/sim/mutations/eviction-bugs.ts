@@ -37,10 +37,11 @@ function eraseEvictedRows(): Undo {
         isEvicting = false;
       };
     }),
-    patchMethod(Replica.prototype, "apply", (original) => {
-      return function (this: Replica, rowId, incoming, waiter) {
-        if (isEvicting) this.erase(rowId);
-        return isEvicting ? undefined : original.call(this, rowId, incoming, waiter);
+    patchMethod(Replica.prototype, "storeRows", (original) => {
+      return function (this: Replica, partition, changes, waiter) {
+        if (!isEvicting) return original.call(this, partition, changes, waiter);
+        for (const { key } of changes) this.erase({ partition, key });
+        return "full";
       };
     }),
   ]);
