@@ -9,6 +9,7 @@ import { sequences } from "#src/sim/checks/sequences.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import {
   type Command,
+  type CommandEntry,
   type KeyCommand,
   keysOf,
   readAll,
@@ -16,6 +17,9 @@ import {
   type ValueType,
 } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { encodeScript } from "#src/sim/cluster/script.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 
 interface Sequence {
   /** These commands reach all replicas. */
@@ -155,6 +159,121 @@ test("sequences: a write whose read has timed out writes nothing, and can be ret
     assert.deepEqual(sequences(sim).finish(sim), []);
   }
 });
+
+test("sequences: a write that a pause has delayed beyond its timeout is not committed", () => {
+  const { sim, client, replicas } = started();
+  const [first, second] = replicas;
+  client.run(sadd("kept"), first);
+  const ended = sendUntilReading(sim, client, sadd("m"), second, first);
+  sim.node(first).pause();
+  ended();
+  assert.equal(client.run(sadd("m"), second)?.status, "ok");
+  assert.equal(client.run(remove("set", "m"), second)?.status, "ok");
+  sim.node(first).resume();
+  sim.runFor(4 * HINT_DELAY_MS);
+  assert.deepEqual(client.run(readAll(key), second)?.reply?.parts?.length, 1);
+});
+
+test("sequences: an overwrite is not acknowledged while its conflict is unresolved", () => {
+  const { sim, client, replicas } = started();
+  const [first, second, stale] = replicas;
+  whileDown(sim, stale, () => client.run(incrBy(5), first));
+  sim.node(second).stop();
+  sim.runFor(20);
+  const ended = sendUntilReading(sim, client, set("100"), stale, stale);
+  sim.node(first).crash();
+  assert.equal(ended().status, "info");
+});
+
+test("sequences: a write without a read quorum reports no error of its outdated row", () => {
+  const { sim, client, replicas } = started();
+  const [stale, second, third] = replicas;
+  client.run(sadd("a"), stale);
+  whileDown(sim, stale, () => client.run(del, second));
+  sim.node(third).stop();
+  sim.runFor(20);
+  const ended = sendUntilReading(sim, client, incrBy(1), stale, stale);
+  sim.node(second).crash();
+  ended();
+  assert.deepEqual(sequences(sim).finish(sim), []);
+});
+
+for (const [title, removal] of [
+  ["removal", remove("set", "m")],
+  ["removal in a script", script(remove("set", "m"))],
+] as const) {
+  test(`sequences: a repeated ${title} is acknowledged only once W replicas store it`, () => {
+    const { sim, client, replicas } = started();
+    const [first, ...others] = replicas;
+    client.run(sadd("kept", "m"), first);
+    sim.runFor(100);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      // The read arrives, and everything that the coordinator sends after it is lost.
+      for (const node of others) sim.network.hold(node, first);
+      const ended = sendUntilReading(sim, client, removal, first, first);
+      sim.runFor(4);
+      const partition = sim.network.partition([first], others, { direction: "one-way" });
+      for (const node of others) sim.network.release(node, first);
+      assert.equal(ended().status, "info");
+      partition.heal();
+      sim.runFor(30);
+    }
+  });
+}
+
+test("sequences: thousands of queued scripts can time out at once", () => {
+  const { sim, client, replicas } = started();
+  const [first] = replicas;
+  const stored = client.keyOf(key);
+  const value = encodeScript([clientRequest({ operation: "get", key: stored })], true);
+  const sender = sim.client("sender", { bypassThrottle: true });
+  for (let count = 0; count < 4_000; count++) {
+    sender.send(clientRequest({ operation: "transaction", key: stored, value }), first, 0);
+  }
+  sim.runFor(20);
+  sim.node(first).pause();
+  sim.runFor(4_500);
+  sim.node(first).resume();
+  sim.runFor(1_000);
+  assert.deepEqual(sim.exceptions, []);
+  assert.equal(sim.requestsInFlight(first), 0);
+});
+
+/** Returns three nodes that have no data yet. The first replica coordinates mutations. */
+function started(): { sim: Simulation; client: CommandClient; replicas: [NodeId, NodeId, NodeId] } {
+  const sim = new Simulation({ seed: 1, nodes: 3, config: { hintDeliveryDelayMs: HINT_DELAY_MS } });
+  const client = new CommandClient(sim);
+  sim.runFor(100);
+  const [first, second, third] = sim.replicas(client.keyOf(key));
+  return { sim, client, replicas: [first!, second!, third!] };
+}
+
+function whileDown(sim: Simulation, node: string, act: () => void): void {
+  sim.runFor(100);
+  sim.node(node).stop();
+  sim.runFor(100);
+  act();
+  sim.node(node).restart();
+  sim.runFor(50);
+}
+
+/** Runs a write until its coordinator prepares it. The returned function runs it to its end. */
+function sendUntilReading(
+  sim: Simulation,
+  client: CommandClient,
+  command: Command,
+  node: string,
+  coordinator: NodeId,
+): () => CommandEntry {
+  sim.runFor(10);
+  let entry: CommandEntry | undefined;
+  client.send(command, node, {}, (ended) => (entry = ended));
+  sim.runUntil(() => sim.openRequests(coordinator) >= 2, { within: 100 });
+  return () => {
+    sim.runUntil(() => entry !== undefined, { within: 20_000 });
+    return entry!;
+  };
+}
 
 function violationsOf(sequence: Sequence, stale: string): readonly string[] {
   const { before = [], missed, downMs = 0, after } = sequence;

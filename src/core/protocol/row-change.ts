@@ -7,4 +7,6 @@ export interface RowChange {
   readonly delta: CausalRecord;
   /** Whether the delta's context has a dot that this node has just assigned for this key. */
   readonly isMinted: boolean;
+  /** The record from which the delta was planned, if other replicas must store it too. */
+  readonly base?: CausalRecord;
 }

@@ -99,6 +99,13 @@ export class Draft {
       if ("kind" in change) return change;
       if (change.delta.context.length > 0) changes.push(change);
     }
+    const { key, view } = opened;
+    if (!this.#write.keys.hadMismatch(key) || view.isCleared) return changes;
+    // A repeated removal changes nothing here, but the first one may have reached only this node.
+    const base = view.stored.header;
+    const last = changes.at(-1);
+    if (last?.key === key) changes[changes.length - 1] = { ...last, base };
+    else changes.push({ key, delta: base, isMinted: false });
     return changes;
   }
 

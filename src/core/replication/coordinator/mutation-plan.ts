@@ -84,10 +84,12 @@ export class MutationPlan implements Plan {
     if (unconfirmed.length > 0) return this.#partialCommit(admitted, opened, unconfirmed);
 
     const rows = this.#apply(draft, write, opened, mutation);
-    if ("kind" in rows) return rows;
+    const isStale = locked === undefined && !write.keys.hasQuorum(key);
+    if ("kind" in rows) return isStale ? unconfirmedValue(admitted) : rows;
     if (locked === undefined && draft.isExpiring(opened)) return expiredMeanwhile(env);
     const changes = draft.changes(opened, rows);
     if ("kind" in changes) return changes;
+    if (isStale && changes.length === 0) return unconfirmedValue(admitted);
     if (this.#rest !== undefined) {
       assert(changes.length > 0, "a step of a large removal has changed nothing");
       // A delta with a dot could not be repeated safely after tombstone GC.
@@ -119,10 +121,7 @@ export class MutationPlan implements Plan {
     if (admitted.isWanted !== undefined && (!admitted.isWanted() || keys.isShared(key))) {
       return failed("CONFLICT", "the collection has changed");
     }
-    if (keys.hasQuorum(key) || !view.hasObsoleteData) return undefined;
-    const detail =
-      "too few replicas responded to confirm that the key has expired; nothing was written";
-    return failed("QUORUM_NOT_MET", detail, { needed: admitted.readNeeded });
+    return keys.hasQuorum(key) || !view.hasObsoleteData ? undefined : unconfirmedValue(admitted);
   }
 
   /** Runs the mutation, and returns the steps of as many rows as fit in one write. */
@@ -213,6 +212,12 @@ function isReadable(admitted: AdmittedRequest, stored: number): boolean {
   return [...sets, ...(regions?.readSets ?? [])].every(({ mask }) => {
     return bitCount(stored & mask) >= Math.min(readNeeded, (bitCount(mask) >> 1) + 1);
   });
+}
+
+/** Without a read quorum, the local rows cannot show that a key has expired or rejects a step. */
+function unconfirmedValue({ readNeeded }: AdmittedRequest): Failed {
+  const detail = "too few replicas responded to confirm the key's value; nothing was written";
+  return failed("QUORUM_NOT_MET", detail, { needed: readNeeded });
 }
 
 function expiredMeanwhile({ self }: CoordinatorEnv): Failed {

@@ -62,6 +62,7 @@ class PreparedKey {
   /** The rollback count of a large collection at its read, or -1 for the read of a single row. */
   readAt: number | undefined = undefined;
   hasQuorum = false;
+  hadMismatch = false;
   /** These two are cached for one version of the key. */
   row: PreparedRow | undefined = undefined;
   isLarge: boolean | undefined = undefined;
@@ -160,6 +161,11 @@ export class PreparedKeys {
     return this.#key(key).hasQuorum;
   }
 
+  /** Whether the replicas returned different rows, so that too few of them may have the merge. */
+  hadMismatch(key: Key): boolean {
+    return this.#key(key).hadMismatch;
+  }
+
   /** Whether another open write uses the key. */
   isShared(key: Key): boolean {
     return this.#key(key).open.users > 1;
@@ -250,15 +256,17 @@ export class PreparedKeys {
     const env = this.#env;
     const prepared = this.#key(key);
     const collection = this.collection(now, key);
-    const onRead: OnRead = (at, failure) => {
+    const onRead: OnRead = (at, failure, hadMismatch = false) => {
       this.#reads.delete(read);
       // Replicas that were only slow could still acknowledge a commit from outdated rows.
-      const isRequired = this.#needsQuorum || at >= this.deadlineAt;
+      const isSlow = at >= this.deadlineAt && !read.isWaitingForRefill;
+      const isRequired = this.#needsQuorum || isSlow;
       if (failure !== undefined && (isRequired || failure.code !== "QUORUM_NOT_MET")) {
         return this.#onReady(at, failure);
       }
       prepared.readAt = collection?.rollbacks ?? -1;
       prepared.hasQuorum = failure === undefined;
+      prepared.hadMismatch = hadMismatch;
       if (this.#isStarting) return;
       this.#startReads(at);
       if (!this.#isClosed && !this.isReading) this.#onReady(at, undefined);
@@ -307,7 +315,7 @@ export class PreparedKeys {
   }
 }
 
-type OnRead = (now: Instant, failure: Failed | undefined) => void;
+type OnRead = (now: Instant, failure: Failed | undefined, hadMismatch?: boolean) => void;
 
 /** Merges the rows of R replicas into the local row. */
 class RowRead extends ReadOperation<CausalRecord> {
@@ -331,6 +339,10 @@ class RowRead extends ReadOperation<CausalRecord> {
   /** The write is rerouted instead, and reads again. */
   override get isOutdated(): boolean {
     return false;
+  }
+
+  get isWaitingForRefill(): boolean {
+    return this.quorumRead.isWaitingForRefill;
   }
 
   /** A write takes effect even if its client leaves. */
@@ -359,7 +371,7 @@ class RowRead extends ReadOperation<CausalRecord> {
     if ((stored & self) === 0) this.#merge(record);
     else this.#open.known = this.#open.known.join(record);
     this.quorumRead.startReadRepair(now, self);
-    this.#onRead(now, undefined);
+    this.#onRead(now, undefined, stored !== this.quorumRead.tracker.acked);
   }
 
   protected override fail(now: Instant, detail: string): void {
@@ -386,6 +398,10 @@ class ChunksRead extends CollectionRead {
 
   override get isOutdated(): boolean {
     return false;
+  }
+
+  get isWaitingForRefill(): boolean {
+    return this.env.isRefilling(this.admitted.rowId.partition);
   }
 
   override abandon(): void {}

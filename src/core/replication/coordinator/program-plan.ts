@@ -38,11 +38,13 @@ const ROWS_MAX = 8_192;
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
 
 /** The transactions that this node coordinates, by slot. The first one of each slot is active. */
-export type SlotQueues = Map<number, ProgramPlan[]>;
+export type SlotQueues = Map<number, { readonly plans: ProgramPlan[]; isAdvancing: boolean }>;
 
 interface UsedKey extends DraftKey {
   /** The version of the key when the view was opened. */
   readonly version: number;
+  /** Whether a step has tried to change the key. */
+  isMutated: boolean;
 }
 
 /** One run of the program. */
@@ -86,9 +88,9 @@ export class ProgramPlan implements Plan {
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     if (this.#write === undefined) {
       this.#write = write;
-      const queue = this.#queues.get(this.#slot) ?? [];
+      const queue = this.#queues.get(this.#slot) ?? { plans: [], isAdvancing: false };
       this.#queues.set(this.#slot, queue);
-      if (queue.push(this) > 1) return undefined;
+      if (queue.plans.push(this) > 1) return undefined;
     }
     if (now >= write.keys.deadlineAt) return write.keys.timeoutFailure();
     const run = this.#run;
@@ -136,10 +138,18 @@ export class ProgramPlan implements Plan {
     this.#write = undefined;
     this.#run = undefined;
     const queue = this.#queues.get(this.#slot)!;
-    const at = queue.indexOf(this);
-    queue.splice(at, 1);
-    if (queue.length === 0) this.#queues.delete(this.#slot);
-    else if (at === 0) queue[0]!.#write!.proceed(now);
+    const { plans } = queue;
+    const at = plans.indexOf(this);
+    plans.splice(at, 1);
+    if (at > 0 || queue.isAdvancing) return;
+    // Transactions that have timed out end at once, so recursion would overflow the stack.
+    queue.isAdvancing = true;
+    for (let started: ProgramPlan | undefined; plans.length > 0 && plans[0] !== started;) {
+      started = plans[0]!;
+      started.#write!.proceed(now);
+    }
+    queue.isAdvancing = false;
+    if (plans.length === 0) this.#queues.delete(this.#slot);
   }
 
   /** Whether a key has changed or expired since the run opened it. */
@@ -166,7 +176,7 @@ export class ProgramPlan implements Plan {
     if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
     if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
     const { view, collection } = opened;
-    const used = { key, view, collection, version: keys.versionOf(key) };
+    const used = { key, view, collection, version: keys.versionOf(key), isMutated: false };
     run.opened.set(key, used);
     return used;
   }
@@ -185,6 +195,7 @@ export class ProgramPlan implements Plan {
     if (isReadOnly(operation)) return queryOutcome(env, request, view, undefined, receipt);
     const mutation = mutationOf(request);
     if (mutation === undefined) return UNDECODABLE_MUTATION;
+    opened.isMutated = true;
     const result =
       this.#checkQuota(run, opened, request) ?? run.draft!.mutate(opened, mutation, ROWS_MAX);
     if ("kind" in result) return result;
@@ -213,11 +224,12 @@ export class ProgramPlan implements Plan {
     const onQuorum = (receipt: CoreReceipt): Outcome => {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
     };
-    const written = end.commits ? [...run.opened.values()].filter(isWritten) : [];
-    const changes = this.changesOf(env, run.draft!, written);
+    const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
+    const changes = this.changesOf(env, run.draft!, mutated);
     if ("kind" in changes) return changes;
     if (changes.length === 0) return onQuorum(emptyReceipt(env, admitted));
-    return { kind: "commit", changes, keys: written.map(({ key }) => key), onQuorum };
+    const keys = mutated.filter(isWritten).map(({ key }) => key);
+    return { kind: "commit", changes, keys, onQuorum };
   }
 
   /** Returns one change for each written row. */

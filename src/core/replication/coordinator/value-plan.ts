@@ -95,7 +95,8 @@ export class ValuePlan implements Plan {
     const isBatch = admitted.request.operation === "batch";
     const isValidated = !isBatch && !this.#conflict && !env.isRefilling(admitted.rowId.partition);
     const keys: Key[] = [];
-    let [needsQuorum, bytes] = [false, 0];
+    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
+    let [needsQuorum, bytes] = [this.#conflict !== undefined, 0];
     for (const item of items) {
       const row = write.keys.row(item.key);
       if (
@@ -285,6 +286,8 @@ function putDeltaOf(
   const covered = coveredBy(mode, record, put.context, planTimeOf(env, admitted));
   const next =
     checkSiblingLimits(env, put, record, covered) ??
+    // A full disk can leave siblings in the stored row that this node knows to be replaced.
+    (record === stored.record ? undefined : checkSiblingLimits(env, put, stored.record, covered)) ??
     nextDotOf(env, put.key, stored, joinContexts(record.context, covered));
   return "kind" in next ? next : valueDelta(put, wallMs, record, covered, next, time);
 }

@@ -81,6 +81,8 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
 
   proceed(now: Instant): void {
     if (this.hasResponded) return;
+    // After a pause, a response can arrive before the timer. The client may have moved on by then.
+    if (now >= this.admitted.deadlineAt) return this.expire(now);
     const { plan } = this.#progress;
     if (!this.keys.prepare(now, () => plan.reads(now, this))) return;
     const result = plan.run(now, this);

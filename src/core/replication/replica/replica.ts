@@ -335,8 +335,9 @@ export class Replica {
   ): readonly RowDelta[] | RejectReason {
     const merged = this.#mergeRows(partition, changes, waiter);
     if (typeof merged === "string") return merged;
-    return changes.map(({ key, delta }, at) => {
+    return changes.map(({ key, delta, base }, at) => {
       const { row, isReplaced } = merged[at]!;
+      if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
       return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
     });
   }
