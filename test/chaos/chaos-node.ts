@@ -14,7 +14,7 @@ import { CLI } from "../support/cli.ts";
 import { addressOf } from "./link-condition.ts";
 
 const SLOW_DISK = new URL("slow-disk.js", import.meta.url).href;
-const GC_RECORDER = new URL("gc-recorder.js", import.meta.url).href;
+const EVENT_RECORDER = new URL("event-recorder.js", import.meta.url).href;
 const STORAGE_EXIT = 5;
 const PORT = 7_400;
 const KIB = 1024;
@@ -57,8 +57,8 @@ export class ChaosNode {
   }
 
   /** The GC events of all boots. The file is outside the node's disk, which may be full. */
-  get gcLogFile(): string {
-    return `${this.location.disk}-gc.jsonl`;
+  get eventLogFile(): string {
+    return `${this.location.disk}-events.jsonl`;
   }
 
   get isRunning(): boolean {
@@ -79,13 +79,13 @@ export class ChaosNode {
       "--import",
       SLOW_DISK,
       "--import",
-      GC_RECORDER,
+      EVENT_RECORDER,
       CLI,
       ...args,
     ];
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      env: { ...childEnvironment(), CHAOS_GC_LOG: this.gcLogFile },
+      env: { ...childEnvironment(), CHAOS_EVENT_LOG: this.eventLogFile },
     });
     this.#child = child;
     this.#isExpectedToEnd = false;

@@ -23,7 +23,7 @@ import { FaultLog } from "./fault-log.ts";
 import { type Fault, type FaultKind, planOf } from "./fault-plan.ts";
 import { differingKeys, layoutIn, openSecret, rowsIn } from "./final-rows.ts";
 import { FinalView } from "./final-view.ts";
-import { GcLog, readGcLog } from "./gc-log.ts";
+import { EventLog, readEventLog } from "./event-log.ts";
 import { entriesOf, readHistory } from "./history-line.ts";
 import type { LoadResponse } from "./load-main.ts";
 import { Nemesis } from "./nemesis.ts";
@@ -202,8 +202,8 @@ class ChaosRun {
   }): Report {
     const endedAt = this.#now();
     const view = this.#view(response, statuses);
-    const gcLog = this.#gcLog();
-    const findings = checkHistory(view, this.#nemesis.crashes, gcLog);
+    const eventLog = this.#eventLog();
+    const findings = checkHistory(view, this.#nemesis.crashes, eventLog);
     for (const node of this.#cluster.nodes) {
       this.#problems.push(...node.problems, ...node.warnings());
       writeFileSync(join(this.#folder, `${node.id}.stderr`), node.stderrText);
@@ -225,13 +225,13 @@ class ChaosRun {
     return report;
   }
 
-  #gcLog(): GcLog {
-    const entries = this.#cluster.nodes.flatMap(({ gcLogFile, id }) => {
-      return readGcLog(gcLogFile, id as NodeId, this.#zeroMs);
+  #eventLog(): EventLog {
+    const entries = this.#cluster.nodes.flatMap(({ eventLogFile, id }) => {
+      return readEventLog(eventLogFile, id as NodeId, this.#zeroMs);
     });
     const lines = entries.map((entry) => `${JSON.stringify(entry)}\n`);
-    writeFileSync(join(this.#folder, "gc.jsonl"), lines.join(""));
-    return new GcLog(entries);
+    writeFileSync(join(this.#folder, "events.jsonl"), lines.join(""));
+    return new EventLog(entries);
   }
 
   #view(response: LoadResponse, statuses: readonly NodeStatus[]): FinalView {

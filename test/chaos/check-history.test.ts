@@ -25,7 +25,7 @@ import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { planLayout } from "#src/core/model/ring/placement.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { FinalView } from "./final-view.ts";
-import { GcLog, type GcLogEntry } from "./gc-log.ts";
+import { EventLog, type EventLogEntry } from "./event-log.ts";
 import { type Crash, checkHistory } from "./check-history.ts";
 
 const KEY = keyOf("overwrite", "k");
@@ -37,7 +37,7 @@ const ACTOR = { high: 1, low: 1, epoch: 1 };
 class HistoryBuilder {
   readonly history: HistoryEntry[] = [];
   readonly crashes: Crash[] = [];
-  readonly gcEntries: GcLogEntry[] = [];
+  readonly events: EventLogEntry[] = [];
   /** The actor of the following puts. */
   #actor = ACTOR;
   readonly rows: CausalRecord[] = REPLICAS.map(() => EMPTY_RECORD);
@@ -102,6 +102,17 @@ class HistoryBuilder {
     return this.rows[0]!.context;
   }
 
+  /** Stores the value of the last put under a second dot, and returns the context of that. */
+  repeat(first: CausalContext, isLogged: boolean): CausalContext {
+    const dot = this.rows[0]!.dots.at(-1)!;
+    const second = { ...dot, n: ++this.#dots };
+    const delta = putDelta(first, second);
+    for (const owner of this.rows.keys()) this.rows[owner] = this.rows[owner]!.join(delta);
+    const event = { kind: "overwrite-repeated", key: KEY, first: dot, second } as const;
+    if (isLogged) this.events.push({ node: REPLICAS[0]!, at: ++this.#at, event });
+    return delta.context;
+  }
+
   crash(): void {
     this.crashes.push({ node: REPLICAS[0]!, at: ++this.#at });
   }
@@ -126,14 +137,14 @@ class HistoryBuilder {
       ),
       openRequests: new Map(),
     });
-    const found = checkHistory(view, this.crashes, new GcLog(this.gcEntries)).filter(
+    const found = checkHistory(view, this.crashes, new EventLog(this.events)).filter(
       ({ problems }) => problems.length > 0,
     );
     return found.map(({ rule }) => rule.split(":")[0]!);
   }
 
-  #logGc(kind: GcLogEntry["event"]["kind"], context: CausalContext): void {
-    this.gcEntries.push({ node: REPLICAS[0]!, at: ++this.#at, event: { kind, key: KEY, context } });
+  #logGc(kind: "tombstone-collected" | "vector-pruned", context: CausalContext): void {
+    this.events.push({ node: REPLICAS[0]!, at: ++this.#at, event: { kind, key: KEY, context } });
   }
 
   #add(operation: OperationKind, changes: Partial<HistoryEntry>): void {
@@ -182,6 +193,18 @@ test("chaos checkers: accept a correct history", () => {
   assert.deepEqual(builder.violatedRules(), []);
 });
 
+test("chaos checker S20: allows a second dot only if the coordinator has logged it", () => {
+  for (const isLogged of [true, false]) {
+    const builder = new HistoryBuilder();
+    const first = builder.put("v1", EMPTY_CONTEXT, UNKNOWN);
+    builder.get(["v1"], first);
+    const second = builder.repeat(first, isLogged);
+    builder.delete(first, { inputContext: first });
+    builder.get(["v1"], second);
+    assert.equal(builder.violatedRules().includes("S20"), !isLogged);
+  }
+});
+
 test("chaos checker S1: detects an acknowledged write that no replica has", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT, {}, []);
@@ -219,7 +242,7 @@ test("chaos checkers: accept a context that shrinks only if a node logged the pr
   // This overwrite replaces v2, although its context lacks an entry that the put of v2 returned.
   builder.put("v3", pruned);
   assert.deepEqual(builder.violatedRules(), []);
-  builder.gcEntries.length = 0;
+  builder.events.length = 0;
   assert.deepEqual(builder.violatedRules(), ["S1", "S8", "S9"]);
 });
 

@@ -1,6 +1,5 @@
 /**
- * Checks a chaos run by replaying its operations, crashes and GC events to the checkers in time
- * order.
+ * Checks a chaos run by replaying its operations, crashes and events to the checkers in time order.
  *
  * The simulator's checkers are reused where they need only the history and the final rows. A kill
  * is reported both before the signal and after the exit, because the exact moment at which the
@@ -16,18 +15,18 @@ import { requestLeaks } from "#src/sim/checks/request-leaks.ts";
 import { regularReads } from "#src/sim/checks/regular-reads.ts";
 import { sessions } from "#src/sim/checks/sessions.ts";
 import type { FinalView } from "./final-view.ts";
-import type { GcLog } from "./gc-log.ts";
+import type { EventLog } from "./event-log.ts";
 import { goneValues } from "./gone-values.ts";
 import { lostAcks } from "./lost-acks.ts";
 
-const CHECKERS: readonly ((run: RunView, gcLog: GcLog) => Checker)[] = [
+const CHECKERS: readonly ((run: RunView, eventLog: EventLog) => Checker)[] = [
   lostAcks,
   phantomValues,
   goneValues,
   convergence,
   sessions,
   regularReads,
-  replayedValues,
+  (run, eventLog) => replayedValues(run, (key, context) => eventLog.lacksSecondDot(key, context)),
   requestLeaks,
 ];
 
@@ -45,7 +44,7 @@ export interface Finding {
 
 interface HistoryEvent {
   readonly at: number;
-  /** Breaks ties between simultaneous events: GC, then replies, then crashes, then invocations. */
+  /** Breaks ties in time: node events, then replies, then crashes, then invocations. */
   readonly order: number;
   readonly replay: (checker: Checker) => void;
 }
@@ -56,10 +55,10 @@ const PLACEHOLDER_OUTCOME = unavailable("");
 export function checkHistory(
   view: FinalView,
   crashes: readonly Crash[],
-  gcLog: GcLog,
+  eventLog: EventLog,
 ): readonly Finding[] {
-  const checkers = CHECKERS.map((make) => make(view, gcLog));
-  const events = eventsOf(view, crashes, gcLog);
+  const checkers = CHECKERS.map((make) => make(view, eventLog));
+  const events = eventsOf(view, crashes, eventLog);
   for (const { replay } of events) for (const checker of checkers) replay(checker);
   return checkers.map((checker) => {
     const problems = checker.finish(view);
@@ -70,7 +69,7 @@ export function checkHistory(
 function eventsOf(
   view: FinalView,
   crashes: readonly Crash[],
-  gcLog: GcLog,
+  eventLog: EventLog,
 ): readonly HistoryEvent[] {
   const events: HistoryEvent[] = [];
   for (const entry of view.history) {
@@ -90,7 +89,7 @@ function eventsOf(
   for (const { node, at } of crashes) {
     events.push({ at, order: 1, replay: ({ observer }) => observer?.onCrash?.(node, at) });
   }
-  for (const { node, at, event } of gcLog.entries) {
+  for (const { node, at, event } of eventLog.entries) {
     events.push({ at, order: -1, replay: ({ observer }) => observer?.onEvent?.(node, event, at) });
   }
   return events.toSorted((left, right) => left.at - right.at || left.order - right.order);

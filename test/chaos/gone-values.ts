@@ -25,10 +25,10 @@ import { DataLossTracker } from "#src/sim/checks/data-loss-tracker.ts";
 import { type ObservedRead, ReadHistory } from "#src/sim/checks/read-history.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
-import type { GcLog } from "./gc-log.ts";
+import type { EventLog } from "./event-log.ts";
 
-export function goneValues(run: RunView, gcLog: GcLog): Checker {
-  return new GoneValues(run, gcLog);
+export function goneValues(run: RunView, eventLog: EventLog): Checker {
+  return new GoneValues(run, eventLog);
 }
 
 class GoneValues extends BaseChecker {
@@ -37,11 +37,11 @@ class GoneValues extends BaseChecker {
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
-  readonly #gcLog: GcLog;
+  readonly #eventLog: EventLog;
 
-  constructor(run: RunView, gcLog: GcLog) {
+  constructor(run: RunView, eventLog: EventLog) {
     super(run);
-    this.#gcLog = gcLog;
+    this.#eventLog = eventLog;
     for (const entry of run.history) {
       if (entry.value !== undefined) this.#puts.set(entry.value, entry);
     }
@@ -55,7 +55,7 @@ class GoneValues extends BaseChecker {
   protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) {
       const earlier = this.#seen.sinceLastLoss(key);
-      const removed = this.#gcLog.removedBefore(key, Infinity);
+      const removed = this.#eventLog.removedBefore(key, Infinity);
       for (const dot of mergedRecord(run, key).dots) {
         const value = valueOf(dot);
         if (contains(removed, dot, dot.n)) {
@@ -76,7 +76,7 @@ class GoneValues extends BaseChecker {
   }
 
   #onRead(read: HistoryEntry): void {
-    const removed = this.#gcLog.removedBefore(read.key, read.invokedAt);
+    const removed = this.#eventLog.removedBefore(read.key, read.invokedAt);
     for (const value of this.#returnedWithin(read, removed)) {
       this.violations.push(
         `${read.key}: ${nameOf(read)} returned ${value.trim()} after GC removed its context`,

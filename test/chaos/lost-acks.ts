@@ -30,21 +30,21 @@ import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
-import type { GcLog } from "./gc-log.ts";
+import type { EventLog } from "./event-log.ts";
 
-export function lostAcks(run: RunView, gcLog: GcLog): Checker {
-  return new LostAcks(run, gcLog);
+export function lostAcks(run: RunView, eventLog: EventLog): Checker {
+  return new LostAcks(run, eventLog);
 }
 
 class LostAcks extends BaseChecker {
   readonly id = "S1";
   readonly rule =
     "an acknowledged write is present at the end, unless a write that saw it replaced it";
-  readonly #gcLog: GcLog;
+  readonly #eventLog: EventLog;
 
-  constructor(run: RunView, gcLog: GcLog) {
+  constructor(run: RunView, eventLog: EventLog) {
     super(run);
-    this.#gcLog = gcLog;
+    this.#eventLog = eventLog;
   }
 
   protected override checkFinalState(run: RunView): void {
@@ -60,7 +60,7 @@ class LostAcks extends BaseChecker {
     const writes = entries.filter(({ operation, status }) => {
       return operation !== "get" && status !== "fail";
     });
-    const known = joinContexts(final.context, this.#gcLog.removedBefore(key, Infinity));
+    const known = joinContexts(final.context, this.#eventLog.removedBefore(key, Infinity));
     for (const write of writes) {
       if (write.status !== "ok" || write.context === undefined) continue;
       this.checked++;
@@ -68,7 +68,7 @@ class LostAcks extends BaseChecker {
       if (!descends(known, write.context)) {
         this.violations.push(`${label} was acknowledged, but no replica has it`);
       } else if (write.value !== undefined && !live.has(write.value)) {
-        const isEntitled = writes.some((other) => mayReplace(other, write, shown, this.#gcLog));
+        const isEntitled = writes.some((other) => mayReplace(other, write, shown, this.#eventLog));
         if (isEntitled) continue;
         this.violations.push(`${label} is missing, and no write that saw it replaced it`);
       }
@@ -89,10 +89,10 @@ function mayReplace(
   write: HistoryEntry,
   put: HistoryEntry,
   shown: ReadonlyMap<string, ReadonlySet<string>>,
-  gcLog: GcLog,
+  eventLog: EventLog,
 ): boolean {
   if (write === put) return false;
-  if (descends(gcLog.removedBefore(put.key, write.invokedAt), put.context!)) return false;
+  if (descends(eventLog.removedBefore(put.key, write.invokedAt), put.context!)) return false;
   if (write.inputContext !== undefined) {
     return shown.get(textOf(write.inputContext))?.has(put.value!) === true;
   }
@@ -100,7 +100,7 @@ function mayReplace(
   if (write.status !== "ok") return true;
   if (write.completedAt! < put.invokedAt) return false;
   if (write.context === undefined) return true;
-  const removed = gcLog.removedBefore(put.key, write.completedAt!);
+  const removed = eventLog.removedBefore(put.key, write.completedAt!);
   return descends(joinContexts(write.context, removed), put.context!);
 }
 

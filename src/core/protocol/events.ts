@@ -2,6 +2,7 @@
  * The events of the read and write path. `node/events.ts` combines them with the events of the
  * other subsystems. An event has no timestamp or node ID; the host adds those.
  */
+import type { Actor } from "../model/causality/actor.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -49,6 +50,13 @@ export type ReplicationEvent =
       readonly key: Key;
       /** The entries that are removed from the context of a live row. */
       readonly context: CausalContext;
+    }
+  /** The coordinator writes an overwrite again, because a replica has reported a conflict. */
+  | {
+      readonly kind: "overwrite-repeated";
+      readonly key: Key;
+      readonly first: Actor & { readonly n: number };
+      readonly second: Actor & { readonly n: number };
     }
   | { readonly kind: "row-damaged"; readonly key: Key }
   | { readonly kind: "digest-mismatch"; readonly key: Key; readonly peer: NodeId }

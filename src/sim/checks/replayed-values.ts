@@ -54,8 +54,15 @@ interface TrackedValue {
   replaced: Replacement[];
 }
 
-export function replayedValues(run: RunView): Checker {
-  return new ReplayedValuesChecker(run);
+/** Identifies the contexts that have seen only the first dot of a rewrite. */
+type LacksSecondDot = (key: Key, context: CausalContext) => boolean;
+
+/** A run whose messages cannot be observed must pass `lacksSecondDot`. */
+export function replayedValues(
+  run: RunView,
+  lacksSecondDot: LacksSecondDot = () => false,
+): Checker {
+  return new ReplayedValuesChecker(run, lacksSecondDot);
 }
 
 class ReplayedValuesChecker extends BaseChecker {
@@ -72,8 +79,11 @@ class ReplayedValuesChecker extends BaseChecker {
     }),
   );
 
-  constructor(run: RunView) {
+  readonly #lacksSecondDot: LacksSecondDot;
+
+  constructor(run: RunView, lacksSecondDot: LacksSecondDot) {
     super(run);
+    this.#lacksSecondDot = lacksSecondDot;
     this.observe({
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
@@ -159,6 +169,7 @@ class ReplayedValuesChecker extends BaseChecker {
   #addContext({ put, contexts }: TrackedValue, context: CausalContext): void {
     const second = this.#rewrites.dotOf(put.value!);
     if (second !== undefined && !contains(context, second, second.n)) return;
+    if (this.#lacksSecondDot(put.key, context)) return;
     if (contexts.length < CONTEXTS_MAX) contexts.push(context);
   }
 

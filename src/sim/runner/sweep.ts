@@ -64,6 +64,7 @@ export const REQUIRED_EVENTS: readonly EventName[] = [
   "hedge-won",
   "read-written-back",
   "request-forwarded",
+  "overwrite-repeated",
   "fallback-requested",
   "hint-stored",
   "hint-delivered",

@@ -153,6 +153,18 @@ export class ValuePlan implements Plan {
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
     const delta = putDeltaOf(write, item, row, nextTime(record, admitted.request.wallMs));
     if ("kind" in delta) return delta;
+    if (this.#conflict !== undefined) {
+      // The event must not carry the value.
+      const [first, second] = [this.#conflict.dot, delta.dots[0]!].map(
+        ({ high, low, epoch, n }) => ({ high, low, epoch, n }),
+      );
+      env.effects.emit({
+        kind: "overwrite-repeated",
+        key: item.key,
+        first: first!,
+        second: second!,
+      });
+    }
     const isValidated = isOverwrite(admitted.request.mode, item) && !this.#hasRead;
     return this.putCommit(env, admitted, delta, isValidated);
   }

@@ -1,5 +1,5 @@
 /**
- * The context entries that tombstone GC removed during a chaos run, as logged by `gc-recorder.ts`.
+ * The events of a chaos run that its history does not show, as logged by `event-recorder.ts`.
  *
  * Collection and pruning shrink contexts, so a checker must add the removed entries to a context
  * before comparing it with an older one. A node removes only entries that have no live value on any
@@ -8,6 +8,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import {
   type CausalContext,
+  contains,
   EMPTY_CONTEXT,
   joinContexts,
 } from "#src/core/model/causality/context.ts";
@@ -15,20 +16,23 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 
-export type GcEvent = Extract<NodeEvent, { kind: "tombstone-collected" | "vector-pruned" }>;
+export type LoggedEvent = Extract<
+  NodeEvent,
+  { kind: "tombstone-collected" | "vector-pruned" | "overwrite-repeated" }
+>;
 
-export interface GcLogEntry {
+export interface EventLogEntry {
   readonly node: NodeId;
   /** Milliseconds since the start of the run. */
   readonly at: number;
-  readonly event: GcEvent;
+  readonly event: LoggedEvent;
 }
 
-export class GcLog {
-  readonly entries: readonly GcLogEntry[];
-  readonly #byKey: Map<Key, GcLogEntry[]> = new Map();
+export class EventLog {
+  readonly entries: readonly EventLogEntry[];
+  readonly #byKey: Map<Key, EventLogEntry[]> = new Map();
 
-  constructor(entries: readonly GcLogEntry[]) {
+  constructor(entries: readonly EventLogEntry[]) {
     this.entries = entries;
     for (const entry of entries) {
       const ofKey = this.#byKey.get(entry.event.key) ?? [];
@@ -41,19 +45,28 @@ export class GcLog {
   removedBefore(key: Key, time: number): CausalContext {
     let removed = EMPTY_CONTEXT;
     for (const { at, event } of this.#byKey.get(key) ?? []) {
-      if (at < time) removed = joinContexts(removed, event.context);
+      if (at < time && "context" in event) removed = joinContexts(removed, event.context);
     }
     return removed;
+  }
+
+  /** Whether the context has the first dot of a repeated overwrite, but not its second one. */
+  lacksSecondDot(key: Key, context: CausalContext): boolean {
+    return (this.#byKey.get(key) ?? []).some(({ event }) => {
+      if (event.kind !== "overwrite-repeated") return false;
+      const { first, second } = event;
+      return contains(context, first, first.n) && !contains(context, second, second.n);
+    });
   }
 }
 
 /** Reads the log of one node. `zeroMs` is the start of the run on the monotonic clock. */
-export function readGcLog(file: string, node: NodeId, zeroMs: number): readonly GcLogEntry[] {
+export function readEventLog(file: string, node: NodeId, zeroMs: number): readonly EventLogEntry[] {
   if (!existsSync(file)) return [];
   const lines = readFileSync(file, "utf8").split("\n");
   // The last element is empty, or a line that the node is still writing.
   return lines.slice(0, -1).map((line) => {
-    const { monotonicMs, event } = JSON.parse(line) as { monotonicMs: number; event: GcEvent };
+    const { monotonicMs, event } = JSON.parse(line) as { monotonicMs: number; event: LoggedEvent };
     return { node, at: monotonicMs - zeroMs, event };
   });
 }
