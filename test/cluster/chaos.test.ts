@@ -28,7 +28,7 @@ class Chaos {
   readonly #known: { context: Uint8Array; values: string[] }[] = [];
   /** Values that may have been replaced, because a write or its coordinator had seen them. */
   readonly #replaced = new Set<string>();
-  /** Blind writes that read the existing values only after a delay. */
+  /** A blind write may read the existing values at any time until it responds. */
   readonly #open: number[] = [];
   readonly #cut = new Set<string>();
 
@@ -78,7 +78,7 @@ class Chaos {
       context: known?.context ?? new Uint8Array(0),
     });
     this.#submitted.push({ id, value });
-    if (isBlind && (operation === "delete" || at === "x")) this.#open.push(id);
+    if (isBlind) this.#open.push(id);
   }
 
   /** A blind write replaces the values that its coordinator sees, possibly all submitted so far. */

@@ -49,6 +49,20 @@ test("S58: after an unknown outcome, a key has its old or its new value", () => 
   assert.equal(read().violations, 1);
 });
 
+test("S58: after an unknown outcome, only a put over a counter may leave a sum", () => {
+  const step = { kind: "add", name: "", amount: 5, arithmetic: "integer" } as const;
+  const increment: Command = { kind: "mutate", key: "k", type: "text", steps: [step] };
+  const added: Event = [
+    increment,
+    { type: "none", size: 0, expiresAtMs: Infinity, count: 0, parts: [] },
+  ];
+  const violationsAfter = (...events: readonly Event[]): number =>
+    check(...events, [readAll("k"), { parts: [["", "105"]] }]).violations;
+  assert.equal(violationsAfter(added, [put("100"), "info"]), 0);
+  assert.equal(violationsAfter(added, [increment, "info"]), 1);
+  assert.equal(violationsAfter([put("5"), {}], [put("100"), "info"]), 1);
+});
+
 test("S58: a value must expire, but a read at the time of its expiry is not checked", () => {
   assert.equal(check([put("a", 500), {}], get("a")).violations, 1);
   assert.equal(check([put("a", 1_500), {}], get()).violations, 1);

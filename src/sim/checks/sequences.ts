@@ -11,6 +11,9 @@
  * A write with an unknown outcome may take effect at any later time, and would be concurrent with
  * the next write. The workload therefore only reads a key that is in doubt. The checker gives up on
  * a key that is written while in doubt or close to its expiry, and after its first violation.
+ *
+ * Such a write is also concurrent with the earlier writes that its coordinator has missed. This
+ * shows only in a put over a counter: the increments are added to the new value.
  */
 import type { CheckerFactory, RunView } from "../cluster/checker.ts";
 import {
@@ -21,6 +24,7 @@ import {
   type Period,
   readAll,
   type Reply,
+  selectorOf,
   writtenKeysOf,
 } from "../cluster/commands.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -37,6 +41,10 @@ class SequenceChecker extends BaseChecker {
   /** For each key in doubt, the server on which the write with the unknown outcome has run. */
   readonly #alternatives: Map<string, SingleServer> = new Map();
   readonly #abandoned: Set<string> = new Set();
+  /** The keys whose last acknowledged change of the value may be an increment. */
+  readonly #counters: Set<string> = new Set();
+  /** Those of them for which a put is in doubt. */
+  readonly #overwrittenCounters: Set<string> = new Set();
 
   protected override checkFinalState({ commandHistory }: RunView): void {
     for (const entry of commandHistory) {
@@ -51,7 +59,8 @@ class SequenceChecker extends BaseChecker {
     const lasting = { fromMs: period.fromMs, toMs: Number.MAX_SAFE_INTEGER };
     predict(alternative, command, lasting, undefined);
     for (const key of new Set(writtenKeysOf(command))) {
-      if (this.#alternatives.has(key)) this.#abandoned.add(key);
+      if (this.#alternatives.has(key) || dependsOnSample(command, key)) this.#abandoned.add(key);
+      if (command.kind === "put" && this.#counters.has(key)) this.#overwrittenCounters.add(key);
       // A value that has expired already does not limit how long the key can be checked.
       if (this.#server.lookUp(key, period) === undefined) this.#server.values.delete(key);
       this.#alternatives.set(key, alternative);
@@ -70,7 +79,10 @@ class SequenceChecker extends BaseChecker {
     if (command.kind === "query" && command.type === "text" && reply.error === undefined) {
       server.remember(command.key, period);
     }
-    if (command.kind !== "script" || command.commits) this.#server = server;
+    if (command.kind !== "script" || command.commits) {
+      this.#server = server;
+      this.#trackCounters(command);
+    }
     const isKnown = (key: string): boolean => this.#isCertain(key) && !server.ambiguous.has(key);
     for (const key of writtenKeysOf(command)) if (!isKnown(key)) this.#abandoned.add(key);
     const predictions = predicted.replies ?? [predicted];
@@ -80,6 +92,15 @@ class SequenceChecker extends BaseChecker {
       this.checked++;
       if (matches(replies[at], predictions[at]!)) continue;
       this.#report(entry, key, replies[at], predictions[at]);
+    }
+  }
+
+  #trackCounters(command: Command): void {
+    if ("commands" in command) for (const each of command.commands) this.#trackCounters(each);
+    else if (command.kind === "put" || command.kind === "delete") {
+      this.#counters.delete(command.key);
+    } else if (command.kind === "mutate" && command.steps.some(({ kind }) => kind === "add")) {
+      this.#counters.add(command.key);
     }
   }
 
@@ -99,7 +120,8 @@ class SequenceChecker extends BaseChecker {
     const [before, after] = states.map((state) => (state?.parts ?? []).map(String));
     const seen = (reply.parts ?? []).map(String);
     const isRewritten = states.every((state) => state?.type === "text") && seen.length !== 1;
-    const isInvented = seen.some((part) => !before!.includes(part) && !after!.includes(part));
+    const isSum = this.#overwrittenCounters.has(key) && /^,-?[\d.]+$/.test(seen.join());
+    const isInvented = !isSum && seen.some((part) => ![...before!, ...after!].includes(part));
     const isLost = before!.some((part) => after!.includes(part) && !seen.includes(part));
     const isUnrelated = !this.#isRewrittenInPlace(key) && isLost;
     if (isRewritten || isInvented || isUnrelated) this.#report(entry, key, seen, { before, after });
@@ -154,6 +176,15 @@ class SequenceChecker extends BaseChecker {
         `and the last writes were:${writes.join("")}`,
     );
   }
+}
+
+/** Whether the key's new state depends on a random sample, so that the model cannot predict it. */
+function dependsOnSample(command: Command, key: string): boolean {
+  if (!("commands" in command)) return false;
+  const writes = command.commands.filter((each) => writtenKeysOf(each).includes(key));
+  const isSample = (each: Command): boolean =>
+    each.kind === "mutate" && selectorOf(each)?.kind === "sample";
+  return writes.length > 1 && writes.some(isSample);
 }
 
 function predict(
