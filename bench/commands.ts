@@ -68,7 +68,8 @@ const CONNECTIONS = 64;
 const MEMBERS = 100;
 /** With the default of 1,000 lists, a batch of pushes adds about ten elements to each. */
 const BATCH_OPERATIONS_MAX = 10_000;
-const FILL_PIPELINE = 16;
+/** Nodes that have just started are slow, and a deeper pipeline would make requests time out. */
+const FILL_PIPELINE = 2;
 /** Work that a store defers for this long counts toward the command that caused it. */
 const SETTLE_MS = 50;
 const STALLED_AFTER_MS = 300_000;
