@@ -28,12 +28,13 @@ interface Sequence {
   readonly missed: readonly Command[];
   /** The time for which that replica then stays down. */
   readonly downMs?: number;
-  /** These commands go to that replica as soon as it is back. */
+  /** These commands follow as soon as that replica is back. */
   readonly after: readonly Command[];
 }
 
 const HOUR_MS = 3_600_000;
 const HINT_DELAY_MS = 5_000;
+const NODES = ["n1", "n2", "n3"];
 const key = "k";
 /** These names fill several chunks. */
 const MANY = "abcdefgh".split("");
@@ -129,12 +130,15 @@ const SEQUENCES: Readonly<Record<string, Sequence>> = {
 for (const [title, sequence] of Object.entries(SEQUENCES)) {
   test(`sequences: ${title}`, () => {
     // Any replica coordinates a put, but only the first one coordinates a mutation.
-    for (const stale of ["n1", "n2", "n3"]) assert.deepEqual(violationsOf(sequence, stale), []);
+    // A replica that forwards a command sends its digest along.
+    for (const stale of NODES) {
+      for (const via of NODES) assert.deepEqual(violationsOf(sequence, stale, via), []);
+    }
   });
 }
 
 test("sequences: a write whose read has timed out writes nothing, and can be retried", () => {
-  for (const stale of ["n1", "n2", "n3"]) {
+  for (const stale of NODES) {
     const sim = new Simulation({
       seed: 1,
       nodes: 3,
@@ -164,7 +168,7 @@ test("sequences: a write that a pause has delayed beyond its timeout is not comm
   const { sim, client, replicas } = started();
   const [first, second] = replicas;
   client.run(sadd("kept"), first);
-  const ended = sendUntilReading(sim, client, sadd("m"), second, first);
+  const ended = sendUntilReading(sim, client, sadd("m"), first, first);
   sim.node(first).pause();
   ended();
   assert.equal(client.run(sadd("m"), second)?.status, "ok");
@@ -239,6 +243,22 @@ test("sequences: thousands of queued scripts can time out at once", () => {
   assert.equal(sim.requestsInFlight(first), 0);
 });
 
+for (const [title, command] of [
+  ["a counter", incrBy(1)],
+  ["a large collection", sadd(...Array.from({ length: 100 }, (_, index) => `m${index}`))],
+] as const) {
+  test(`sequences: a forwarded write to ${title} needs no read if the digests match`, () => {
+    const { sim, client, replicas } = started();
+    const [first, second, third] = replicas;
+    sim.node(third).stop();
+    for (let count = 0; count < 2; count++) client.run(command, first);
+    const sent: string[] = [];
+    sim.observe({ onSend: (_from, _to, message) => void sent.push(JSON.stringify(message)) });
+    assert.equal(client.run(command, second)?.status, "ok");
+    assert.doesNotMatch(sent.join(""), /"kind":"(read|collection-compare)"/);
+  });
+}
+
 /** Returns three nodes that have no data yet. The first replica coordinates mutations. */
 function started(): { sim: Simulation; client: CommandClient; replicas: [NodeId, NodeId, NodeId] } {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { hintDeliveryDelayMs: HINT_DELAY_MS } });
@@ -275,7 +295,7 @@ function sendUntilReading(
   };
 }
 
-function violationsOf(sequence: Sequence, stale: string): readonly string[] {
+function violationsOf(sequence: Sequence, stale: string, via: string): readonly string[] {
   const { before = [], missed, downMs = 0, after } = sequence;
   const sim = new Simulation({
     seed: 1,
@@ -298,7 +318,7 @@ function violationsOf(sequence: Sequence, stale: string): readonly string[] {
   sim.node(stale).restart();
   sim.runFor(50);
   assert.notDeepEqual(sim.hints, [], "the hints must be late");
-  run(after, stale);
+  run(after, via);
   sim.runFor(4 * HINT_DELAY_MS);
   assert.deepEqual(sim.hints, []);
   const [written] = keysOf(after[0]!);

@@ -42,6 +42,7 @@ import {
   writeRelay,
   writeConflict,
   type AckBatch,
+  type ForwardRequest,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
@@ -330,7 +331,7 @@ export class Node {
         this.#peerEvents.onPong(from, message.id);
         return this.#coordinator.onPong(now, from, message.id);
       case "forward-request":
-        return this.#onForwardRequest(now, from, message.request);
+        return this.#onForwardRequest(now, from, message);
       case "forward-response":
         return this.#coordinator.onForwardResponse(now, from, message.id, message.outcome);
       case "hello":
@@ -753,7 +754,7 @@ export class Node {
     this.#coordinator.onRejected(now, from, id, reason);
   }
 
-  #onForwardRequest(now: Instant, from: NodeId, request: ClientRequest): void {
+  #onForwardRequest(now: Instant, from: NodeId, { request, digest }: ForwardRequest): void {
     const { timeoutMs } = request;
     // A timeout of 0 selects the default. It does not mean that the request has expired.
     const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
@@ -761,7 +762,7 @@ export class Node {
     this.background.onClientOperation(now);
     // The bytes are views of the frame, and the operation may use them after waiting.
     const copy = { ...request, value: request.value.slice(), context: request.context.slice() };
-    this.#coordinator.request(now, copy, from);
+    this.#coordinator.request(now, copy, from, digest);
   }
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */

@@ -231,6 +231,18 @@ export interface PongMessage {
 export interface ForwardRequest {
   readonly kind: "forward-request";
   readonly request: ClientRequest;
+  readonly digest: ForwarderDigest | undefined;
+}
+
+/**
+ * The digest of a replica's copy of the key when it forwards a request. If the coordinator's copy
+ * has the same digest, the forwarder counts toward the read quorum without another round trip.
+ */
+export interface ForwarderDigest {
+  /** The partition epoch in which the forwarder is a replica. */
+  readonly epoch: number;
+  readonly high: number;
+  readonly low: number;
 }
 
 export interface ForwardResponse {
@@ -382,8 +394,8 @@ export function pong(id: number): PongMessage {
   return { kind: "pong", id };
 }
 
-export function forwardRequest(request: ClientRequest): ForwardRequest {
-  return { kind: "forward-request", request };
+export function forwardRequest(request: ClientRequest, digest?: ForwarderDigest): ForwardRequest {
+  return { kind: "forward-request", request, digest };
 }
 
 export function forwardResponse(id: number, outcome: Outcome): ForwardResponse {

@@ -56,6 +56,7 @@ export const FRAME_KIND = {
   requestBatch: 35,
   ackBatch: 36,
   writeRelay: 37,
+  requestWithDigest: 38,
 
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,

@@ -131,6 +131,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   ping: messageReencoder(FRAME_KIND.ping),
   pong: messageReencoder(FRAME_KIND.pong),
   clientRequest: messageReencoder(FRAME_KIND.clientRequest),
+  requestWithDigest: messageReencoder(FRAME_KIND.requestWithDigest),
   clientResponse: messageReencoder(FRAME_KIND.clientResponse),
   membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
   antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),

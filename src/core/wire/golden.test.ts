@@ -193,6 +193,13 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     ),
   ],
   [
+    "ask-with-digest",
+    messages.forwardRequest(
+      clientRequest({ id: 5, operation: "delete", key: KEY, forwarded: true }),
+      { epoch: 3, high: 1, low: 2 },
+    ),
+  ],
+  [
     "answer-found",
     messages.forwardResponse(7, {
       kind: "found",
@@ -812,6 +819,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 56]]);
+  const kindsByVersion = new Map([[1, 57]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

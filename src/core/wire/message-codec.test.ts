@@ -166,7 +166,13 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   repair: fc.tuple(integer, integer, key, bytes).map((args) => messages.readRepair(...args)),
   ping: integer.map(messages.ping),
   pong: integer.map(messages.pong),
-  clientRequest: request.map(messages.forwardRequest),
+  clientRequest: request.map((each) => messages.forwardRequest(each)),
+  requestWithDigest: fc
+    .tuple(
+      request,
+      fc.record({ epoch: integer, high: fc.nat(), low: fc.nat() }, { noNullPrototype: true }),
+    )
+    .map((args) => messages.forwardRequest(...args)),
   clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
   diskHealth: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
   layoutRequest: fc.constant(LAYOUT_REQUEST),

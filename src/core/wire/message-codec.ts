@@ -208,7 +208,8 @@ export function decodeMessage(
     case FRAME_KIND.pong:
       return decodeId(reader, pong);
     case FRAME_KIND.clientRequest:
-      return decodeClientRequest(reader);
+    case FRAME_KIND.requestWithDigest:
+      return decodeClientRequest(reader, kind === FRAME_KIND.requestWithDigest);
     case FRAME_KIND.clientResponse:
       return decodeClientResponse(reader);
     case FRAME_KIND.membershipEnvelope:
@@ -470,15 +471,24 @@ function decodeHintRead(reader: ByteReader): HintReadMessage | undefined {
 }
 
 function encodeClientRequest(writer: ByteWriter, message: ForwardRequest): void {
-  const frame = beginFrame(writer, FRAME_KIND.clientRequest);
+  const { digest } = message;
+  const frame = beginFrame(writer, FRAME_KIND[digest ? "requestWithDigest" : "clientRequest"]);
+  if (digest !== undefined) {
+    writer.varint(digest.epoch);
+    writer.u32(digest.high);
+    writer.u32(digest.low);
+  }
   writeRequest(writer, message.request);
   endFrame(writer, frame);
 }
 
-function decodeClientRequest(reader: ByteReader): ForwardRequest | undefined {
+function decodeClientRequest(reader: ByteReader, hasDigest: boolean): ForwardRequest | undefined {
+  const digest = hasDigest
+    ? { epoch: reader.varint(), high: reader.u32(), low: reader.u32() }
+    : undefined;
   const request = readRequest(reader);
   return request !== undefined && reader.finished
-    ? { kind: "forward-request", request }
+    ? { kind: "forward-request", request, digest }
     : undefined;
 }
 

@@ -376,10 +376,10 @@ export class Peer implements FrameHandler, DialDelegate {
     if (message === undefined) return this.#onTransportFrame(kind, bytes, start, end);
     this.#delegate.traffic.onReceived(message.kind, FRAME_HEADER_BYTES + end - start);
     if (message.kind === "forward-request") {
-      const { request } = message;
+      const { request, digest } = message;
       const { id, timeoutMs, forwarded } = request;
       const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded };
-      this.#delegate.receive(this.id, forwardRequest(withEnvelope(request, envelope)));
+      this.#delegate.receive(this.id, forwardRequest(withEnvelope(request, envelope), digest));
     } else {
       this.#delegate.receive(this.id, message);
     }

@@ -612,7 +612,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const received = frame === undefined ? message : messageOf(frame);
     const stamped =
       received.kind === "forward-request"
-        ? forwardRequest(this.#stamped(received.request))
+        ? forwardRequest(this.#stamped(received.request), received.digest)
         : received;
     node.receive(now, from, stamped);
     // Bytes in a message are views of its frame. Overwriting it exposes code that fails to copy

@@ -29,6 +29,23 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     },
   ],
   [
+    "forwarder-always-matches",
+    {
+      description: "the replica that forwards a request counts toward R whatever its digest is",
+      checker: "S58",
+      apply: () =>
+        patchMethod(Coordinator.prototype, "request", (original) => {
+          return function (this: Coordinator, now, request, forwarder, digest) {
+            const partition = this.layout().partitioner.of(request.key);
+            const own = digest && this.localReplica.digest(partition, request.key);
+            const forged = digest && own !== DAMAGED ? { ...digest, ...own } : digest;
+            original.call(this, now, request, forwarder, forged);
+          };
+        }),
+      provoke: withSequentialClient,
+    },
+  ],
+  [
     "skipped-validation",
     {
       description:

@@ -77,6 +77,11 @@ export class Collections implements SyncRegistry {
     return collection;
   }
 
+  /** Returns the state of a collection if it is in memory. This does not count as a use. */
+  loaded(key: Key): LoadedCollection | undefined {
+    return this.#loaded.get(key);
+  }
+
   /** Synchronizes a collection, whose digests must be loaded, with a replica. */
   sync(now: Instant, collection: LoadedCollection, peer: NodeId, waiter: SyncWaiter): void {
     const syncs = this.#syncs.get(collection) ?? new Map<NodeId, PeerSync>();

@@ -13,6 +13,7 @@ import {
   decodeRecord,
   digestOf,
   encodeRecord,
+  type RecordDigest,
 } from "../../model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../model/causality/record.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
@@ -89,6 +90,12 @@ export class LoadedCollection {
 
   get hasDigests(): boolean {
     return this.#hasDigests;
+  }
+
+  /** Returns the digest of all rows, unless they are damaged or have yet to be read. */
+  digest(): RecordDigest | undefined {
+    const isCurrent = this.#hasDigests && !this.#isStale && this.#cursor === undefined;
+    return isCurrent && !this.isDamaged ? this.digests.total : undefined;
   }
 
   /** Empties the rows that are still unreadable. Call it only if no other replica has them. */

@@ -17,6 +17,7 @@ import { cannotStore } from "./local-rows.ts";
 import {
   type AdmittedRequest,
   CoordinatorOperation,
+  countForwarder,
   readTracker,
   writeTracker,
 } from "./operation.ts";
@@ -52,6 +53,8 @@ export class CollectionRead extends CoordinatorOperation {
       const collection = this.#collection(at);
       this.#wasDamaged = collection.isDamaged;
       this.#rollbacks = collection.rollbacks;
+      const digest = collection.digest();
+      if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
       this.#countSelf(at);
       if (this.#tracker.isMet) return this.onSynced(at, index);
       this.#scheduleRetry(at);

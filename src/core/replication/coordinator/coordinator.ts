@@ -25,6 +25,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import {
+  type ForwarderDigest,
   type ReplicationMessage,
   type RejectReason,
   forwardResponse,
@@ -227,8 +228,13 @@ export class Coordinator implements CoordinatorEnv {
     return this.#fastPath.readLocal(now, rowId, mode);
   }
 
-  request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
-    const admitted = this.#admit(now, request, forwarder);
+  request(
+    now: Instant,
+    request: ClientRequest,
+    forwarder: NodeId | undefined,
+    digest?: ForwarderDigest,
+  ): void {
+    const admitted = this.#admit(now, request, forwarder, digest);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#operationFor(now, admitted, true);
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
@@ -608,6 +614,7 @@ export class Coordinator implements CoordinatorEnv {
     now: Instant,
     received: ClientRequest,
     forwarder: NodeId | undefined,
+    forwarderDigest?: ForwarderDigest,
   ): AdmittedRequest | Failed {
     const { key } = received;
     const settings = received.forwarded ? undefined : this.layout().catalogue.of(key);
@@ -645,6 +652,7 @@ export class Coordinator implements CoordinatorEnv {
       gcEpoch: this.gcEpoch(),
       context,
       forwarder,
+      forwarderDigest,
       startedAt: now,
       runsAt: now,
       deadlineAt: now + timeoutMs,

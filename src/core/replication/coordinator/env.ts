@@ -26,6 +26,7 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
@@ -152,6 +153,7 @@ export interface LocalReplica {
   prefetch(rows: readonly RowId[]): void;
   load(partition: number, key: Key, known?: CausalRecord): LocalRow | typeof DAMAGED;
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
+  digest(partition: number, key: Key): RecordDigest | typeof DAMAGED;
   page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED;
   nextDot(
     key: Key,
@@ -195,6 +197,7 @@ export interface LocalCollection {
   unconfirmed: readonly RowChange[];
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
   index(now: Instant): Collection | undefined;
+  digest(): RecordDigest | undefined;
   lock(until: Instant): void;
   unlock(now: Instant): void;
   verify(row: number): boolean;
@@ -206,6 +209,7 @@ export interface LocalCollections {
   readonly rowLimits: RowLimits;
   hasChunks(now: Instant, partition: number, key: Key): boolean;
   use(now: Instant, partition: number, key: Key): LocalCollection;
+  loaded(key: Key): LocalCollection | undefined;
   sync(
     now: Instant,
     collection: LocalCollection,

@@ -18,7 +18,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { forwardRequest, ping } from "../../protocol/messages.ts";
+import { type ForwarderDigest, forwardRequest, ping } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
   isReadOnly,
@@ -28,6 +28,7 @@ import {
 } from "../../protocol/requests.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
+import { DAMAGED } from "../../storage/engine.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
@@ -290,8 +291,21 @@ export class ForwardOperation extends CoordinatorOperation {
       wallMs: request.wallMs,
       forwarded: true,
     };
-    effects.send(target, forwardRequest(withEnvelope(request, envelope)));
+    effects.send(target, forwardRequest(withEnvelope(request, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
+  }
+
+  /** Returns what this node would answer to a read. A put reads only after its first commit. */
+  #digest(): ForwarderDigest | undefined {
+    const { localReplica, collections } = this.env;
+    const { request, rowId, epoch } = this.admitted;
+    if (request.operation === "put" || request.operation === "range" || request.mode === "cas") {
+      return undefined;
+    }
+    if (!this.#isLocalReplica() || this.env.isRefilling(rowId.partition)) return undefined;
+    const digest =
+      collections.loaded(rowId.key)?.digest() ?? localReplica.digest(rowId.partition, rowId.key);
+    return digest === DAMAGED ? undefined : { epoch, high: digest.high, low: digest.low };
   }
 
   /**

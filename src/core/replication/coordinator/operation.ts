@@ -13,11 +13,16 @@ import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type RejectReason, forwardResponse } from "../../protocol/messages.ts";
+import {
+  type ForwarderDigest,
+  type RejectReason,
+  forwardResponse,
+} from "../../protocol/messages.ts";
 import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 
 /** How a request uses the regions. In the bitmasks, bit i stands for write replica i. */
 export interface RegionRoute {
@@ -57,6 +62,7 @@ export interface AdmittedRequest {
   readonly context: CausalContext | undefined;
   /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
+  readonly forwarderDigest?: ForwarderDigest | undefined;
   /** Set for a request that the node itself has made. It replaces the reply and its event. */
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
   /** Set for an eviction, which is canceled if its collection has changed in the meantime. */
@@ -88,6 +94,16 @@ const HIDDEN_WRITE = failed(
 export function readTracker(admitted: AdmittedRequest, primaries: number): QuorumTracker {
   const { replicas, readNeeded, regions } = admitted;
   return new QuorumTracker(replicas.length, readNeeded, primaries, regions?.readSets);
+}
+
+/** Counts the replica that forwarded the request, if its copy of the key had this digest. */
+export function countForwarder(
+  { forwarder, forwarderDigest: theirs, replicas, epoch }: AdmittedRequest,
+  { high, low }: RecordDigest,
+  tracker: QuorumTracker,
+): void {
+  const isMatch = theirs?.epoch === epoch && theirs.high === high && theirs.low === low;
+  if (isMatch && replicas.includes(forwarder!)) tracker.accept(replicas.indexOf(forwarder!));
 }
 
 /** Creates the tracker of the write quorum. */

@@ -307,6 +307,7 @@ export class PreparedKeys {
       gcEpoch: write.gcEpoch,
       context: undefined,
       forwarder: write.forwarder,
+      forwarderDigest: key === write.rowId.key ? write.forwarderDigest : undefined,
       startedAt: now,
       runsAt: now,
       deadlineAt: Math.max(now, this.deadlineAt),

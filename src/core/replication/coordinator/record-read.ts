@@ -12,7 +12,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { type ReplicationMessage, read, readRepair } from "../../protocol/messages.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { type AdmittedRequest, remainingMs } from "./operation.ts";
+import { type AdmittedRequest, countForwarder, remainingMs } from "./operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
 
 /** The state of a read that the fast path has started. `acked` and `awaited` are bitmasks. */
@@ -39,10 +39,11 @@ export class RecordRead extends QuorumRead<CausalRecord> {
   protected readLocal(): CausalRecord | typeof DAMAGED {
     const { rowId } = this.admitted;
     const bytes = this.env.localReplica.recordBytes(rowId.partition, rowId.key);
-    if (bytes === undefined) return EMPTY_RECORD;
-    const record = bytes === DAMAGED ? undefined : decodeRecord(bytes);
-    if (bytes === DAMAGED || record === undefined) return DAMAGED;
-    this.#digest = digestOf(bytes);
+    if (bytes === DAMAGED) return DAMAGED;
+    const record = bytes === undefined ? EMPTY_RECORD : decodeRecord(bytes);
+    if (record === undefined) return DAMAGED;
+    if (bytes !== undefined) this.#digest = digestOf(bytes);
+    countForwarder(this.admitted, this.#digest, this.tracker);
     return record;
   }
 
