@@ -42,6 +42,49 @@ test("collection faults: expired members stay removed after a step of their remo
   assert.equal(sizeOf(sim, second), 1);
 });
 
+test("collection faults: removing expired members spares what another coordinator adds meanwhile", () => {
+  for (let delayMs = 0; delayMs < 12; delayMs += 2) {
+    const sim = start(5_000);
+    const [first, second] = replicasOf(sim);
+    mutate(sim, [{ kind: "expire-after", ms: 100 }]);
+    const add = (node: NodeId, member: number): ClientOperation => {
+      const fields = { key: KEY, ...mutation(puts(member, member + 1)), forwarded: true };
+      return sim.client("c").send(clientRequest(fields), node);
+    };
+    // Both nodes load their index before the members expire.
+    for (const node of [first, second]) answered(sim, add(node, 0));
+    sim.runFor(200);
+    const early = add(first, 5_000);
+    sim.runFor(delayMs);
+    const late = add(second, 5_001);
+    for (const each of [early, late]) assert.equal(answered(sim, each).outcome?.kind, "parts");
+    sim.runFor(1_000);
+    assert.equal(sizeOf(sim, first), 2, `${delayMs} ms apart`);
+  }
+});
+
+test("collection faults: a script that its coordinator cannot store must reach every read quorum", () => {
+  const sim = start(0);
+  const key = keyIn("overwrite", "{map}text");
+  const [first, , third] = sim.replicas(key);
+  sim.node(first!).fillDisk();
+  const put = clientRequest({ operation: "put", key, value: utf8Encode("v") });
+  const request = clientRequest({
+    operation: "transaction",
+    key,
+    value: encodeScript([put], true),
+    w: 1,
+  });
+  const run = (): string | undefined => {
+    const { outcome } = answered(sim, sim.client("c").send(request, first!));
+    return outcome?.kind === "failed" ? outcome.code : outcome?.kind;
+  };
+  assert.equal(run(), "result");
+  // The next script may read only the first and the third replica.
+  sim.node(third!).fillDisk();
+  assert.equal(run(), "OUTCOME_UNKNOWN");
+});
+
 test("collection faults: a read does not omit a row that is found damaged after its sync began", () => {
   const sim = start(100);
   const [first, second, third] = replicasOf(sim);

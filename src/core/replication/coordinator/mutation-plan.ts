@@ -137,17 +137,19 @@ export class MutationPlan implements Plan {
     const isMarkerCheck = mutation.steps.length === 0 && admitted.onOutcome !== undefined;
     const result = draft.mutate(opened, mutation, rowsMax);
     if ("kind" in result) return result;
-    this.#answer ??= result.answer;
-    this.#rest = result.rest;
-    const excess = this.#answer && checkAnswerSize(env, this.#answer);
+    const answer = this.#answer ?? result.answer;
+    const excess = answer && checkAnswerSize(env, answer);
     if (excess !== undefined) return excess;
-    if (isMarkerCheck) {
-      if (!view.stored.isExpired(view.wallMs)) return reconcileMarker(view.stored, rowsMax);
-      view.clear();
-    }
-    if (!view.isCleared || view.stored.chunkCount <= rowsMax) return routeChanges(view);
-    this.#rest = { dataType: undefined, steps: view.steps };
-    return clearChunks(view.stored, rowsMax);
+    const isExpired = view.stored.isExpired(view.wallMs);
+    if (isMarkerCheck && isExpired) view.clear();
+    const isPartial = view.isCleared && view.stored.chunkCount > rowsMax;
+    // The mutation starts over after each such commit. Another coordinator may have replaced the
+    // expired collection by then, and its new parts must stay.
+    if (isPartial && isExpired) return clearChunks(view.stored, rowsMax);
+    this.#answer = answer;
+    this.#rest = isPartial ? { dataType: undefined, steps: view.steps } : result.rest;
+    if (isPartial) return clearChunks(view.stored, rowsMax);
+    return isMarkerCheck && !isExpired ? reconcileMarker(view.stored, rowsMax) : routeChanges(view);
   }
 
   /** Returns a commit after which the mutation goes on, and keeps other requests out until then. */

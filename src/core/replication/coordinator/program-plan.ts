@@ -29,6 +29,7 @@ import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts"
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
 import type { PlannedWrite, Commit, Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
+import { bitCount } from "./quorum.ts";
 import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
 
 /** Every replica merges the rows of a transaction in one step. */
@@ -221,13 +222,21 @@ export class ProgramPlan implements Plan {
     const { env, admitted } = this.#write!;
     if (run.failure !== undefined) return run.failure;
     if ("kind" in end) return end;
-    const onQuorum = (receipt: CoreReceipt): Outcome => {
+    const resultOf = (receipt: CoreReceipt): Outcome => {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
+    };
+    const onQuorum: Commit["onQuorum"] = (receipt, acks) => {
+      if (isVisible(env, acks.admitted, receipt.stored)) return resultOf(receipt);
+      if (isVisible(env, acks.admitted, ~acks.failed)) return undefined;
+      const detail =
+        `node ${env.self} could not store the transaction (for example, because of a full ` +
+        "disk), and too few other replicas have stored it";
+      return failed("OUTCOME_UNKNOWN", detail);
     };
     const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
     const changes = this.changesOf(env, run.draft!, mutated);
     if ("kind" in changes) return changes;
-    if (changes.length === 0) return onQuorum(emptyReceipt(env, admitted));
+    if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
     return { kind: "commit", changes, keys, onQuorum };
   }
@@ -253,6 +262,14 @@ export class ProgramPlan implements Plan {
     }
     return changes;
   }
+}
+
+/** Whether the next transaction of this node must see the rows that these replicas have stored. */
+function isVisible({ self }: CoordinatorEnv, admitted: AdmittedRequest, stored: number): boolean {
+  const { writeReplicas, replicas, readNeeded, regions } = admitted;
+  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
+  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
+  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
 }
 
 function isWritten({ view }: DraftKey): boolean {
