@@ -59,7 +59,9 @@ class SequenceChecker extends BaseChecker {
     const lasting = { fromMs: period.fromMs, toMs: Number.MAX_SAFE_INTEGER };
     predict(alternative, command, lasting, undefined);
     for (const key of new Set(writtenKeysOf(command))) {
-      if (this.#alternatives.has(key) || dependsOnSample(command, key)) this.#abandoned.add(key);
+      if (this.#alternatives.has(key) || !isPredictable(command, key, alternative)) {
+        this.#abandoned.add(key);
+      }
       if (command.kind === "put" && this.#counters.has(key)) this.#overwrittenCounters.add(key);
       // A value that has expired already does not limit how long the key can be checked.
       if (this.#server.lookUp(key, period) === undefined) this.#server.values.delete(key);
@@ -178,13 +180,16 @@ class SequenceChecker extends BaseChecker {
   }
 }
 
-/** Whether the key's new state depends on a random sample, so that the model cannot predict it. */
-function dependsOnSample(command: Command, key: string): boolean {
-  if (!("commands" in command)) return false;
+/**
+ * Whether the model knows the key's state after a write with an unknown outcome. In a script, a
+ * later write may depend on a random sample, or on whether the key had expired when the script ran.
+ */
+function isPredictable(command: Command, key: string, { ambiguous }: SingleServer): boolean {
+  if (!("commands" in command)) return true;
   const writes = command.commands.filter((each) => writtenKeysOf(each).includes(key));
   const isSample = (each: Command): boolean =>
     each.kind === "mutate" && selectorOf(each)?.kind === "sample";
-  return writes.length > 1 && writes.some(isSample);
+  return writes.length === 1 || !(ambiguous.has(key) || writes.some(isSample));
 }
 
 function predict(

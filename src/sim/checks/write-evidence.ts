@@ -12,7 +12,8 @@
  *     a blind overwrite          the coordinator's row just before the put, and the rows that its
  *                                full disk has rejected
  *     a blind put of a sibling   nothing
- *     a blind delete             the rows and hints of all replicas when the coordinator sent it
+ *     a blind delete             the rows and hints of all replicas when the coordinator sent it,
+ *                                and the rows that its full disk has rejected
  *
  * Two kinds of context are trusted as they are, because clients do not receive all of their values:
  * those of `lww` buckets and those returned with a rejection. A blind delete that reaches no peer
@@ -221,7 +222,9 @@ export class WriteEvidence {
       // If a coordinator runs a delete while it stores a hint for the recipient, the hint already
       // includes the delete, so the message looks like a hint delivery.
       if (dropped.length > 0 || !isDelivery(this.#run, from, to, message)) {
-        this.#onDelete(key, dropped);
+        const rejected = this.#rejected.get(placeOf(from, key))?.flatMap(({ dots }) => dots) ?? [];
+        const unstored = rejected.filter((dot) => isSuperseded(delta, dot));
+        this.#onDelete(key, [...dropped, ...unstored.map(valueOf)]);
       }
     }
   }

@@ -16,7 +16,7 @@ import type { WorkloadKey } from "./workload.ts";
 
 export type ProbeGoal = "read" | "read-write" | "write";
 
-const RETRY_AFTER_MS = 100;
+export const RETRY_AFTER_MS = 100;
 
 export class LivenessProbe {
   readonly target: WorkloadKey;

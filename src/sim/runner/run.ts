@@ -19,7 +19,7 @@
  */
 import { BlockingWorkload } from "./blocking-run.ts";
 import { CollectionWorkload } from "./collection-run.ts";
-import { LivenessProbe } from "./liveness-probe.ts";
+import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
@@ -438,11 +438,11 @@ class Run {
     isInfeasible: (probe: LivenessProbe) => boolean = () => false,
   ): number {
     const sim = this.#sim;
-    // Requests beyond the in-flight limit take turns. In each turn, a request may cross the link
-    // between regions four times: to its coordinator, to the replicas, and back.
+    // Requests beyond the in-flight limit take turns. In each turn, a request waits to retry, and
+    // may cross the link between regions four times: to its coordinator, to the replicas, and back.
     const requests = probes.length + probes.filter(({ goal }) => goal === "read-write").length;
     const turns = Math.floor(requests / sim.config.inFlightMax);
-    const within = SUCCEED_WITHIN_MS + turns * 4 * sim.settings.regionDelayMs;
+    const within = SUCCEED_WITHIN_MS + turns * (RETRY_AFTER_MS + 4 * sim.settings.regionDelayMs);
     const areDone = (): boolean => {
       for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
       return probes.every(({ isDone }) => isDone);
