@@ -5,7 +5,7 @@ import { utf8Encode } from "#src/core/base/utf8.ts";
 import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
+import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/replication/replica/row.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -83,6 +83,26 @@ test("collection faults: a script that its coordinator cannot store must reach e
   // The next script may read only the first and the third replica.
   sim.node(third!).fillDisk();
   assert.equal(run(), "OUTCOME_UNKNOWN");
+});
+
+test("collection faults: a write does not carry half of a script that no disk has stored", () => {
+  const sim = start(0);
+  const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
+  const [first] = sim.replicas(counter);
+  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
+  const value = encodeMutation({ dataType: "text", steps: [step] });
+  const increment = (key: Key): ClientRequest => clientRequest({ operation: "mutate", key, value });
+  const script = encodeScript([increment(counter), increment(log)], true);
+  const run = (request: ClientRequest): ClientOperation => sim.client("c").send(request, first!, 0);
+  sim.node(first!).fillDisk();
+  const stopDropping = dropMessages(sim, ({ kind }) => kind === "write");
+  run(clientRequest({ operation: "transaction", key: counter, value: script }));
+  sim.runFor(50);
+  stopDropping();
+  const { outcome } = answered(sim, run(increment(counter)));
+  assert.equal(outcome?.kind === "failed" && outcome.code, "OVERLOADED");
+  sim.runFor(10_000);
+  assert.equal(answered(sim, run(increment(counter))).outcome?.kind, "parts");
 });
 
 test("collection faults: a read does not omit a row that is found damaged after its sync began", () => {

@@ -207,6 +207,16 @@ export class PreparedKeys {
     }
   }
 
+  /** Adds to `OpenKey.unstoredCommits` of these keys. */
+  countUnstored(keys: readonly Key[], change: 1 | -1): void {
+    for (const key of keys) this.#key(key).open.unstoredCommits += change;
+  }
+
+  get hasUnstoredCommit(): boolean {
+    for (const { open } of this.#keys.values()) if (open.unstoredCommits > 0) return true;
+    return false;
+  }
+
   close(now: Instant): void {
     this.#isClosed = true;
     for (const read of this.#reads) read.retire(now);

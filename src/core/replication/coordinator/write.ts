@@ -25,6 +25,7 @@ import type { PlannedWrite, Commit, Plan } from "./plan.ts";
 import { PreparedKeys } from "./prepare.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { QuorumTracker } from "./quorum.ts";
+import type { Key } from "../../model/ring/key.ts";
 
 /** A low estimate of the rate at which a healthy replica receives and stores a delta. */
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
@@ -44,6 +45,8 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   /** Set in the commit phase. */
   #quorumWrite: QuorumWrite | undefined = undefined;
   #hasConflict = false;
+  /** The keys of a commit of several keys, once this node has failed to store it. */
+  #unstoredKeys: readonly Key[] = [];
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, progress: WriteProgress) {
     super(env, admitted);
@@ -84,7 +87,12 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     const { plan } = this.#progress;
-    if (!this.keys.prepare(now, () => plan.reads(now, this))) return;
+    const isPrepared = this.keys.prepare(now, () => plan.reads(now, this));
+    // Failing at once lets go of the keys, and so of the commit.
+    if (!this.hasResponded && this.keys.hasUnstoredCommit) {
+      return this.#finish(now, unstoredCommit(this.env));
+    }
+    if (!isPrepared) return;
     const result = plan.run(now, this);
     if (result === undefined) return;
     if (result.kind === "commit") this.#commit(now, result);
@@ -116,6 +124,11 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   override onRejected(now: Instant, replica: number, _reason: RejectReason): void {
+    const keys = this.#progress.sent?.commit.keys ?? [];
+    const isSelf = this.admitted.writeReplicas[replica] === this.env.self;
+    if (isSelf && !this.hasResponded && keys.length > 1) {
+      this.keys.countUnstored((this.#unstoredKeys = keys), 1);
+    }
     this.#quorumWrite?.onRejected(now, replica);
     this.#onResponse(now);
   }
@@ -295,6 +308,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     const acks = { admitted, failed: tracker.failed, hasConflict: this.#hasConflict };
     const result = progress.sent!.commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
     if (result === undefined) return;
+    this.keys.countUnstored(this.#unstoredKeys, -1);
     if (result !== "again") return this.respond(now, result);
     progress.sent = undefined;
     progress.hasCommitted = true;
@@ -316,4 +330,11 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+function unstoredCommit({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} could not store an earlier transaction on this key; nothing was written, so ` +
+    "retry, and check whether its disk or memory is full";
+  return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
 }
