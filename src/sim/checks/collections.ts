@@ -25,6 +25,7 @@ type Write = Extract<CollectionAction, { kind: "put" | "add" }>;
 interface Step<Action = CollectionAction> {
   readonly entry: HistoryEntry;
   readonly action: Action;
+  readonly latestWallMs: number;
 }
 
 export function collections(run: RunView): Checker {
@@ -64,8 +65,9 @@ class CollectionsChecker extends BaseChecker {
       const problem = findUnsettled(run, key);
       if (problem !== undefined) this.violations.push(`${key}: ${problem}`);
       const history = run.collectionHistory.filter((each) => each.key === key);
-      const steps = history.flatMap(({ entry, actions }) => {
-        return entry.status === "fail" ? [] : actions.map((action) => ({ entry, action }));
+      const steps = history.flatMap(({ entry, actions, latestWallMs }) => {
+        if (entry.status === "fail") return [];
+        return actions.map((action) => ({ entry, action, latestWallMs }));
       });
       for (const read of history) if (read.fields !== undefined) this.#checkRead(read, steps);
     }
@@ -153,7 +155,7 @@ function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: Collect
   const untilMs = Math.max(
     ...steps.map(({ action }) => ("untilMs" in action ? action.untilMs : 0)),
   );
-  return steps.some(({ entry, action }) => {
+  return steps.some(({ entry, action, latestWallMs }) => {
     if (!isBefore(write.entry, entry) || !isBefore(entry, read.entry)) return false;
     // A removal covers only live dots, so it may rely on an earlier write that replaced this one.
     const isUncertain = steps.some((other) => {
@@ -162,7 +164,11 @@ function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: Collect
       return isRelated && !isBefore(other.entry, read.entry);
     });
     if (isUncertain) return false;
-    if (action.kind !== "expire") return removes(action, write.action);
+    // A removal finds nothing if the key has expired on its node. A slower clock still shows it.
+    const mayHaveExpired = steps.some(({ action: other }) => {
+      return "untilMs" in other && other.untilMs > read.wallMs && other.untilMs <= latestWallMs;
+    });
+    if (action.kind !== "expire") return removes(action, write.action) && !mayHaveExpired;
     // Another region may have the TTL before the write. A mutation there then finds an empty key,
     // and removes its TTL.
     const mayEndTtl = steps.some(({ entry: other }) => {

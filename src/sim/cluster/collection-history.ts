@@ -30,6 +30,8 @@ export interface CollectionEntry {
   actions: readonly CollectionAction[];
   /** The earliest wall time among the key's replicas when the request started. */
   readonly wallMs: number;
+  /** The latest wall time among them, when the request started or was acknowledged. */
+  latestWallMs: number;
   /** What a successful read, pop or single addition has seen, in the order of the collection. */
   fields: ReadonlyMap<string, string> | undefined;
   /** The size that a successful read has reported. A write has none. */

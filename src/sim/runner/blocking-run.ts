@@ -295,7 +295,8 @@ export class BlockingWorkload {
     const { r, w } = this.#sim.config;
     const request = clientRequest({ operation: "mutate", key, value, r, w });
     const operation = this.#client.send(request, node);
-    const entry = { key, entry: operation.entry, actions, wallMs: 0, fields: undefined };
+    const times = { wallMs: 0, latestWallMs: 0 };
+    const entry = { key, entry: operation.entry, actions, ...times, fields: undefined };
     this.#sim.collectionHistory.push(entry);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();

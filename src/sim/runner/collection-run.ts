@@ -244,13 +244,17 @@ export class CollectionWorkload {
     split: (outcome: CallOutcome) => readonly CallOutcome[],
   ): void {
     const sim = this.#sim;
+    const clocksOf = (key: Key): number[] => sim.replicas(key).map((each) => sim.wallMs(each));
     const entries = requests.map(({ key, actions }): CollectionEntry => {
-      const wallMs = Math.min(...sim.replicas(key).map((each) => sim.wallMs(each)));
-      return { key, entry: operation.entry, actions, wallMs, fields: undefined };
+      const [wallMs, latestWallMs] = [Math.min(...clocksOf(key)), Math.max(...clocksOf(key))];
+      return { key, entry: operation.entry, actions, wallMs, latestWallMs, fields: undefined };
     });
     sim.collectionHistory.push(...entries);
     const onDone = (): void => {
       if (operation.entry.status !== "ok") return;
+      for (const entry of entries) {
+        entry.latestWallMs = Math.max(entry.latestWallMs, ...clocksOf(entry.key));
+      }
       for (const [at, outcome] of split(operation.outcome!).entries()) {
         this.#recordOutcome(entries[at]!, requests[at]!.request, outcome);
       }

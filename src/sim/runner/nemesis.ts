@@ -275,7 +275,10 @@ export class Nemesis {
   }
 
   #failOneNode(random: Random, kinds: readonly OutageKind[], durationMs: number): void {
-    if (this.#hasOutage || !this.#sim.areAllUp) return;
+    const sim = this.#sim;
+    if (this.#hasOutage || !sim.areAllUp) return;
+    // A new node counts as a replica only after its first refill.
+    if (sim.nodes.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
     this.#hasOutage = true;
     const end = this.#startOutage(random, random.pick(kinds), durationMs);
     this.#later(durationMs, () => {
