@@ -140,7 +140,7 @@ test("node: drops expired and invalid messages and emits an event for each", () 
     [readRepair(1, 0, KEY, Uint8Array.of(9)), "malformed"],
     [{ kind: "write-ack", id: 5 }, "unknown-id"],
     [{ kind: "digest-match", id: 5 }, "unknown-id"],
-    [{ kind: "read-response", id: 5, record: delta }, "unknown-id"],
+    [{ kind: "read-response", id: 5, record: delta, hasChunks: false }, "unknown-id"],
     [{ kind: "rejected", id: 5, reason: "full", epoch: 1 }, "unknown-id"],
     [hello(0, 1, 0), "old-generation"],
   ];

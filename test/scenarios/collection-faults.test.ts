@@ -25,6 +25,7 @@ import {
 } from "../support/large-collection.ts";
 
 const QUERY: Fields = { operation: "query", value: SUMMARY };
+const HEADER_PARTS = 32;
 
 test("collection faults: expired members stay removed after a step of their removal has failed", () => {
   const sim = start(5_000);
@@ -62,6 +63,26 @@ test("collection faults: removing expired members spares what another coordinato
     assert.equal(sizeOf(sim, first), 2, `${delayMs} ms apart`);
   }
 });
+
+for (const operation of ["query", "mutate"] as const) {
+  for (const isForwarded of [false, true]) {
+    const request = `${isForwarded ? "forwarded " : ""}${operation === "query" ? "read" : "write"}`;
+    test(`collection faults: a ${request} finds the chunks of a replica that has lost the marker`, () => {
+      const sim = start(0);
+      const [first, second] = replicasOf(sim);
+      const stopDropping = dropMessages(sim, ({ kind }, to) => kind === "write" && to === first);
+      send(sim, { ...mutation(puts(0, 100)), forwarded: true }, second);
+      stopDropping();
+      // The first replica gets only the header, so its delete covers the marker but no chunk.
+      answered(sim, submit(sim, { operation: "get" }));
+      sim.runFor(10);
+      send(sim, { operation: "delete", r: 1 });
+      const fields = operation === "query" ? QUERY : mutation(puts(100, 101));
+      const outcome = send(sim, fields, isForwarded ? second : first);
+      assert.equal(outcome.kind === "parts" && outcome.summary?.size, 100 - HEADER_PARTS);
+    });
+  }
+}
 
 test("collection faults: a script that its coordinator cannot store must reach every read quorum", () => {
   const sim = start(0);

@@ -313,7 +313,7 @@ export class Node {
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
       case "read-response":
-        return this.#coordinator.onReadResponse(now, from, message.id, message.record);
+        return this.#coordinator.onReadResponse(now, from, message);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
         // A request with a stale epoch does not fail, but is sent again under the newer layout.
@@ -609,6 +609,7 @@ export class Node {
       layout: () => this.layout,
       now: () => this.#now,
       isRefilling: (partition) => this.isRefilling(partition),
+      hasUnmarkedChunks: (partition, key) => this.#collections.hasUnmarkedChunks(partition, key),
       onNewerEpoch: (peer, epoch) => this.#layouts.onPeerEpoch(this.#now, peer, epoch),
       hasExpired: (remainingMs) => this.#load.hasExpired(this.#now, remainingMs),
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),

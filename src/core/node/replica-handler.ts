@@ -44,6 +44,7 @@ export interface ReplicaHandlerDeps {
   readonly layout: () => Layout;
   readonly now: () => Instant;
   readonly isRefilling: (partition: number) => boolean;
+  readonly hasUnmarkedChunks: (partition: number, key: Key) => boolean;
   /** Called when a peer turns out to have a newer layout. */
   readonly onNewerEpoch: (peer: NodeId, epoch: number) => void;
   /** Whether a request has timed out, given the time that it had left when it was sent. */
@@ -105,12 +106,13 @@ export class ReplicaHandler {
     if (!this.#admitRead(from, partition, message)) return;
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
-    if (digest.high === digestHigh && digest.low === digestLow) {
+    const hasChunks = this.#deps.hasUnmarkedChunks(partition, key);
+    if (digest.high === digestHigh && digest.low === digestLow && !hasChunks) {
       return effects.send(from, digestMatch(id));
     }
     const bytes = replica.recordBytes(partition, key);
     if (bytes === DAMAGED) return this.#reject(from, id, "damaged");
-    effects.send(from, readResponse(id, bytes ?? new Uint8Array(0)));
+    effects.send(from, readResponse(id, bytes ?? new Uint8Array(0), hasChunks));
   }
 
   onRangeRead(from: NodeId, message: RangeReadMessage): void {

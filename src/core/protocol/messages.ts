@@ -138,6 +138,8 @@ export interface ReadResponse {
   readonly id: number;
   /** An encoded record. It is empty if the key is absent. A `range-read` gets a page instead. */
   readonly record: Uint8Array;
+  /** The replica has live chunks of the key, although the record has no marker. */
+  readonly hasChunks: boolean;
 }
 
 /** The limit on the entries of a `request-batch` or an `ack-batch`. */
@@ -346,8 +348,8 @@ export function ackBatch(written: readonly number[], matched: readonly number[])
   return { kind: "ack-batch", written, matched };
 }
 
-export function readResponse(id: number, record: Uint8Array): ReadResponse {
-  return { kind: "read-response", id, record };
+export function readResponse(id: number, record: Uint8Array, hasChunks = false): ReadResponse {
+  return { kind: "read-response", id, record, hasChunks };
 }
 
 export function rejected(id: number, reason: RejectReason, epoch: number): RejectedMessage {

@@ -159,7 +159,9 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),
   digestMatch: integer.map(messages.digestMatch),
-  readResponse: fc.tuple(integer, bytes).map((args) => messages.readResponse(...args)),
+  readResponse: fc
+    .tuple(integer, bytes, fc.boolean())
+    .map((args) => messages.readResponse(...args)),
   rejected: fc
     .tuple(integer, fc.constantFrom(...messages.REJECT_REASONS), integer)
     .map((args) => messages.rejected(...args)),

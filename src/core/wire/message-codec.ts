@@ -6,7 +6,7 @@
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
  *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
- *     read-response  │ id u64 │ record … │
+ *     read-response  │ flags u8 │ id u64 │ record … │
  *     write-ack      │ id u64 │         also write-conflict, digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
  *     read-repair    │ epoch │ gcEpoch │ key │ record … │
@@ -95,6 +95,7 @@ import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 
 const WRITE_FLAG_OVERWRITE = 1;
+const READ_FLAG_CHUNKS = 1;
 
 export function encodeMessage(writer: ByteWriter, message: Message): void {
   switch (message.kind) {
@@ -380,15 +381,18 @@ function readReadFields(reader: ByteReader): ReadMessage {
 
 function encodeReadResponse(writer: ByteWriter, message: ReadResponse): void {
   const frame = beginFrame(writer, FRAME_KIND.readResponse);
+  writer.u8(message.hasChunks ? READ_FLAG_CHUNKS : 0);
   writer.u64(message.id);
   writer.raw(message.record);
   endFrame(writer, frame);
 }
 
 function decodeReadResponse(reader: ByteReader): ReadResponse | undefined {
+  const flags = reader.u8();
   const id = reader.u64();
   const record = readRest(reader);
-  return reader.finished ? { kind: "read-response", id, record } : undefined;
+  if (!reader.finished || flags > READ_FLAG_CHUNKS) return undefined;
+  return { kind: "read-response", id, record, hasChunks: flags === READ_FLAG_CHUNKS };
 }
 
 function encodeRejected(writer: ByteWriter, message: RejectedMessage): void {

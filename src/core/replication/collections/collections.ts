@@ -6,6 +6,7 @@
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import { isMarkedRecord } from "../../model/causality/record-codec.ts";
 import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
 import { chunkNumberOf } from "../../model/ring/collection-row.ts";
 import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
@@ -58,6 +59,18 @@ export class Collections implements SyncRegistry {
   hasChunks(now: Instant, partition: number, key: Key): boolean {
     if (this.#loaded.get(key)?.isBusy(now) === true) return true;
     return findLiveChunk(this.#env, partition, key) === "found";
+  }
+
+  /**
+   * Whether this node has a live chunk of a key whose header does not show it. Until the marker
+   * check has run, a read of the header must report this, or it would miss acknowledged parts.
+   */
+  hasUnmarkedChunks(partition: number, key: Key): boolean {
+    if (kindOf(key) !== "plain" || findLiveChunk(this.#env, partition, key) !== "found") {
+      return false;
+    }
+    const header = this.#env.store.record(partition, key);
+    return typeof header !== "object" || !isMarkedRecord(header);
   }
 
   /** Returns the state of a collection. It must be requested again in a later input. */

@@ -29,6 +29,7 @@ import {
   type ReplicationMessage,
   type RejectReason,
   forwardResponse,
+  type ReadResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
@@ -388,12 +389,12 @@ export class Coordinator implements CoordinatorEnv {
     if (replica >= 0) operation?.onDigestMatch(now, replica);
   }
 
-  onReadResponse(now: Instant, from: NodeId, id: number, record: Uint8Array): void {
-    const operation = this.#operationOf(now, from, id);
+  onReadResponse(now: Instant, from: NodeId, response: ReadResponse): void {
+    const operation = this.#operationOf(now, from, response.id);
     if (operation === undefined) return;
     const replica = operation.admitted.replicas.indexOf(from);
-    if (replica >= 0) operation.onReadResponse(now, replica, record);
-    else operation.onHintReadResponse(now, from, record);
+    if (replica >= 0) operation.onReadResponse(now, replica, response);
+    else operation.onHintReadResponse(now, from, response.record);
   }
 
   onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {

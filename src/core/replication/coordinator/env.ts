@@ -208,6 +208,7 @@ export interface LocalCollection {
 export interface LocalCollections {
   readonly rowLimits: RowLimits;
   hasChunks(now: Instant, partition: number, key: Key): boolean;
+  hasUnmarkedChunks(partition: number, key: Key): boolean;
   use(now: Instant, partition: number, key: Key): LocalCollection;
   loaded(key: Key): LocalCollection | undefined;
   sync(

@@ -303,6 +303,7 @@ export class ForwardOperation extends CoordinatorOperation {
       return undefined;
     }
     if (!this.#isLocalReplica() || this.env.isRefilling(rowId.partition)) return undefined;
+    if (collections.hasUnmarkedChunks(rowId.partition, rowId.key)) return undefined;
     const digest =
       collections.loaded(rowId.key)?.digest() ?? localReplica.digest(rowId.partition, rowId.key);
     return digest === DAMAGED ? undefined : { epoch, high: digest.high, low: digest.low };

@@ -32,7 +32,7 @@ export class GetOperation extends ReadOperation<CausalRecord> {
   /** `stored` is a bitmask of the replicas that store exactly this record. */
   protected succeed(now: Instant, record: CausalRecord, stored: number): void {
     const { env, admitted } = this;
-    if (hasMarker(record) && isCollectionQuery(admitted.request)) {
+    if ((hasMarker(record) || this.hasChunks) && isCollectionQuery(admitted.request)) {
       env.localReplica.repair(admitted.rowId, { record, bytes: encodeRecord(record) });
       return env.restart(now, admitted.id, { needsIndex: true, runsHere: true });
     }

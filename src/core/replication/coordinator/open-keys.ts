@@ -14,6 +14,8 @@ export class OpenKey {
   version = 0;
   /** The part of the key's own row that this node has read or written, but may not have stored. */
   known: CausalRecord = EMPTY_RECORD;
+  /** Whether a replica has chunks of the key, although `known` may have no marker. */
+  hasChunks = false;
   /**
    * The number of commits of several keys in `known` that this node could not store, and that have
    * no quorum. A write that builds on one could make its change permanent for this key alone.

@@ -17,6 +17,7 @@ import {
   type ForwarderDigest,
   type RejectReason,
   forwardResponse,
+  type ReadResponse,
 } from "../../protocol/messages.ts";
 import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
@@ -171,7 +172,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   onWriteAck(_now: Instant, _replica: number): void {}
   onWriteConflict(_now: Instant, _replica: number): void {}
   onDigestMatch(_now: Instant, _replica: number): void {}
-  onReadResponse(_now: Instant, _replica: number, _record: Uint8Array): void {}
+  onReadResponse(_now: Instant, _replica: number, _response: ReadResponse): void {}
   onRejected(now: Instant, replica: number, _reason: RejectReason): void {
     this.onLost(now, replica);
   }

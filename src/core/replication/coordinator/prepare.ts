@@ -188,8 +188,9 @@ export class PreparedKeys {
   collection(now: Instant, key: Key): LocalCollection | undefined {
     const prepared = this.#key(key);
     const { partition } = this.#admitted.rowId;
+    const { known, hasChunks } = prepared.open;
     prepared.isLarge ??=
-      hasMarker(prepared.open.known) || isLarge(now, this.#env, { partition, key });
+      hasChunks || hasMarker(known) || isLarge(now, this.#env, { partition, key });
     return prepared.isLarge ? this.#env.collections.use(now, partition, key) : undefined;
   }
 
@@ -379,7 +380,8 @@ class RowRead extends ReadOperation<CausalRecord> {
   protected succeed(now: Instant, record: CausalRecord, stored: number): void {
     const self = 1 << this.admitted.replicas.indexOf(this.env.self);
     this.retire(now);
-    if ((stored & self) === 0) this.#merge(record);
+    this.#open.hasChunks ||= this.hasChunks;
+    if ((stored & self) === 0 || this.hasChunks) this.#merge(record);
     else this.#open.known = this.#open.known.join(record);
     this.quorumRead.startReadRepair(now, self);
     this.#onRead(now, undefined, stored !== this.quorumRead.tracker.acked);

@@ -13,7 +13,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RejectReason } from "../../protocol/messages.ts";
+import type { ReadResponse, RejectReason } from "../../protocol/messages.ts";
 import { failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { Mergeable, QuorumRead } from "./quorum-read.ts";
@@ -25,6 +25,8 @@ const REFILL_RETRY_MS = { min: 10, max: 200 };
 
 export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorOperation {
   protected readonly quorumRead: QuorumRead<T>;
+  /** Whether a replica has reported chunks that its header does not show. */
+  protected hasChunks = false;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, quorumRead: QuorumRead<T>) {
     super(env, admitted);
@@ -43,8 +45,9 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
     this.proceed(now);
   }
 
-  override onReadResponse(now: Instant, replica: number, record: Uint8Array): void {
-    this.quorumRead.onReadResponse(now, replica, record);
+  override onReadResponse(now: Instant, replica: number, response: ReadResponse): void {
+    this.hasChunks ||= response.hasChunks;
+    this.quorumRead.onReadResponse(now, replica, response.record);
     this.proceed(now);
   }
 
