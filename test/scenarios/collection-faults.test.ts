@@ -84,6 +84,19 @@ for (const operation of ["query", "mutate"] as const) {
   }
 }
 
+test("collection faults: a read finds a live chunk behind many tombstones without a marker", () => {
+  const sim = start(1_024);
+  const [first, second] = replicasOf(sim);
+  const stopDropping = dropMessages(sim, ({ kind }, to) => kind === "write" && to === first);
+  send(sim, { ...mutation(puts(1_024, 1_030)), forwarded: true }, second);
+  stopDropping();
+  answered(sim, submit(sim, { operation: "get" }));
+  sim.runFor(10);
+  send(sim, { operation: "delete", r: 1 });
+  assert.equal(sizeOf(sim), 6);
+  assert.equal(sizeOf(sim), 6);
+});
+
 test("collection faults: a script that its coordinator cannot store must reach every read quorum", () => {
   const sim = start(0);
   const key = keyIn("overwrite", "{map}text");

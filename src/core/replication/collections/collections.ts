@@ -55,18 +55,18 @@ export class Collections implements SyncRegistry {
     return this.#env.config.rowLimits;
   }
 
-  /** Whether this node has a live chunk of the key, or requests that wait for its chunks. */
+  /** Whether this node may have a live chunk of the key, or has requests that wait for one. */
   hasChunks(now: Instant, partition: number, key: Key): boolean {
     if (this.#loaded.get(key)?.isBusy(now) === true) return true;
-    return findLiveChunk(this.#env, partition, key) === "found";
+    return findLiveChunk(this.#env, partition, key) !== "none";
   }
 
   /**
-   * Whether this node has a live chunk of a key whose header does not show it. Until the marker
-   * check has run, a read of the header must report this, or it would miss acknowledged parts.
+   * Whether this node may have a live chunk of a key whose header has no marker. Until the
+   * marker is restored, a read of the header must report this, or it would miss acknowledged parts.
    */
   hasUnmarkedChunks(partition: number, key: Key): boolean {
-    if (kindOf(key) !== "plain" || findLiveChunk(this.#env, partition, key) !== "found") {
+    if (kindOf(key) !== "plain" || findLiveChunk(this.#env, partition, key) === "none") {
       return false;
     }
     const header = this.#env.store.record(partition, key);
