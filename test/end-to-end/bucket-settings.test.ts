@@ -32,6 +32,13 @@ function isAboutAnHour(ttlMs: number | undefined): boolean {
   return ttlMs !== undefined && ttlMs > HOUR_MS - 60_000 && ttlMs <= HOUR_MS + 1_000;
 }
 
+test("settings: a hundred concurrent changes on one node all succeed", async () => {
+  await using db = await open({ memory: true });
+  const names = Array.from({ length: 100 }, (_, index) => `bucket-${index}`);
+  await Promise.all(names.map((name) => db.bucket(name).configure({ ttlMs: HOUR_MS })));
+  assert.equal([...db.declaredBuckets()].length, 100);
+});
+
 test("settings: an embedded node validates, merges and stores them", async () => {
   const dataDir = join(dir, "embedded");
   {

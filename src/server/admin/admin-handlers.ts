@@ -52,6 +52,7 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     host.adminCommandCount++;
     return result;
   };
+  const queueChange = createChangeQueue(host);
   return {
     "work.status": () => ({
       hints: truncateHints(host.hints({ kind: "list" })),
@@ -76,9 +77,9 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
     "bucket.change": ({ bucket, change }) =>
-      changeCatalogue(host, (layout) => withBucketSettings(layout, bucket, change)),
+      queueChange((layout) => withBucketSettings(layout, bucket, change)),
     "keyspace-events.change": ({ flags }) =>
-      changeCatalogue(host, (layout) => withKeyspaceEvents(layout, flags)),
+      queueChange((layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
@@ -228,13 +229,32 @@ async function controlChange(
   }
 }
 
+type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string };
+
+/**
+ * Runs the catalogue changes of one node in turn, because only one proposal can win each epoch. If
+ * the voters are unavailable, the changes that have waited long enough all fail with the first one.
+ */
+function createChangeQueue(host: Host): (plan: CataloguePlan) => Promise<LayoutCommandResult> {
+  let last: Promise<LayoutCommandResult | undefined> = Promise.resolve(undefined);
+  return (plan) => {
+    const waitsForVotersUntil = performance.now() + VOTERS_WAIT_MS;
+    const result = last.then((before) => {
+      const isHopeless = before?.kind === "unavailable" && performance.now() >= waitsForVotersUntil;
+      return isHopeless ? before : changeCatalogue(host, plan, waitsForVotersUntil);
+    });
+    last = result.catch(() => undefined);
+    return result;
+  };
+}
+
 /** Each attempt applies the change to the latest settings, so concurrent changes are not lost. */
 async function changeCatalogue(
   host: Host,
-  plan: (layout: Layout) => Layout | { readonly problem: string },
+  plan: CataloguePlan,
+  waitsForVotersUntil: number,
 ): Promise<LayoutCommandResult> {
   if (host.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
-  const waitsForVotersUntil = performance.now() + VOTERS_WAIT_MS;
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const next = plan(layout);
