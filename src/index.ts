@@ -74,7 +74,7 @@ export * from "./client/index.ts";
  * ```
  */
 export async function open(options: OpenOptions): Promise<Store> {
-  const modes = [options.memory, options.dataDir, options.node, options.cluster];
+  const modes = [options?.memory, options?.dataDir, options?.node, options?.cluster];
   if (modes.filter((mode) => mode !== undefined).length !== 1) {
     const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
     throw new GrammeError(
