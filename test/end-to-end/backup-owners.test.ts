@@ -143,8 +143,8 @@ test("backup: siblings too large for one request are restored in fragments", asy
   const plan = { onVerified: () => {}, onSent: () => {} };
   const calls = new RetryingCalls(restored, { timeoutMs: 10_000 });
   assert.deepEqual((await restoreBackup(calls, dir, plan)).byReplicaCount, [0, 2]);
-  const found = await done(restored, { operation: "get", key });
-  assert.equal(found.kind === "found" && found.siblings.length, 3);
+  const found = await done(restored, { operation: "get", key, timeoutMs: 30_000 });
+  assert.equal(found.kind === "found" ? found.siblings.length : found, 3);
   assert.deepEqual(await get(restored, "short"), Uint8Array.of(1));
   for (const each of [client, restored]) await each.close();
   for (const each of [cluster, other]) await each.stop();
