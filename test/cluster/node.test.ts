@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
-import { createEntry } from "#src/core/model/causality/context.ts";
+import { contextOf, createEntry } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { deleteDelta } from "#src/core/model/causality/record.ts";
+import { CausalRecord, REGISTER, deleteDelta } from "#src/core/model/causality/record.ts";
+import { registerPayload } from "#src/core/model/causality/register.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import { GOODBYE, hello, read, readRepair, write } from "#src/core/protocol/messages.ts";
+import { SIBLINGS_MAX } from "#src/core/protocol/outcomes.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
 const ABSENT = { high: 0, low: 0 };
@@ -25,6 +27,20 @@ test("node: a write rejected for a stale epoch continues once the coordinator ha
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);
   assert.deepEqual(valuesOf(cluster.get("c")), ["w"]);
   cluster.finish();
+});
+
+test("node: a get fails if a merged row has more siblings than a response can hold", () => {
+  const cluster = new SmallCluster();
+  const actor = { high: 1, low: 1, epoch: 1 };
+  const dots = Array.from({ length: SIBLINGS_MAX + 1 }, (_, index) => {
+    const payload = registerPayload({ ms: 0, tick: 0 }, bytesOf(`${index}`));
+    return { ...actor, n: index + 1, kind: REGISTER, path: "", payload };
+  });
+  const record = encodeRecord(new CausalRecord(contextOf(dots), dots));
+  cluster.receive("b", "a", readRepair(1, 0, KEY, record));
+  const id = cluster.submit("a", { operation: "get", mode: "siblings" });
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "VALUE_TOO_LARGE");
 });
 
 test("node: a replica with an older layout buffers a write until it has the new layout", () => {

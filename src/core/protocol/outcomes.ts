@@ -36,6 +36,9 @@ export interface CoreReceipt {
   readonly siblings: number;
 }
 
+/** More siblings than any configuration allows, but few enough to decode safely. */
+export const SIBLINGS_MAX = 65_535;
+
 export interface FoundOutcome {
   readonly kind: "found";
   readonly siblings: readonly Sibling[];

@@ -31,14 +31,13 @@ import {
   type PartsOutcome,
   type StoredOutcome,
   FAILURE_CODES,
+  SIBLINGS_MAX,
   type ResultOutcome,
 } from "../protocol/outcomes.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
 
-/** More siblings than any configuration allows, but few enough to decode safely. */
-export const SIBLINGS_MAX = 65_535;
 /** The limit on a failure's human-readable detail. Longer text is truncated. */
 export const DETAIL_BYTES_MAX = 1024;
 

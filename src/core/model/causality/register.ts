@@ -23,6 +23,7 @@
  */
 import { ByteReader, ByteWriter, bytesEqual, allocTransient } from "../../base/bytes.ts";
 import { addDecimals, decimalText, parseDecimal } from "../../base/decimal.ts";
+import { hash32 } from "../../base/hash.ts";
 import { utf8Encode } from "../../base/utf8.ts";
 import { type CausalContext, contains, contextOf, joinContexts } from "./context.ts";
 import { counterValueAt } from "./counter.ts";
@@ -219,19 +220,26 @@ function applyCounter(
 
 function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly Sibling[] {
   const values = record.dots.filter((dot) => isValue(dot, path) && !isExpired(dot, wallMs));
-  if (values.length > 1) values.sort(newestFirst);
+  const unique = values.length > 1 ? withoutDuplicates(values.sort(newestFirst)) : values;
   const siblings: Sibling[] = [];
-  for (const dot of values) {
-    if (siblings.length > 0 && isDuplicate(dot, values)) continue;
-    const value = registerValue(dot);
-    siblings.push({ value, writtenMs: registerTime(dot.payload).ms });
+  for (const dot of unique) {
+    siblings.push({ value: registerValue(dot), writtenMs: registerTime(dot.payload).ms });
   }
   return siblings;
 }
 
-/** Whether an earlier one of `dots` stands for the same write. */
-function isDuplicate(dot: Dot, dots: readonly Dot[]): boolean {
-  return dots.find((each) => each === dot || isSameWrite(each, dot)) !== dot;
+/** Keeps the first dot of each write. A restored row can have thousands, so it compares hashes. */
+function withoutDuplicates(dots: readonly Dot[]): readonly Dot[] {
+  const byHash = new Map<number, readonly Dot[]>();
+  return dots.filter((dot) => {
+    const identity = isDistinct(dot.payload) ? dot.payload.subarray(-ORIGIN_BYTES) : undefined;
+    const bytes = identity ?? registerValue(dot);
+    const hash = hash32(bytes, 0, bytes.length, 0);
+    const earlier = byHash.get(hash) ?? [];
+    if (earlier.some((each) => isSameWrite(each, dot))) return false;
+    byHash.set(hash, [...earlier, dot]);
+    return true;
+  });
 }
 
 function isSameWrite(left: Dot, right: Dot): boolean {

@@ -10,7 +10,13 @@ import type { KeyView } from "../../model/crdt/key-view.ts";
 import { NAMED_PARTS_MAX } from "../../model/crdt/mutation.ts";
 import { decodeQuery } from "../../model/crdt/query.ts";
 import { runQuery } from "../../model/crdt/run-query.ts";
-import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import {
+  type CoreReceipt,
+  type Outcome,
+  type Failed,
+  SIBLINGS_MAX,
+  failed,
+} from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { contextFor } from "./operation.ts";
@@ -45,6 +51,10 @@ export function siblingsOutcome(
 ): Outcome {
   const siblings = request.mode === "lww" && all.length > 1 ? all.slice(0, 1) : all;
   const count = siblings.length;
+  if (count > SIBLINGS_MAX) {
+    const detail = `the key has ${count} siblings, too many for a response; overwrite or delete it`;
+    return failed("VALUE_TOO_LARGE", detail, { needed: SIBLINGS_MAX, got: count });
+  }
   const receipt = count === counts.siblings ? counts : { ...counts, siblings: count };
   if (count > 1) env.effects.emit({ kind: "siblings-seen", key: request.key, count });
   return count === 0
