@@ -90,7 +90,7 @@ function drawArguments(values: FieldValues, example: Command, nameWords: number)
 
 /** Makes one argument huge, or repeats some arguments and corrects the count that precedes them. */
 function enlarged(values: FieldValues, args: Command, at: number): string[] {
-  if (values.oneIn(4)) return args.with(at, values.largeText());
+  if (values.oneIn(4)) return args.toSpliced(at, 1, values.largeText());
   const countAt = args.findIndex((arg, index) => arg === "2" && /\d$/.test(args[index + 1] ?? ""));
   if (countAt > 0 && countAt < 3 && values.flag()) {
     const keys = values.list(() => values.keyName());
