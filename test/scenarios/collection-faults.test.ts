@@ -84,6 +84,37 @@ for (const operation of ["query", "mutate"] as const) {
   }
 }
 
+for (const coordinator of [0, 1]) {
+  test(`collection faults: a put through replica ${coordinator} clears chunks without a marker`, () => {
+    const sim = start(0);
+    const [first, second] = replicasOf(sim);
+    const stopDropping = dropMessages(sim, ({ kind }, to) => kind === "write" && to === first);
+    send(sim, { ...mutation(puts(0, 100)), forwarded: true }, second);
+    stopDropping();
+    answered(sim, submit(sim, { operation: "get" }));
+    sim.runFor(10);
+    send(sim, { operation: "delete", r: 1 });
+    send(
+      sim,
+      { operation: "put", value: Uint8Array.of(1), ttlMs: 500 },
+      coordinator ? second : first,
+    );
+    sim.runFor(10_000);
+    assert.equal(sizeOf(sim), 0);
+  });
+}
+
+test("collection faults: the tombstones of a deleted collection do not make its key large", () => {
+  const sim = start(1_024);
+  const [first] = replicasOf(sim);
+  send(sim, { operation: "delete" });
+  sim.node(first).fillDisk();
+  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
+  const value = encodeMutation({ dataType: "text", steps: [step] });
+  const script = encodeScript([clientRequest({ operation: "mutate", key: KEY, value })], true);
+  for (let count = 0; count < 3; count++) send(sim, { operation: "transaction", value: script });
+});
+
 test("collection faults: a read finds a live chunk behind many tombstones without a marker", () => {
   const sim = start(1_024);
   const [first, second] = replicasOf(sim);
@@ -119,25 +150,29 @@ test("collection faults: a script that its coordinator cannot store must reach e
   assert.equal(run(), "OUTCOME_UNKNOWN");
 });
 
-test("collection faults: a write does not carry half of a script that no disk has stored", () => {
-  const sim = start(0);
-  const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
-  const [first] = sim.replicas(counter);
-  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
-  const value = encodeMutation({ dataType: "text", steps: [step] });
-  const increment = (key: Key): ClientRequest => clientRequest({ operation: "mutate", key, value });
-  const script = encodeScript([increment(counter), increment(log)], true);
-  const run = (request: ClientRequest): ClientOperation => sim.client("c").send(request, first!, 0);
-  sim.node(first!).fillDisk();
-  const stopDropping = dropMessages(sim, ({ kind }) => kind === "write");
-  run(clientRequest({ operation: "transaction", key: counter, value: script }));
-  sim.runFor(50);
-  stopDropping();
-  const { outcome } = answered(sim, run(increment(counter)));
-  assert.equal(outcome?.kind === "failed" && outcome.code, "OVERLOADED");
-  sim.runFor(10_000);
-  assert.equal(answered(sim, run(increment(counter))).outcome?.kind, "parts");
-});
+for (const syncMs of [1, 80]) {
+  test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, () => {
+    const sim = start(0, { disk: { syncMs, syncMsMean: syncMs } });
+    const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
+    const [first] = sim.replicas(counter);
+    const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
+    const value = encodeMutation({ dataType: "text", steps: [step] });
+    const increment = (key: Key): ClientRequest =>
+      clientRequest({ operation: "mutate", key, value });
+    const script = encodeScript([increment(counter), increment(log)], true);
+    const run = (request: ClientRequest): ClientOperation =>
+      sim.client("c").send(request, first!, 0);
+    sim.node(first!).fillDisk();
+    const stopDropping = dropMessages(sim, ({ kind }) => kind === "write");
+    run(clientRequest({ operation: "transaction", key: counter, value: script }));
+    sim.runFor(50);
+    stopDropping();
+    const { outcome } = answered(sim, run(increment(counter)));
+    assert.equal(outcome?.kind === "failed" && outcome.code, "OVERLOADED");
+    sim.runFor(10_000);
+    assert.equal(answered(sim, run(increment(counter))).outcome?.kind, "parts");
+  });
+}
 
 test("collection faults: a read does not omit a row that is found damaged after its sync began", () => {
   const sim = start(100);

@@ -20,6 +20,7 @@ import { Simulation } from "#src/sim/index.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 interface Sequence {
   /** These commands reach all replicas. */
@@ -329,3 +330,30 @@ function violationsOf(sequence: Sequence, stale: string, via: string): readonly 
   if (violations.length === 0) assert.ok(checker.checked >= sim.commandHistory.length);
   return violations;
 }
+
+test("sequences: a read that spans two outages asks the replica that has returned", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3, config: { hintDeliveryDelayMs: HINT_DELAY_MS } });
+  const client = new CommandClient(sim);
+  sim.runFor(100);
+  const [stale, second, third] = sim.replicas(client.keyOf(key)) as [NodeId, NodeId, NodeId];
+  sim.node(stale).stop();
+  sim.runFor(100);
+  client.run(incrBy(5), second);
+  sim.node(stale).restart();
+  sim.runFor(50);
+  sim.node(third).stop();
+  sim.runFor(20);
+  const stopDropping = dropMessages(sim, ({ kind }, _to, from) => {
+    return kind === "anti-entropy" || (from === second && kind === "read-response");
+  });
+  let ended: CommandEntry | undefined;
+  client.send(incrBy(1), stale, {}, (entry) => (ended = entry));
+  sim.runFor(10);
+  sim.node(third).restart();
+  sim.runFor(100);
+  sim.node(second).crash();
+  sim.runUntil(() => ended !== undefined, { within: 20_000 });
+  stopDropping();
+  assert.equal(ended?.status, "ok");
+  assert.deepEqual(sequences(sim).finish(sim), []);
+});

@@ -86,12 +86,14 @@ export class ReplicaHandler {
     if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
     const misplaced = this.#placementError(partition, epoch);
     if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return;
+    const keepsChunks = message.isOverwrite && this.#deps.hasUnmarkedChunks(partition, key);
+    const waiter = keepsChunks ? { to: from, id, hasConflict: keepsChunks } : { to: from, id };
     const problem =
       misplaced ??
       (message.more.length === 0
-        ? replica.receive({ partition, key }, delta, { to: from, id }, message.isOverwrite)
+        ? replica.receive({ partition, key }, delta, waiter, message.isOverwrite)
         : (this.#partitionError(partition, message) ??
-          replica.receiveRows(partition, rowsOf(message), { to: from, id })));
+          replica.receiveRows(partition, rowsOf(message), waiter)));
     if (problem === "malformed") return this.#drop(from, problem);
     if (problem !== undefined) this.#reject(from, id, problem);
   }

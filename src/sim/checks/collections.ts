@@ -165,7 +165,8 @@ function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: Collect
     });
     if (isUncertain) return false;
     // A removal finds nothing if the key has expired on its node. A slower clock still shows it.
-    const mayHaveExpired = steps.some(({ action: other }) => {
+    const mayHaveExpired = steps.some(({ action: other, entry: { invokedAt } }) => {
+      if (invokedAt > entry.completedAt!) return false;
       return "untilMs" in other && other.untilMs > read.wallMs && other.untilMs <= latestWallMs;
     });
     if (action.kind !== "expire") return removes(action, write.action) && !mayHaveExpired;

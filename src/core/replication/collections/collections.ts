@@ -13,7 +13,7 @@ import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
-import { findLiveChunk } from "./live-chunks.ts";
+import { LiveChunks } from "./live-chunks.ts";
 import { LoadedCollection } from "./loaded-collection.ts";
 import { MarkerChecks } from "./marker-checks.ts";
 import type { CollectionMessage } from "./messages.ts";
@@ -28,6 +28,7 @@ const ID_START_MAX: number = 2 ** 48;
 export class Collections implements SyncRegistry {
   readonly #env: CollectionsEnv;
   readonly #responder: SyncResponder;
+  readonly #liveChunks: LiveChunks;
   readonly #markers: MarkerChecks;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#dropUnused(now) });
   /** Least recently used first. */
@@ -42,7 +43,8 @@ export class Collections implements SyncRegistry {
     this.#responder = new SyncResponder(env, (now, partition, key) =>
       this.use(now, partition, key),
     );
-    this.#markers = new MarkerChecks(env);
+    this.#liveChunks = new LiveChunks(env);
+    this.#markers = new MarkerChecks(env, this.#liveChunks);
     this.#lastId = random.integer(ID_START_MAX);
   }
 
@@ -58,15 +60,15 @@ export class Collections implements SyncRegistry {
   /** Whether this node may have a live chunk of the key, or has requests that wait for one. */
   hasChunks(now: Instant, partition: number, key: Key): boolean {
     if (this.#loaded.get(key)?.isBusy(now) === true) return true;
-    return findLiveChunk(this.#env, partition, key) !== "none";
+    return this.#liveChunks.find(partition, key) !== "none";
   }
 
   /**
    * Whether this node may have a live chunk of a key whose header has no marker. Until the
-   * marker is restored, a read of the header must report this, or it would miss acknowledged parts.
+   * marker is restored, reads and overwrites of the header must report this, or they miss parts.
    */
   hasUnmarkedChunks(partition: number, key: Key): boolean {
-    if (kindOf(key) !== "plain" || findLiveChunk(this.#env, partition, key) === "none") {
+    if (kindOf(key) !== "plain" || this.#liveChunks.find(partition, key) === "none") {
       return false;
     }
     const header = this.#env.store.record(partition, key);
@@ -117,6 +119,7 @@ export class Collections implements SyncRegistry {
     const header = plainKeyOf(key);
     const row = header === key ? HEADER_ROW : chunkNumberOf(key);
     if (row === undefined) return;
+    if (row !== HEADER_ROW) this.#liveChunks.onChunk(header, record);
     this.#loaded.get(header)?.onWrite(row, before, record);
     this.#markers.schedule(now, partition, header);
   }
@@ -127,6 +130,7 @@ export class Collections implements SyncRegistry {
   }
 
   onDiskFull(): void {
+    this.#liveChunks.reset();
     for (const collection of this.#loaded.values()) collection.invalidate();
   }
 

@@ -18,7 +18,7 @@ import { keyExpiryOf } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { findLiveChunk } from "./live-chunks.ts";
+import type { LiveChunks } from "./live-chunks.ts";
 import type { CollectionsEnv } from "./env.ts";
 
 const CHECKS_PER_SLICE = 16;
@@ -28,6 +28,7 @@ const CLOCK_VALID_DELAYS = 2;
 
 export class MarkerChecks {
   readonly #env: CollectionsEnv;
+  readonly #liveChunks: LiveChunks;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#runSlice(now) });
   /** When each key is due. All keys wait equally long, so they are in that order. */
   readonly #dueAt: Map<Key, Instant> = new Map();
@@ -35,7 +36,8 @@ export class MarkerChecks {
   readonly #clocks: Map<NodeId, { readonly cutoffMs: number; readonly at: Instant }> = new Map();
   readonly #clockRequestedAt: Map<NodeId, Instant> = new Map();
 
-  constructor(env: CollectionsEnv) {
+  constructor(env: CollectionsEnv, liveChunks: LiveChunks) {
+    this.#liveChunks = liveChunks;
     this.#env = env;
   }
 
@@ -71,6 +73,7 @@ export class MarkerChecks {
     const { self, layout, isConnected, normalize, deadlines, expiryCutoffMs } = this.#env;
     const partition = layout().partitioner.of(key);
     if (!this.#isLed(partition) || this.#running.has(key)) return;
+    if (this.#liveChunks.find(partition, key) === "unknown") this.schedule(now, partition, key);
     if (!this.#isSuspect(partition, key, expiryCutoffMs())) return;
     const owners = layout().owners(partition);
     if (!owners.every((node) => node === self || isConnected(node))) {
@@ -107,7 +110,7 @@ export class MarkerChecks {
     const { store } = this.#env;
     const bytes = store.record(partition, key);
     const header = typeof bytes === "object" ? decodeRecord(bytes) : undefined;
-    const chunks = findLiveChunk(this.#env, partition, key);
+    const chunks = this.#liveChunks.find(partition, key);
     if (header === undefined || !hasMarker(header)) return chunks === "found";
     return chunks === "none" || keyExpiryOf(header) <= cutoffMs;
   }

@@ -177,6 +177,7 @@ export interface LocalReplica {
     delta: CausalRecord,
     waiter: { readonly to: NodeId; readonly id: number },
   ): RejectReason | undefined;
+  readonly wasRejected: boolean;
   storeRows(
     partition: number,
     changes: readonly RowChange[],

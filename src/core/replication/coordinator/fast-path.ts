@@ -360,6 +360,7 @@ export class CoordinatorFastPath {
     const { key, wallMs } = request;
     const row = localReplica.load(rowId.partition, key);
     if (row === DAMAGED || hasMarker(row.record)) return undefined;
+    if (this.#env.collections.hasUnmarkedChunks(rowId.partition, key)) return undefined;
     const next = localReplica.nextDot(key, row, undefined);
     if (next === undefined) return undefined;
     const { high, low } = identity;

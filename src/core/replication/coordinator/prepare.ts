@@ -18,6 +18,7 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import {
   type Outcome,
   type Failed,
@@ -194,6 +195,12 @@ export class PreparedKeys {
     return prepared.isLarge ? this.#env.collections.use(now, partition, key) : undefined;
   }
 
+  /** Whether this node or a replica has chunks of a key whose header has lost its marker. */
+  hasUnmarkedChunks(key: Key): boolean {
+    const { partition } = this.#admitted.rowId;
+    return this.#key(key).open.hasChunks || this.#env.collections.hasUnmarkedChunks(partition, key);
+  }
+
   /** Whether the index of a large collection has everything that this node knows of its header. */
   isCurrent(key: Key, { header }: Collection): boolean {
     return descends(header.context, this.#key(key).open.known.context);
@@ -267,8 +274,17 @@ export class PreparedKeys {
     const env = this.#env;
     const prepared = this.#key(key);
     const collection = this.collection(now, key);
+    const disconnected = this.#admitted.replicas.filter((node) => {
+      return node !== env.self && !env.liveness.isConnected(node);
+    });
     const onRead: OnRead = (at, failure, hadMismatch = false) => {
       this.#reads.delete(read);
+      // The commit could count a replica that has returned, so the read must try it too.
+      const hasReturned = (node: NodeId): boolean => env.liveness.isConnected(node);
+      if (failure !== undefined && at < this.deadlineAt && disconnected.some(hasReturned)) {
+        this.#unread.push(key);
+        return this.#onReadEnded(at);
+      }
       // Replicas that were only slow could still acknowledge a commit from outdated rows.
       const isSlow = at >= this.deadlineAt && !read.isWaitingForRefill;
       const isRequired = this.#needsQuorum || isSlow;
@@ -278,9 +294,7 @@ export class PreparedKeys {
       prepared.readAt = collection?.rollbacks ?? -1;
       prepared.hasQuorum = failure === undefined;
       prepared.hadMismatch = hadMismatch;
-      if (this.#isStarting) return;
-      this.#startReads(at);
-      if (!this.#isClosed && !this.isReading) this.#onReady(at, undefined);
+      this.#onReadEnded(at);
     };
     const isDamaged = collection === undefined && this.row(key) === DAMAGED;
     const part = this.#partOf(now, key, isDamaged);
@@ -289,6 +303,12 @@ export class PreparedKeys {
       : new RowRead(env, part, prepared.open, !this.#needsQuorum, onRead);
     this.#reads.add(read);
     env.startPart(now, read);
+  }
+
+  #onReadEnded(now: Instant): void {
+    if (this.#isStarting) return;
+    this.#startReads(now);
+    if (!this.#isClosed && !this.isReading) this.#onReady(now, undefined);
   }
 
   /**

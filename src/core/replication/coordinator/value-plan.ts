@@ -141,7 +141,8 @@ export class ValuePlan implements Plan {
       // A write that has replaced the first dot has seen it, and so comes after this put.
       const { dot, outcome } = this.#conflict;
       const isLive = record.dots.some((each) => compareDots(each, dot) === 0);
-      if (!isLive || record.dots.length === 1) return outcome;
+      const isAlone = record.dots.length === 1 && !keys.hasUnmarkedChunks(item.key);
+      if (!isLive || isAlone) return outcome;
     }
     if (this.#clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
@@ -197,8 +198,10 @@ export class ValuePlan implements Plan {
     this.#clearing?.end(now, outcome);
   }
 
-  #clearsChunks({ env, admitted }: PlannedWrite, item: Item, header: CausalRecord): boolean {
-    if (!hasMarker(header)) return false;
+  #clearsChunks({ env, admitted, keys }: PlannedWrite, item: Item, header: CausalRecord): boolean {
+    if (!hasMarker(header)) {
+      return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
+    }
     const covered =
       item.operation === "put"
         ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))

@@ -124,11 +124,9 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   override onRejected(now: Instant, replica: number, _reason: RejectReason): void {
-    const keys = this.#progress.sent?.commit.keys ?? [];
+    const commit = this.#progress.sent?.commit;
     const isSelf = this.admitted.writeReplicas[replica] === this.env.self;
-    if (isSelf && !this.hasResponded && keys.length > 1) {
-      this.keys.countUnstored((this.#unstoredKeys = keys), 1);
-    }
+    if (isSelf && !this.hasResponded && commit !== undefined) this.#onUnstored(commit);
     this.#quorumWrite?.onRejected(now, replica);
     this.#onResponse(now);
   }
@@ -230,13 +228,22 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     const { changes } = commit;
     const waiter = { to: env.self, id: admitted.id };
     const stored = env.localReplica.storeRows(admitted.rowId.partition, changes, waiter);
-    if (typeof stored !== "string") return this.#replicate(now, commit, stored, true);
+    if (typeof stored !== "string") {
+      // The next plan can run before the disk's completion arrives.
+      if (env.localReplica.wasRejected) this.#onUnstored(commit);
+      return this.#replicate(now, commit, stored, true);
+    }
     // This node must know its own dots. A delete has none, so the other replicas can store it.
     if (changes.some(({ isMinted }) => isMinted)) {
       return this.#finish(now, stored === "damaged" ? damagedRow(env) : noVersion(env, false));
     }
     const rows = changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
     this.#replicate(now, commit, rows, false);
+  }
+
+  #onUnstored({ keys = [] }: Commit): void {
+    if (keys.length < 2 || this.#unstoredKeys.length > 0) return;
+    this.keys.countUnstored((this.#unstoredKeys = keys), 1);
   }
 
   /** Sends the rows again without checking limits, because replicas may already have their dots. */

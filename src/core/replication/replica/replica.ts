@@ -159,6 +159,8 @@ export class Replica {
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
+  /** Whether the disk has rejected the last write of `storeRows`. Its waiter learns that later. */
+  wasRejected = false;
 
   constructor(deps: ReplicaDeps) {
     this.#identity = deps.identity;
@@ -513,6 +515,7 @@ export class Replica {
       }),
       token,
     );
+    this.wasRejected = !isStored;
     for (const { key, before, row, dot } of rows) {
       if (dot !== undefined) this.#unpersisted.onWritten(key, dot, isStored);
       this.#onWritten({ partition, key }, before, isStored ? row : before);
