@@ -27,6 +27,7 @@ import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES } from "../core/model/ring/strategies.ts";
+import type { EmptyBucketProof } from "../core/model/ring/unsharded.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import type { EventEntry } from "../core/node/cluster-view.ts";
 import type { WorkReport } from "../core/node/status.ts";
@@ -53,6 +54,16 @@ interface UpgradeFinalized {
   readonly formatVersion: number;
 }
 
+/** The state of a bucket on one member. */
+export interface BucketProbe {
+  readonly kind: "probed";
+  readonly isSharded: boolean;
+  /** The layout epoch at which the bucket was closed, or 0 if it is open. */
+  readonly closedAt: number;
+  /** Tombstones and hints count as rows. */
+  readonly hasRows: boolean;
+}
+
 interface AdminApi {
   "work.status": (params: NoParams) => WorkReport;
   "events.list": (params: { readonly limit?: number | undefined }) => {
@@ -76,7 +87,19 @@ interface AdminApi {
   "bucket.change": (params: {
     readonly bucket: string;
     readonly change: BucketSettingsChange;
+    /** It is required if `sharded` changes. */
+    readonly proof?: EmptyBucketProof | undefined;
   }) => LayoutCommandResult;
+  /** Makes a bucket refuse writes, unless `sharded` has this value already. */
+  "bucket.close": (params: {
+    readonly bucket: string;
+    readonly sharded: boolean;
+  }) => LayoutCommandResult;
+  /** Waits a bounded time for the node to adopt this epoch, and then examines the bucket. */
+  "bucket.probe": (params: {
+    readonly bucket: string;
+    readonly epoch: number;
+  }) => BucketProbe | LayoutRejection;
   "keyspace-events.change": (params: { readonly flags: string }) => LayoutCommandResult;
   "subscribers.report": (params: {
     readonly node: NodeId;
@@ -155,6 +178,7 @@ const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 /** The catalogue checks the ranges and the combinations. */
 export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObject({
   mode: v.nullish(v.picklist(DECLARED_MODES)),
+  sharded: v.nullish(v.boolean()),
   r: LEVEL,
   w: LEVEL,
   ttlMs: v.nullish(COUNT),
@@ -305,8 +329,32 @@ const METHODS: {
   },
   "bucket.change": {
     permission: "admin",
-    params: v.strictObject({ bucket: v.string(), change: BUCKET_SETTINGS_CHANGE }),
+    params: v.strictObject({
+      bucket: v.string(),
+      change: BUCKET_SETTINGS_CHANGE,
+      proof: v.optional(
+        v.strictObject({ closedAt: COUNT, members: list(NODE_ID, LAYOUT_NODES_MAX) }),
+      ),
+    }),
     result: LAYOUT_RESULT,
+  },
+  "bucket.close": {
+    permission: "admin",
+    params: v.strictObject({ bucket: v.string(), sharded: v.boolean() }),
+    result: LAYOUT_RESULT,
+  },
+  "bucket.probe": {
+    permission: "admin",
+    params: v.strictObject({ bucket: v.string(), epoch: COUNT }),
+    result: v.variant("kind", [
+      v.object({
+        kind: v.literal("probed"),
+        isSharded: v.boolean(),
+        closedAt: COUNT,
+        hasRows: v.boolean(),
+      }),
+      LAYOUT_REJECTION,
+    ]),
   },
   "keyspace-events.change": {
     permission: "admin",

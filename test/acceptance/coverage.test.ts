@@ -193,7 +193,7 @@ interface StatusDocument {
 }
 
 /** Fields that can be null or empty. Each counts as a single leaf. */
-const WHOLE = /\.(?:scrub|queuedBytes|degraded|log|reasons|buckets|refillingPartitions)$/;
+const WHOLE = /\.(?:scrub|queuedBytes|degraded|log|reasons|buckets|unsharded|refillingPartitions)$/;
 
 /**
  * Returns the paths of all leaves, such as `nodes[].storage.dir`. Empty and null values are leaves.

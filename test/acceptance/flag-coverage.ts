@@ -78,6 +78,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   ["test/end-to-end/cli-start", "cli: start without arguments keeps its data", ["start --memory"]],
   ["test/end-to-end/cli-watch", "watch: ", ["watch --bucket --mode --prefix --count --json"]],
+  ["test/end-to-end/unsharded", "unsharded: every interface", ["bucket set --sharded"]],
   [
     "test/end-to-end/bucket-settings",
     "settings: the CLI lists, shows, sets and removes them",

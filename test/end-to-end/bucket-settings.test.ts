@@ -169,7 +169,7 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   assert.match(refused.stderr, /bucket jobs has mode cas, but the request has mode lww/);
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
-  assert.match(stdout, /^cache +- +1 +all +1 h +1 GiB +5000 +- +\d+ +\d/m);
+  assert.match(stdout, /^cache +- +- +1 +all +1 h +1 GiB +5000 +- +\d+ +\d/m);
   assert.match(stdout, /^undeclared +- /m);
 });
 

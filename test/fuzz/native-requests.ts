@@ -413,6 +413,7 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     "bucket.change": (values) => {
       const settings = Object.entries({
         mode: values.pick(DECLARED_MODES),
+        sharded: values.flag(),
         policy: values.pick(LIMIT_POLICIES),
         r: values.unsigned(),
         w: values.pick(NAMED_LEVELS),
@@ -423,6 +424,10 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
         values.oneIn(3) ? [[name, values.isOdd() ? null : value]] : [],
       );
       return { bucket: values.textNamed("bucket"), change: Object.fromEntries(settings) as object };
+    },
+    "bucket.close": (values) => ({ bucket: values.textNamed("bucket"), sharded: values.flag() }),
+    "bucket.probe": (values) => {
+      return { bucket: values.textNamed("bucket"), epoch: values.bounded(1) };
     },
     "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
     "subscribers.report": (values) => ({

@@ -12,7 +12,7 @@ import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings } from "./requests.ts";
 
 type Name = keyof BucketSettings;
-type Change = Partial<Record<Name, string | number | null>>;
+type Change = Partial<Record<Name, string | number | boolean | null>>;
 
 interface SettingField {
   readonly name: Name;
@@ -25,6 +25,7 @@ interface SettingField {
 const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
 const FIELDS: readonly SettingField[] = [
   { name: "mode", label: "Conflict mode", choices: ["overwrite", "siblings", "lww", "cas"] },
+  { name: "sharded", label: "Sharded", choices: ["true", "false"] },
   { name: "r", label: "Read quorum", choices: LEVELS },
   { name: "w", label: "Write quorum", choices: LEVELS },
   { name: "ttlMs", label: "Default TTL (s)", unit: 1_000 },
@@ -152,10 +153,11 @@ function SettingInput({ field: { label, choices }, text, onInput }: SettingInput
 
 function textOf(settings: BucketSettings, { name, unit = 1 }: SettingField): string {
   const value = settings[name] ?? "";
-  return typeof value === "number" ? String(value / unit) : value;
+  return typeof value === "number" ? String(value / unit) : String(value);
 }
 
-function valueOf(text: string, { unit = 1 }: SettingField): string | number | null {
+function valueOf(text: string, { name, unit = 1 }: SettingField): string | number | boolean | null {
   if (text === "") return null;
+  if (name === "sharded") return text === "true";
   return Number.isNaN(Number(text)) ? text : Math.round(Number(text) * unit);
 }

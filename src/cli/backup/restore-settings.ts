@@ -1,6 +1,7 @@
 /**
  * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
- * TTL or a size limit does not alter them on their way in.
+ * TTL or a size limit does not alter them on their way in. Only `sharded` comes first, because it
+ * cannot change once the bucket has keys.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -23,6 +24,18 @@ interface SettingsOptions {
   readonly dryRun?: boolean | undefined;
 }
 
+/** A failure is reported by `restoreSettings`, which tries again. */
+export async function restorePlacements(
+  client: RemoteClient,
+  entries: readonly CatalogueEntry[],
+  options: SettingsOptions,
+): Promise<void> {
+  for (const [bucket, { sharded }] of entries) {
+    if (sharded !== false || client.layout().catalogue.get(bucket) !== undefined) continue;
+    await restoreBucket(client, [bucket, { sharded }], options);
+  }
+}
+
 export async function restoreSettings(
   client: RemoteClient,
   entries: readonly CatalogueEntry[],
@@ -42,7 +55,9 @@ async function restoreBucket(
   if (JSON.stringify(current) === JSON.stringify(changedSettings(saved, {}))) {
     return { bucket, result: "present" };
   }
-  if (current !== undefined && !overwrite) return { bucket, result: "changed" };
+  const hasOthers =
+    current !== undefined && JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded });
+  if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
     if (!dryRun) await bucketOf(client, { bucket }).configure(replacementBy(saved));
     return { bucket, result: "restored" };

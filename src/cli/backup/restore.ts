@@ -6,15 +6,16 @@ import type { Command } from "commander";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { toBinary } from "../../core/base/utf8.ts";
+import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
 import { bucketOf, type Key, partitionKeyOf } from "../../core/model/ring/key.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
-import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
+import { isIncomplete, missingRegisters, type Manifest } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
-import { restoreSettings, type SettingsResult } from "./restore-settings.ts";
+import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
 import { withBackupErrors, ByteProgress, formatUnderRead } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags {
@@ -93,6 +94,8 @@ async function restore(
   readonly clusterId: string;
 }> {
   const selects = keySelector(flags);
+  const declaredIn = ({ buckets = [] }: Manifest): readonly CatalogueEntry[] =>
+    buckets.filter(([name]) => flags.prefix === undefined && name === (flags.bucket ?? name));
   return withCluster(flags, async (client) => {
     const { timeout: timeoutMs, overwrite, dryRun } = flags;
     const verified = new ByteProgress("MiB verified");
@@ -103,15 +106,13 @@ async function restore(
         dryRun,
         selects,
         onVerified: verified.add,
+        onValid: (manifest) => restorePlacements(client, declaredIn(manifest), flags),
         onSent: (bytes, totalBytes) => {
           verified.end();
           sent.add(bytes, totalBytes);
         },
       });
-      const declared = (report.backup.manifest.buckets ?? []).filter(([name]) => {
-        return flags.prefix === undefined && name === (flags.bucket ?? name);
-      });
-      const settings = await restoreSettings(client, declared, flags);
+      const settings = await restoreSettings(client, declaredIn(report.backup.manifest), flags);
       return { report, settings, clusterId: client.layout().clusterId };
     } finally {
       verified.end();

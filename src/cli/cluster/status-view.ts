@@ -1,6 +1,8 @@
 /** Formats the summary and the tables of `gramme status` for a terminal of 100 columns. */
+import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { allUnsharded } from "../../core/model/ring/unsharded.ts";
 import { type ClusterSummary, sumActivity } from "../../core/node/cluster-summary.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import {
@@ -23,6 +25,7 @@ interface DownNode {
 export type NodeEntry = NodeStatus | DownNode;
 
 const COLUMNS_MAX = 100;
+const NAMES_MAX = 3;
 const VERDICT_COLORS = { healthy: "green", degraded: "yellow", unavailable: "red" } as const;
 const LEGEND = [
   "FORMAT is the format version in use, and the highest that the node supports.",
@@ -42,6 +45,7 @@ export function formatStatus(
   return [
     formatSummary(layout, summary),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
+    ...formatUnsharded(layout, responding),
     LEGEND,
   ].join("\n\n");
 }
@@ -156,6 +160,32 @@ function storageTable(nodes: readonly NodeStatus[]): TextTable {
   });
   const right = ["KEYS", "BYTES", "DISK FREE", "MEMORY", "CACHE HITS"];
   return { head: ["NODE", ...right], right, rows };
+}
+
+/** Shows how unevenly the unsharded buckets that are declared or have rows load the nodes. */
+function formatUnsharded(layout: Layout, nodes: readonly NodeStatus[]): string[] {
+  const stored = new Set(nodes.flatMap(({ unsharded }) => unsharded.map(({ bucket }) => bucket)));
+  const buckets = allUnsharded(layout).filter(({ bucket }) => {
+    return stored.has(bucket) || layout.catalogue.get(bucket) !== undefined;
+  });
+  if (buckets.length === 0 || nodes.length === 0) return [];
+  const meanBytes = nodes.reduce((sum, { bytes }) => sum + bytes, 0) / nodes.length;
+  const rows = nodes.map(({ id, bytes, unsharded }) => {
+    const ranks = buckets.map(({ partition }) => {
+      return layout.owners(partition).findIndex((owner) => nodeOf(owner) === id);
+    });
+    const names = buckets.filter((_, at) => ranks[at] === 0).map(({ bucket }) => bucket);
+    const more = names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "";
+    return [
+      id,
+      `${ranks.filter((rank) => rank >= 0).length} of ${buckets.length}`,
+      formatBytes(unsharded.reduce((sum, each) => sum + each.bytes, 0)),
+      meanBytes === 0 ? "-" : `${(bytes / meanBytes).toFixed(2)} ×`,
+      names.slice(0, NAMES_MAX).join(", ") + more || "-",
+    ];
+  });
+  const right = ["UNSHARDED BUCKETS", "THEIR BYTES", "ALL BYTES VS MEAN"];
+  return [formatTableWithin({ head: ["NODE", ...right, "COORDINATES"], right, rows }, COLUMNS_MAX)];
 }
 
 function formatProgress(done: number, total: number): string {

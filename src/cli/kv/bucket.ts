@@ -46,6 +46,7 @@ interface ListedBucket {
 /** The name of each setting on the command line. */
 const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   mode: "mode",
+  sharded: "sharded",
   r: "r",
   w: "w",
   ttlMs: "ttl",
@@ -103,6 +104,11 @@ function defineSet(command: Command): void {
   clusterFlags(command.argument("<bucket>"))
     .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(DECLARED_MODES))
     .option(
+      "--sharded <boolean>",
+      "false keeps an empty bucket on one set of replicas",
+      parseBoolean,
+    )
+    .option(
       "-r, --r <level>",
       "default read quorum: a number, or a level such as quorum",
       parseLevel,
@@ -125,11 +131,12 @@ function defineSet(command: Command): void {
   addExamples(command, [
     ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
+    ["gramme bucket set bank --sharded false", "a transaction can then cover any keys"],
     ["gramme bucket set sessions --ttl 30m", ""],
   ]);
   command.action(async (bucket: string, flags: SetFlags) => {
-    const { mode, r, w, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
-    const change = { mode, r, w, ttlMs, maxBytes, maxKeys, policy };
+    const { mode, sharded, r, w, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
+    const change = { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy };
     if (Object.values(change).every((value) => value === undefined)) {
       const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";
       throw new CommandError(EXIT.usage, "there is nothing to set", hint);
@@ -199,9 +206,14 @@ function printSettings(name: string, settings: BucketSettings, { json }: Cluster
 
 function formatSetting(settings: BucketSettings, name: SettingName): string {
   const value = settings[name];
-  if (typeof value !== "number") return value ?? "-";
+  if (typeof value !== "number") return String(value ?? "-");
   if (name === "ttlMs") return formatQuantity(value, DURATION);
   return name === "maxBytes" ? formatQuantity(value, SIZE) : String(value);
+}
+
+function parseBoolean(text: string): boolean {
+  if (text === "true" || text === "false") return text === "true";
+  throw new InvalidArgumentError("Expected true or false.");
 }
 
 function parseSize(text: string): number {

@@ -188,7 +188,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
    * voters, unless nothing changes. A change of the mode to or from `cas` fails with
-   * `MODE_MISMATCH` if the bucket has keys that the new mode cannot read.
+   * `MODE_MISMATCH` if the bucket has keys that the new mode cannot read. A change of `sharded`
+   * needs an empty bucket and a response from every member.
    *
    * @example
    * ```ts
@@ -609,9 +610,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
     };
     const isDeclared = Object.keys(this.settings()).length > 0;
     // An empty change checks the grant before any key is deleted.
-    const { mode = this.mode } = isDeclared ? await this.configure({}) : {};
+    const { mode = this.mode, sharded } = isDeclared ? await this.configure({}) : {};
     const deleted = await clear(mode);
-    if (isDeclared) await this.configure(replacementBy({}), { force: true });
+    // The tombstones of an unsharded bucket must stay in its partition.
+    const removal = { ...replacementBy({}), ...(sharded === false && { sharded }) };
+    if (isDeclared) await this.configure(removal, { force: true });
     return deleted + (await clear(mode === "cas" ? "overwrite" : "cas"));
   }
 

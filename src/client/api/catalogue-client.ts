@@ -15,6 +15,7 @@ import {
 } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { EmptyBucketProof } from "../../core/model/ring/unsharded.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import {
   type AdminMethod,
@@ -51,6 +52,7 @@ export type KeyProbe = (mode: "cas" | "overwrite") => Promise<boolean>;
 /** Longer than the node's own attempts to get the change agreed. */
 const CHANGE_TIMEOUT_MS = 10_000;
 const ADOPTION_TIMEOUT_MS = 1_000;
+const PROBE_TIMEOUT_MS = 3_000;
 
 export class CatalogueClient {
   readonly #backend: AdminBackend;
@@ -73,7 +75,10 @@ export class CatalogueClient {
     if ("problem" in planned) throw invalid(planned.problem);
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
     if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
-    const epoch = await this.#agree("bucket.change", checked.params);
+    const epoch =
+      planned.isSharded(bucket) === catalogue.isSharded(bucket)
+        ? await this.#agree("bucket.change", checked.params)
+        : await this.#switch(checked.params, planned.isSharded(bucket), before);
     if (!force) await this.#undoIfHiding(bucket, before, after, hasKeys);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
@@ -82,6 +87,62 @@ export class CatalogueClient {
   /** Sets `Catalogue.keyspaceEvents`. */
   async changeKeyspaceEvents(flags: string): Promise<void> {
     await this.#agree("keyspace-events.change", { flags });
+  }
+
+  /**
+   * Applies a change of `sharded`, with the steps that `core/model/ring/unsharded.ts` describes.
+   * The first check keeps a bucket that has data from being closed at all.
+   */
+  async #switch(
+    params: AdminParams<"bucket.change">,
+    sharded: boolean,
+    before: BucketSettings,
+  ): Promise<number> {
+    const { bucket } = params;
+    const wasEmpty = await this.#proveEmpty(bucket, sharded, 0);
+    if (wasEmpty === undefined) return this.#agree("bucket.change", params);
+    const epoch = await this.#agree("bucket.close", { bucket, sharded });
+    try {
+      const proof = await this.#proveEmpty(bucket, sharded, epoch);
+      return await this.#agree("bucket.change", { ...params, proof });
+    } catch (error) {
+      // If this fails too, the error of each refused write says how to open the bucket.
+      const change = { sharded: before.sharded ?? null };
+      await this.#agree("bucket.change", { bucket, change }).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  /** Returns undefined if another client has made the same change meanwhile. */
+  async #proveEmpty(
+    bucket: string,
+    sharded: boolean,
+    epoch: number,
+  ): Promise<EmptyBucketProof | undefined> {
+    const backend = this.#backend;
+    const members = backend.layout().nodes.map(({ id }) => id);
+    const probes = await Promise.all(
+      members.map((id) => backend.admin(id, "bucket.probe", { bucket, epoch }, PROBE_TIMEOUT_MS)),
+    );
+    const answers = probes.filter((probe) => probe.kind === "probed");
+    if (answers.some(({ isSharded }) => isSharded === sharded)) return undefined;
+    if (answers.some(({ hasRows }) => hasRows)) {
+      throw new GrammeError(
+        "INVALID_ARGUMENT",
+        `bucket ${bucket} has data, so sharded cannot change`,
+        {
+          hint: "Use a new bucket, or delete all keys and wait for their tombstones to be removed",
+        },
+      );
+    }
+    const silent = members.filter((_, at) => probes[at]!.kind !== "probed");
+    if (silent.length === 0) {
+      return { closedAt: Math.min(...answers.map(({ closedAt }) => closedAt)), members };
+    }
+    const problem = `changing sharded needs every member, but ${silent.join(", ")} did not reply`;
+    const hint = "Restart, reconnect or remove the unavailable members, then retry";
+    const counts = { needed: members.length, got: answers.length };
+    throw new GrammeError("QUORUM_NOT_MET", problem, { ...counts, retryable: true, hint });
   }
 
   /** Checks again after a change of mode, because a key may have been written meanwhile. */
@@ -96,7 +157,9 @@ export class CatalogueClient {
     } catch (error) {
       const isHiding = error instanceof GrammeError && error.code === "MODE_MISMATCH";
       if (!isHiding) throw unverified(error);
-      const names = SETTING_NAMES.filter((name) => before[name] !== after[name]);
+      const names = SETTING_NAMES.filter(
+        (name) => name !== "sharded" && before[name] !== after[name],
+      );
       const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
       await this.#agree("bucket.change", { bucket, change }).catch((cause: unknown) => {
         throw unverified(cause);
@@ -106,7 +169,7 @@ export class CatalogueClient {
   }
 
   /** Returns the epoch of the change, once the reachable members have adopted it. */
-  async #agree<Method extends "bucket.change" | "keyspace-events.change">(
+  async #agree<Method extends "bucket.change" | "bucket.close" | "keyspace-events.change">(
     method: Method,
     params: AdminParams<Method>,
   ): Promise<number> {

@@ -9,11 +9,12 @@ import type { KeyLocation } from "./cluster-view.ts";
 export function locateKey(layout: Layout, key: Key): KeyLocation {
   const slot = slotOf(key);
   const partition = layout.partitioner.of(key);
+  const isSharded = layout.partitioner.unshardedPartitionOf(key) === undefined;
   const replicas = layout.owners(partition);
   return {
     slot,
     partition,
-    position: slot / SLOT_COUNT,
+    position: (isSharded ? slot : layout.partitioner.firstSlotOf(partition)) / SLOT_COUNT,
     replicas: replicas.map(nodeOf),
     pending: layout
       .nextOwners(partition)

@@ -47,6 +47,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
       ),
     },
     log,
+    unsharded: total.unsharded,
     casRecovering,
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);

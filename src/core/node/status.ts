@@ -174,6 +174,8 @@ export interface NodeStatus {
   readonly tombstones: TombstoneGcReport;
   /** The cluster-wide size of each bucket that has a size limit. */
   readonly buckets: readonly BucketUsageReport[];
+  /** The size of the rows that the node stores of each unsharded bucket that has any. */
+  readonly unsharded: readonly { readonly bucket: string; readonly bytes: number }[];
   /** True while the node recovers lost acceptor state and cannot vote on keys of `cas` buckets. */
   readonly casRecovering: boolean;
   /** The most recent partition transfers that this node received, or null if there were none. */

@@ -1,15 +1,17 @@
 /**
  * The binary encoding of the bucket catalogue, which ends a layout.
  *
- *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │
+ *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
- *     bucket    name · mode u8 · r u8 · w u8 · ttlMs · maxBytes · maxKeys (varints) · policy u8
+ *     bucket      name · mode, sharded, r, w (u8) · ttlMs, maxBytes, maxKeys (varint) · policy u8
+ *     placement   name · the partition plus 1 (u16) · closedAt (varint)
  *
- * 0 means that a setting is absent. A mode or policy is its index in the list of names plus 1. A
+ * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
  * level is its index in `NAMED_LEVELS` plus 1, or 6 + n for the number n.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
+  type BucketPlacement,
   Catalogue,
   type CatalogueEntry,
   changedSettings,
@@ -22,11 +24,15 @@ import {
 import { readName } from "./field-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
-export function writeCatalogue(writer: ByteWriter, { entries, keyspaceEvents }: Catalogue): void {
+const BOOLEANS = [false, true];
+
+export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
+  const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
-  for (const [bucket, { mode, r, w, ttlMs, maxBytes, maxKeys, policy }] of entries) {
+  for (const [bucket, { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy }] of entries) {
     writer.binary(bucket);
     writer.u8(codeOf(DECLARED_MODES, mode));
+    writer.u8(codeOf(BOOLEANS, sharded));
     writer.u8(levelCodeOf(r));
     writer.u8(levelCodeOf(w));
     writer.varint(ttlMs ?? 0);
@@ -35,6 +41,12 @@ export function writeCatalogue(writer: ByteWriter, { entries, keyspaceEvents }: 
     writer.u8(codeOf(LIMIT_POLICIES, policy));
   }
   writer.binary(keyspaceEvents);
+  writer.u16(placements.size);
+  for (const [bucket, { partition = -1, closedAt = 0 }] of placements) {
+    writer.binary(bucket);
+    writer.u16(partition + 1);
+    writer.varint(closedAt);
+  }
 }
 
 /** Returns undefined if the bytes are malformed. */
@@ -44,6 +56,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
     const bucket = readName(reader);
     const fields = {
       mode: readChoice(reader, DECLARED_MODES),
+      sharded: readChoice(reader, BOOLEANS),
       r: readLevel(reader),
       w: readLevel(reader),
       ttlMs: reader.varint() || undefined,
@@ -54,12 +67,18 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
     entries.push([bucket, changedSettings({}, fields)]);
   }
   const flags = reader.binary();
+  const placements: [string, BucketPlacement][] = [];
+  for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
+    const [bucket, code, closedAt] = [readName(reader), reader.u16(), reader.varint() || undefined];
+    if (bucket <= (placements.at(-1)?.[0] ?? "")) reader.fail();
+    placements.push([bucket, { partition: code === 0 ? undefined : code - 1, closedAt }]);
+  }
   const isValid =
     !reader.failed && KEYSPACE_EVENT_FLAGS.test(flags) && checkCatalogue(entries) === undefined;
-  return isValid ? new Catalogue(entries, flags) : undefined;
+  return isValid ? new Catalogue(entries, flags, placements) : undefined;
 }
 
-function codeOf(names: readonly string[], name: string | undefined): number {
+function codeOf<Name>(names: readonly Name[], name: Name | undefined): number {
   return name === undefined ? 0 : names.indexOf(name) + 1;
 }
 

@@ -617,8 +617,8 @@ function smallLayout(): Layout {
 function declaredLayout(): Layout {
   const catalogue = new Catalogue([
     ["cache", { r: "one", w: 2, ttlMs: 300, maxBytes: 2 ** 40, maxKeys: 7, policy: "lru" }],
-    ["locks", { mode: "cas" }],
-  ]);
+    ["locks", { mode: "cas", sharded: false }],
+  ]).withPlacement("locks", { partition: 3, closedAt: 300 });
   return new Layout({ ...smallLayout().data, catalogue });
 }
 

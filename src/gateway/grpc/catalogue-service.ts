@@ -63,9 +63,10 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
 }
 
 function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
-  const { mode, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy } = settings;
+  const { mode, sharded, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy } = settings;
   return {
     mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
+    ...(sharded !== undefined && { sharded }),
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
     ttlMs: BigInt(ttlMs),
@@ -84,6 +85,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
   const { r, w, ttlMs, maxBytes, maxKeys } = message;
   return {
     mode: toMode(message) ?? null,
+    sharded: message.sharded ?? null,
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
     ttlMs: Number(ttlMs) || null,

@@ -8,6 +8,7 @@ import {
   type LayoutReport,
 } from "../../core/cluster/rebalance/admin.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import {
   type CasRecoveryReport,
   EMPTY_CAS_RECOVERY_REPORT,
@@ -18,13 +19,16 @@ import {
   withKeyspaceEvents,
   withPause,
 } from "../../core/model/ring/change-steps.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { checkSwitch, withBucketClosed } from "../../core/model/ring/unsharded.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import {
   type AdminHandlers,
@@ -76,8 +80,14 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": ({ bucket, change }) =>
-      queueChange((layout) => withBucketSettings(layout, bucket, change)),
+    "bucket.change": ({ bucket, change, proof }) =>
+      queueChange((layout) => {
+        const problem = checkSwitch(layout, bucket, change, proof);
+        return problem === undefined ? withBucketSettings(layout, bucket, change) : { problem };
+      }),
+    "bucket.close": ({ bucket, sharded }) =>
+      queueChange((layout) => withBucketClosed(layout, bucket, sharded)),
+    "bucket.probe": ({ bucket, epoch }) => probeBucket(host, bucket, epoch),
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
@@ -114,6 +124,8 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.resume": layout,
     "layout.await": () => ({ epoch: 0 }),
     "bucket.change": layout,
+    "bucket.close": layout,
+    "bucket.probe": layout,
     "keyspace-events.change": layout,
     "subscribers.report": () => ({ isApplied: false }),
     "upgrade.finalize": layout,
@@ -227,6 +239,27 @@ async function controlChange(
     // Wait for the newer layout to reach this node.
     await sleep(CONTROL_RETRY_MS, undefined, { ref: false });
   }
+}
+
+async function probeBucket(
+  host: Host,
+  bucket: string,
+  epoch: number,
+): Promise<AdminResult<"bucket.probe">> {
+  if ((await awaitEpoch(host, epoch)) < epoch) return rejection("it has an old layout");
+  const { rows } = host;
+  if (rows === undefined) return rejection("it has stopped");
+  const { catalogue, partitionCount } = host.layout();
+  const hasRows = [0, HINT_PARTITIONS, ACCEPTOR_PARTITION_BASE].some((first) => {
+    for (let partition = first; partition < first + partitionCount; partition++) {
+      for (const name of rows.keyspaces(partition).keys()) {
+        if (bucketOf(name) === bucket) return true;
+      }
+    }
+    return false;
+  });
+  const closedAt = catalogue.placements.get(bucket)?.closedAt ?? 0;
+  return { kind: "probed", isSharded: catalogue.isSharded(bucket), closedAt, hasRows };
 }
 
 type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string };

@@ -1,4 +1,6 @@
 /** Builds the status document of a node, which `core/node/status.ts` defines. */
+import { bucketOf } from "../../core/model/ring/key.ts";
+import { allUnsharded } from "../../core/model/ring/unsharded.ts";
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { measureDiskSpace } from "../disk/disk-space.ts";
@@ -81,6 +83,7 @@ export function buildNodeStatus(
     load: host.load(),
     tombstones: host.tombstones(),
     buckets: host.bucketUsage(),
+    unsharded: unshardedSizes(host),
     casRecovering: host.registers.isRecovering,
     lastTransfer,
     certificateExpiresAt,
@@ -90,6 +93,16 @@ export function buildNodeStatus(
     uptimeMs: Math.round(performance.now() - host.startedAt),
     storage: storage === undefined ? null : storageStatus(storage),
   };
+}
+
+function unshardedSizes(host: Host): NodeStatus["unsharded"] {
+  return allUnsharded(host.layout()).flatMap(({ bucket, partition }) => {
+    let bytes = 0;
+    for (const [name, totals] of host.rows?.keyspaces(partition) ?? []) {
+      if (bucketOf(name) === bucket) bytes += totals.bytes;
+    }
+    return bytes === 0 ? [] : [{ bucket, bytes }];
+  });
 }
 
 function refillingPartitions(host: Host): readonly number[] {

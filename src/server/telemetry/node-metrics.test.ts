@@ -143,6 +143,7 @@ function report(n: number): MetricsSnapshot {
       lagMs: n,
       waitingFor: Array.from({ length: n }, () => N2),
     },
+    unsharded: [],
     buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
     casRecovering: isUp,
     blockedHints: n,

@@ -12,7 +12,8 @@ import {
   DEFAULT_REGISTER_GC_CONFIG,
 } from "../../core/consensus/cas/register-gc.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
-import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import { withBucketSettings } from "../../core/model/ring/change-steps.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
@@ -196,6 +197,10 @@ export function clusterLayout(
     previous,
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");
-  const buckets = Object.entries(settings.buckets).sort(([one], [other]) => (one < other ? -1 : 1));
-  return new Layout({ ...layout.data, catalogue: new Catalogue(buckets) });
+  const { catalogue } = Object.entries(settings.buckets).reduce((before, [bucket, change]) => {
+    const next = withBucketSettings(before, bucket, change);
+    assert(!("problem" in next), "problem" in next ? next.problem : "");
+    return next;
+  }, layout);
+  return new Layout({ ...layout.data, catalogue });
 }

@@ -51,6 +51,8 @@ export interface RestoreOptions {
   /** Selects the keys to restore. The default is all keys. */
   readonly selects?: (key: Key) => boolean;
   readonly onVerified: (bytes: number, totalBytes: number) => void;
+  /** Called once the backup has passed verification, before any record is sent. */
+  readonly onValid?: (manifest: Manifest) => Promise<void>;
   readonly onSent: (bytes: number, totalBytes: number) => void;
 }
 
@@ -95,6 +97,7 @@ export async function restoreBackup(
       "restore another copy of the backup; run gramme verify to list all corruption",
     );
   }
+  await options.onValid?.(backup.manifest);
   const headers = await readHeaders(dir, backup.manifest);
   const restore = new KeyRestore(calls, headers, options);
   for await (const entry of readKeys(dir, backup.manifest, options.onSent)) {

@@ -15,13 +15,14 @@ import { chooseCoordinators } from "./coordinators.ts";
 import { fairShares } from "./fair-shares.ts";
 import type { PlacementRequest, PlacementStrategy } from "./placement.ts";
 import { balanceCounts } from "./balance-counts.ts";
+import { declaredUnsharded } from "./unsharded.ts";
 import { TieOrder, fillVacancies } from "./vacancies.ts";
 import { zonesOf } from "./zones.ts";
 
 export const balancedPlacement: PlacementStrategy = { name: "balanced", place };
 
 function place(request: PlacementRequest): Uint16Array {
-  const { nodes, partitionCount } = request;
+  const { nodes, partitionCount, previous } = request;
   const ownersEach = Math.min(request.replicas, nodes.length);
   const zones = zonesOf(nodes, request.replicas);
   const before = ownersBefore(request);
@@ -30,6 +31,8 @@ function place(request: PlacementRequest): Uint16Array {
 
   const order = new TieOrder(nodes);
   const assignment = new Assignment(nodes.length, partitionCount, zones);
+  const unsharded = previous === undefined ? [] : declaredUnsharded(previous);
+  assignment.markUnsharded(new Set(unsharded.map(({ partition }) => partition)), shares);
   retainOwners(assignment, before, { ownersEach, shares });
   fillVacancies(assignment, { partitionCount, ownersEach, shares, order });
   balanceCounts(assignment.freeMoves, { low: shares, high: shares });

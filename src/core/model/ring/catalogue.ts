@@ -2,7 +2,8 @@
  * The bucket catalogue: the settings of every declared bucket.
  *
  * The catalogue is part of the layout, so it is agreed on, stored and distributed with it, and a
- * request reads it from memory. A bucket that is not declared uses the defaults.
+ * request reads it from memory. A bucket that is not declared uses the defaults. The catalogue also
+ * has the partition of each unsharded bucket (see `unsharded.ts`).
  */
 import { assert } from "../../base/assert.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
@@ -23,6 +24,11 @@ export type DeclaredLevel = number | NamedLevel;
 export interface BucketSettings {
   /** The conflict mode. Requests in another mode fail with `MODE_MISMATCH`. */
   readonly mode?: DeclaredMode;
+  /**
+   * False keeps all keys on one set of replicas with one coordinator, so that a transaction can
+   * cover any of them. It can change only while the bucket is empty.
+   */
+  readonly sharded?: boolean;
   /** The read quorum of requests that specify none. */
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
@@ -42,7 +48,16 @@ export type BucketSettingsChange = {
   readonly [Name in keyof BucketSettings]?: BucketSettings[Name] | null | undefined;
 };
 
-export const SETTING_NAMES = ["mode", "r", "w", "ttlMs", "maxBytes", "maxKeys", "policy"] as const;
+export const SETTING_NAMES = [
+  "mode",
+  "sharded",
+  "r",
+  "w",
+  "ttlMs",
+  "maxBytes",
+  "maxKeys",
+  "policy",
+] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 kB at most. */
 export const DECLARED_BUCKETS_MAX = 1_024;
 /** The longest allowed TTL is 100 years. */
@@ -50,6 +65,20 @@ export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 export const REPLICAS_MAX = 16;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
+
+/** The buckets `db0` to `db15`, which hold the Redis databases, are always unsharded. */
+export const DATABASES = 16;
+const DATABASE_OF_BUCKET = new Map(
+  Array.from({ length: DATABASES }, (_, at) => [databaseBucket(at), at]),
+);
+
+/** Where the keys of a bucket are, unless it is sharded and open, or holds a Redis database. */
+export interface BucketPlacement {
+  /** The partition of an unsharded bucket. */
+  readonly partition: number | undefined;
+  /** The layout epoch since which the bucket refuses writes, so that `sharded` can change. */
+  readonly closedAt: number | undefined;
+}
 
 export type CatalogueEntry = readonly [bucket: string, settings: BucketSettings];
 
@@ -60,10 +89,17 @@ export class Catalogue {
   readonly entries: readonly CatalogueEntry[];
   /** The flags of Redis' `notify-keyspace-events` for all buckets, with `A` spelled out. */
   readonly keyspaceEvents: string;
+  /** Sorted by the name of the bucket. */
+  readonly placements: ReadonlyMap<string, BucketPlacement>;
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
 
   /** Takes trusted entries. Use `checkCatalogue` first for other input. */
-  constructor(entries: readonly CatalogueEntry[], keyspaceEvents = "") {
+  constructor(
+    entries: readonly CatalogueEntry[],
+    keyspaceEvents = "",
+    placements: Iterable<readonly [string, BucketPlacement]> = [],
+  ) {
+    this.placements = new Map([...placements].sort(([one], [other]) => (one < other ? -1 : 1)));
     this.keyspaceEvents = keyspaceEvents;
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
@@ -72,7 +108,7 @@ export class Catalogue {
   }
 
   get isEmpty(): boolean {
-    return this.entries.length === 0 && this.keyspaceEvents === "";
+    return this.entries.length === 0 && this.keyspaceEvents === "" && this.placements.size === 0;
   }
 
   /** Whether keyspace events of this class are published. */
@@ -89,6 +125,21 @@ export class Catalogue {
     return this.isEmpty ? undefined : this.#byBucket.get(bucketOf(key));
   }
 
+  isSharded(bucket: string): boolean {
+    return databaseOf(bucket) === undefined && this.get(bucket)?.sharded !== false;
+  }
+
+  /** Whether the key's bucket refuses writes, because its setting `sharded` is about to change. */
+  isClosed(key: Key): boolean {
+    return this.placements.size > 0 && this.placements.get(bucketOf(key))?.closedAt !== undefined;
+  }
+
+  withPlacement(bucket: string, { partition, closedAt }: BucketPlacement): Catalogue {
+    const placements = new Map(this.placements).set(bucket, { partition, closedAt });
+    if (partition === undefined && closedAt === undefined) placements.delete(bucket);
+    return new Catalogue(this.entries, this.keyspaceEvents, placements);
+  }
+
   /** Applies a change to one bucket. A bucket that is left without settings is not declared. */
   with(bucket: string, change: BucketSettingsChange): Catalogue | { readonly problem: string } {
     const settings = changedSettings(this.get(bucket) ?? {}, change);
@@ -96,7 +147,9 @@ export class Catalogue {
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
     const problem = checkKey(bucket, "any") ?? checkCatalogue(entries);
-    return problem === undefined ? new Catalogue(entries, this.keyspaceEvents) : { problem };
+    return problem === undefined
+      ? new Catalogue(entries, this.keyspaceEvents, this.placements)
+      : { problem };
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -117,8 +170,21 @@ export class Catalogue {
 
   /** Equal catalogues have equal texts. The text has no line breaks. */
   toString(): string {
-    return JSON.stringify(this.entries) + this.keyspaceEvents;
+    return (
+      JSON.stringify(this.entries) +
+      this.keyspaceEvents +
+      [...this.placements].map((each) => JSON.stringify(each)).join()
+    );
   }
+}
+
+export function databaseBucket(database: number): string {
+  return `db${database}`;
+}
+
+/** Returns the number of the Redis database whose default bucket this is. */
+export function databaseOf(bucket: string): number | undefined {
+  return DATABASE_OF_BUCKET.get(bucket);
 }
 
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {
@@ -141,6 +207,21 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }
 
+/** Returns an error message unless exactly the declared unsharded buckets have a partition. */
+export function checkPlacements(catalogue: Catalogue, partitionCount: number): string | undefined {
+  const { entries, placements } = catalogue;
+  if (placements.size > 2 * DECLARED_BUCKETS_MAX) return "too many buckets are closed";
+  for (const bucket of [...placements.keys(), ...entries.map(([name]) => name)]) {
+    const partition = placements.get(bucket)?.partition;
+    const needsPartition = !catalogue.isSharded(bucket) && databaseOf(bucket) === undefined;
+    const isValid =
+      partition === undefined ? !needsPartition : needsPartition && partition < partitionCount;
+    const problem = checkKey(bucket, "any");
+    if (problem !== undefined || !isValid) return problem ?? `bucket ${bucket} is misplaced`;
+  }
+  return undefined;
+}
+
 /** Returns an error message, or undefined if the entries are valid. */
 export function checkCatalogue(entries: readonly CatalogueEntry[]): string | undefined {
   if (entries.length > DECLARED_BUCKETS_MAX) {
@@ -150,6 +231,9 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   for (const [bucket, settings] of entries) {
     const problem = checkKey(bucket, "any") ?? checkSettings(settings);
     if (problem !== undefined) return problem;
+    if (settings.sharded === true && databaseOf(bucket) !== undefined) {
+      return `bucket ${bucket} is always unsharded: map its Redis database to another bucket`;
+    }
     if (bucket <= previous) return `buckets must be unique and sorted, got ${bucket} too late`;
     previous = bucket;
   }

@@ -18,6 +18,7 @@ import type { LayoutData, LayoutNode } from "./layout.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import { replicasOfMembers } from "./regions.ts";
+import { withBucketSwitched } from "./unsharded.ts";
 import type { LayoutVoters } from "./voters.ts";
 
 /** Starts a change from a stable layout to the planned layout `to`. */
@@ -148,26 +149,32 @@ export function withLostRegions(
 }
 
 /**
- * Changes the settings of a bucket, or returns `layout` itself if they stay the same. No partition
- * gets a new epoch, so requests and transfers in flight continue.
+ * Changes the settings of a bucket, or returns `layout` itself if they stay the same. Unless
+ * `sharded` changes, no partition gets a new epoch, so requests and transfers in flight continue.
+ * The caller must first apply `checkSwitch`. A change that names `sharded` opens a closed bucket.
  */
 export function withBucketSettings(
   layout: Layout,
   bucket: string,
   change: BucketSettingsChange,
 ): Layout | { readonly problem: string } {
-  const catalogue = layout.catalogue.with(bucket, change);
-  if ("problem" in catalogue) return catalogue;
+  const changed = layout.catalogue.with(bucket, change);
+  if ("problem" in changed) return changed;
+  const opened = { partition: changed.placements.get(bucket)?.partition, closedAt: undefined };
+  const catalogue = change.sharded === undefined ? changed : changed.withPlacement(bucket, opened);
   if (catalogue.equals(layout.catalogue)) return layout;
   const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
   if (problem !== undefined) return { problem };
+  if (catalogue.isSharded(bucket) !== layout.catalogue.isSharded(bucket)) {
+    return withBucketSwitched(layout, bucket, catalogue);
+  }
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 
 /** Returns the same layout if it has these flags already. */
 export function withKeyspaceEvents(layout: Layout, flags: string): Layout {
   if (flags === layout.catalogue.keyspaceEvents) return layout;
-  const catalogue = new Catalogue(layout.catalogue.entries, flags);
+  const catalogue = new Catalogue(layout.catalogue.entries, flags, layout.catalogue.placements);
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 

@@ -18,7 +18,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { hash32, hash32OfString } from "../../base/hash.ts";
-import { Catalogue, REPLICAS_MAX } from "./catalogue.ts";
+import { Catalogue, checkPlacements, REPLICAS_MAX } from "./catalogue.ts";
 import type { Key } from "./key.ts";
 import {
   type PartitionHolders,
@@ -150,7 +150,7 @@ export class Layout implements LayoutData {
     this.removed = [...(data.removed ?? [])];
     this.catalogue = data.catalogue ?? Catalogue.EMPTY;
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
-    this.partitioner = new Partitioner(data.partitionCount);
+    this.partitioner = new Partitioner(data.partitionCount, this.catalogue);
     this.workers = workerCounts(this.nodes);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
     this.voters = data.voters ?? [
@@ -322,6 +322,7 @@ function checkLayout(data: LayoutData): string | undefined {
     checkTable(data, data, change?.joining ?? []) ??
     checkEpochs(data) ??
     checkRemoved(data) ??
+    checkPlacements(data.catalogue ?? Catalogue.EMPTY, data.partitionCount) ??
     (data.voters === undefined
       ? undefined
       : checkVoters(data.voters, new Set(data.nodes.map(({ id }) => id)))) ??

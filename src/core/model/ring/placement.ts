@@ -17,6 +17,7 @@ import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "./l
 import { type NodeId, workerId, workerOf } from "./node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "./node-layout.ts";
 import { ownerCount, regionsOf, type Replication } from "./regions.ts";
+import { declaredUnsharded, type UnshardedBucket } from "./unsharded.ts";
 import { workerFor } from "./workers.ts";
 import { zonesOf } from "./zones.ts";
 
@@ -80,7 +81,9 @@ export function planLayout(
   if (problem !== undefined) return { problem };
   const request = { ...header, previous: previous && nodeLayoutOf(previous) };
   const indexes = new Map(members.map(({ id }, index) => [id, index]));
-  const ownerIndexes = placeRegions(strategy, request).map((index, entry) => {
+  const table = placeRegions(strategy, request);
+  spreadCoordinators(table, request, previous === undefined ? [] : declaredUnsharded(previous));
+  const ownerIndexes = table.map((index, entry) => {
     const { id, workers = 1 } = nodes[index]!;
     return indexes.get(workerId(id, workerFor(Math.floor(entry / width), workers)))!;
   });
@@ -135,6 +138,29 @@ function placeRegions(
       return [...groups.splice(leading, 1), ...groups].flat();
     }),
   );
+}
+
+/** Reorders the owners of unsharded buckets, so that each node coordinates its share of them. */
+function spreadCoordinators(
+  table: Uint16Array,
+  { nodes, partitionCount }: PlacementRequest,
+  buckets: readonly UnshardedBucket[],
+): void {
+  const width = table.length / partitionCount;
+  const partitions = [...new Set(buckets.map(({ partition }) => partition))];
+  const owned = new Assignment(nodes.length, partitions.length, zonesOf(nodes, 1));
+  const rows = partitions.map((partition, at) => {
+    const owners = [...table.subarray(partition * width, (partition + 1) * width)];
+    for (const node of owners) owned.assign(at, node);
+    return owners;
+  });
+  chooseCoordinators(
+    rows,
+    () => true,
+    owned,
+    () => width,
+  );
+  for (const [at, owners] of rows.entries()) table.set(owners, partitions[at]! * width);
 }
 
 export interface LayoutMovement {

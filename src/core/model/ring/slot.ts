@@ -11,13 +11,16 @@
  * when the cluster is created. An ordered key has the slot of a plain key whose bytes are its
  * partition key.
  *
+ * All keys of an unsharded bucket have one partition, whatever their slots are.
+ *
  * Slots are used only for placement: there are just 16384, and a client can easily target one. Hash
  * tables and Merkle segments use separate hashes.
  */
 import { assert } from "../../base/assert.ts";
 import { crc16, crc16OfString } from "../../base/crc16.ts";
+import { Catalogue, databaseOf, DATABASES } from "./catalogue.ts";
 import type { Key } from "./key.ts";
-import { isOrderedMark, PARTITION_KEY_LENGTH_BYTES, sortKeyStart } from "./key.ts";
+import { bucketOf, isOrderedMark, PARTITION_KEY_LENGTH_BYTES, sortKeyStart } from "./key.ts";
 
 export const SLOT_COUNT = 16_384;
 export const PARTITION_COUNT_MIN = 16;
@@ -25,6 +28,8 @@ export const PARTITION_COUNT_MAX: number = SLOT_COUNT;
 export const PARTITION_COUNT_DEFAULT = 256;
 
 const SLOT_BITS = 14;
+const LETTER_B = 0x62;
+const LETTER_D = 0x64;
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
 
@@ -33,8 +38,10 @@ export class Partitioner {
   readonly count: number;
   readonly slotsPerPartition: number;
   readonly #shift: number;
+  readonly #placements: Catalogue["placements"];
 
-  constructor(count: number) {
+  constructor(count: number, { placements }: Catalogue = Catalogue.EMPTY) {
+    this.#placements = placements;
     const problem = checkPartitionCount(count);
     assert(problem === undefined, problem ?? "");
     this.count = count;
@@ -43,7 +50,26 @@ export class Partitioner {
   }
 
   of(key: Key): number {
-    return slotOf(key) >>> this.#shift;
+    return this.unshardedPartitionOf(key) ?? slotOf(key) >>> this.#shift;
+  }
+
+  /** Returns undefined if the bucket of the key is sharded. It also accepts a keyspace. */
+  unshardedPartitionOf(key: string): number | undefined {
+    const mayBeDatabase = key.charCodeAt(0) === LETTER_D && key.charCodeAt(1) === LETTER_B;
+    if (!mayBeDatabase && this.#placements.size === 0) return undefined;
+    const bucket = bucketOf(key);
+    const database = mayBeDatabase ? databaseOf(bucket) : undefined;
+    if (database !== undefined) return (database * this.count) / DATABASES;
+    return this.#placements.get(bucket)?.partition;
+  }
+
+  /** Whether one program can use both keys: they share a slot, or an unsharded bucket. */
+  areTogether(one: Key, other: Key): boolean {
+    const partition = this.unshardedPartitionOf(one);
+    if (partition !== this.unshardedPartitionOf(other)) return false;
+    return partition === undefined
+      ? slotOf(one) === slotOf(other)
+      : bucketOf(one) === bucketOf(other);
   }
 
   firstSlotOf(partition: number): number {

@@ -60,7 +60,8 @@ import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { MutationPlan } from "./mutation-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
-import { type SlotQueues, RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
+import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
+import { ProgramQueues } from "./program-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { CoordinatorFastPath, Slot } from "./fast-path.ts";
@@ -68,7 +69,7 @@ import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { resolveReplicaSet } from "./replica-set.ts";
+import { resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
 import { checkKeyKind } from "./key-rules.ts";
 import { RangeOperation } from "./range.ts";
 import { SessionGetOperation } from "./session-get.ts";
@@ -122,7 +123,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
   readonly openKeys: OpenKeys = new OpenKeys();
-  readonly #transactions: SlotQueues = new Map();
+  readonly #programs: ProgramQueues = new ProgramQueues();
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -485,7 +486,10 @@ export class Coordinator implements CoordinatorEnv {
   restart(now: Instant, id: number, changes?: RequestChanges): void {
     const before = this.#operation(now, id)!;
     const { request, rowId } = before.admitted;
-    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this);
+    const replicaSet =
+      this.layout().partitioner.of(rowId.key) === rowId.partition
+        ? resolveReplicaSet(this.layout(), rowId.partition, request, this)
+        : failed("NOT_OWNER", "the bucket's setting sharded has changed; repeat the request");
     before.retire(now);
     if ("kind" in replicaSet) {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
@@ -577,7 +581,7 @@ export class Coordinator implements CoordinatorEnv {
 
   #planFor(admitted: AdmittedRequest): Plan {
     const { operation } = admitted.request;
-    if (operation === "transaction") return new ProgramPlan(this.#transactions, admitted);
+    if (operation === "transaction") return new ProgramPlan(this.#programs);
     const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
     return isMutation ? new MutationPlan(admitted) : new ValuePlan(this, admitted);
   }
@@ -598,7 +602,10 @@ export class Coordinator implements CoordinatorEnv {
     const needsIndex =
       admitted.needsIndex ??
       (replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId));
-    if (needsIndex || needsPreferredCoordinator(request)) return !this.#isFirstResponsive(admitted);
+    const isOrdered =
+      needsPreferredCoordinator(request) ||
+      needsBucketCoordinator(this.layout(), request, admitted);
+    if (needsIndex || isOrdered) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return coordinatorsOf(admitted).some((replica) => {
       return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);

@@ -38,7 +38,7 @@ import { bitCount } from "./quorum.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
 import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
-import { type ReplicaSet, resolveReplicaSet } from "./replica-set.ts";
+import { type ReplicaSet, resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
 import { valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 
@@ -58,6 +58,8 @@ interface Route extends Omit<ReplicaSet, "writeReplicas"> {
   readonly partition: number;
   /** The position of this node among the replicas. */
   readonly self: number;
+  /** Whether this node is the first of the replicas that may coordinate. */
+  readonly isPreferred: boolean;
 }
 
 /** By partition. Null if this node is no replica, or a slot cannot count the quorums. */
@@ -272,7 +274,10 @@ export class CoordinatorFastPath {
     if (!isPlain(request)) return false;
     const route = this.#routeOf(layout, rowId.partition, request);
     if (route === null || env.isRefilling(route.partition)) return false;
-    if (env.registers.hasValue(route.partition, key)) return false;
+    if (env.registers.hasValue(route.partition, key) || layout.catalogue.isClosed(key)) {
+      return false;
+    }
+    if (!route.isPreferred && needsBucketCoordinator(layout, request, route)) return false;
     const { config } = env;
     const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;
     const isWrite = operation === "put";
@@ -498,6 +503,7 @@ export class CoordinatorFastPath {
     return {
       partition,
       self,
+      isPreferred: ((regions?.coordinators ?? -1) & ((1 << self) - 1)) === 0,
       replicas,
       quorumSets,
       regions,

@@ -29,6 +29,7 @@ import {
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 import { DAMAGED } from "../../storage/engine.ts";
+import { needsBucketCoordinator } from "./replica-set.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
@@ -180,7 +181,7 @@ export class ForwardOperation extends CoordinatorOperation {
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {
     const { request, needsIndex = false } = this.admitted;
     if (code !== "OVERLOADED" || needed === 0) return false;
-    return needsIndex || needsSingleCoordinator(request) || isCollectionQuery(request);
+    return needsIndex || this.#needsSingleCoordinator || isCollectionQuery(request);
   }
 
   /**
@@ -193,7 +194,7 @@ export class ForwardOperation extends CoordinatorOperation {
       request,
       needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
     } = admitted;
-    if (!needsIndex && !needsSingleCoordinator(request)) return fallbackDelayMs;
+    if (!needsIndex && !this.#needsSingleCoordinator) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
   }
 
@@ -231,6 +232,14 @@ export class ForwardOperation extends CoordinatorOperation {
   /** Whether this node is a replica, and the partition has not moved since the request arrived. */
   #isLocalReplica(): boolean {
     return !this.#hasMoved && this.admitted.replicas.includes(this.env.self);
+  }
+
+  get #needsSingleCoordinator(): boolean {
+    const { env, admitted } = this;
+    const { request } = admitted;
+    return (
+      needsSingleCoordinator(request) || needsBucketCoordinator(env.layout(), request, admitted)
+    );
   }
 
   get #hasMoved(): boolean {
@@ -316,7 +325,8 @@ export class ForwardOperation extends CoordinatorOperation {
   #nextReplica(): number {
     const { liveness } = this.env;
     const { request, needsIndex = false } = this.admitted;
-    if (needsIndex || needsPreferredCoordinator(request) || isCollectionQuery(request)) {
+    const isOrdered = needsPreferredCoordinator(request) || this.#needsSingleCoordinator;
+    if (needsIndex || isOrdered || isCollectionQuery(request)) {
       return this.#firstInOrder();
     }
     const { coordinators = -1, remote = [] } = this.admitted.regions ?? {};

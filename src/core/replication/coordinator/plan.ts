@@ -3,7 +3,7 @@
  *
  *     value-plan.ts      puts, deletes with a context and atomic batches: they replace versions
  *     mutation-plan.ts   mutations, and other deletes: steps on the view of one key
- *     program-plan.ts    transactions: a program on the views of the keys of one slot
+ *     program-plan.ts    transactions: a program on the views of the keys that it uses
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";

@@ -148,7 +148,7 @@ export class PreparedKeys {
     }
     const isProgram = this.#admitted.request.operation === "transaction";
     const cause = isProgram
-      ? "is busy with other transactions of the slot"
+      ? "is busy with other transactions of these keys"
       : COLLECTION_BUSY_DETAIL;
     // `needed` keeps a forwarder from trying a second coordinator.
     return failed("OVERLOADED", `node ${this.#env.self} ${cause}; nothing was written, so retry`, {

@@ -1,6 +1,7 @@
 /**
- * The plan of a transaction: a program that reads and writes the keys of one slot, in isolation and
- * with one atomic write. It runs on the slot's preferred coordinator, one at a time for each slot.
+ * The plan of a transaction: a program that reads and writes the keys of one slot or of one
+ * unsharded bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
+ * after the earlier programs that use one of its keys (`program-queues.ts`).
  *
  *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
  *                   ▲           └─ a used key has changed ─┐
@@ -17,7 +18,6 @@ import { recordBytes } from "../../model/causality/record-codec.ts";
 import { routeChanges } from "../../model/crdt/row-router.ts";
 import { checkType } from "../../model/crdt/run-query.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
-import { slotOf } from "../../model/ring/slot.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import { isReadOnly, type ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
@@ -29,6 +29,7 @@ import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts"
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
 import type { PlannedWrite, Commit, Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
+import type { ProgramQueues, QueuedProgram } from "./program-queues.ts";
 import { bitCount } from "./quorum.ts";
 import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
 
@@ -37,9 +38,6 @@ const ROWS_MAX = 8_192;
 
 /** The failure of every step after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
-
-/** The transactions that this node coordinates, by slot. The first one of each slot is active. */
-export type SlotQueues = Map<number, { readonly plans: ProgramPlan[]; isAdvancing: boolean }>;
 
 interface UsedKey extends DraftKey {
   /** The version of the key when the view was opened. */
@@ -55,26 +53,27 @@ class Run {
   readonly opened: Map<Key, UsedKey> = new Map();
   /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
   blockedKey: Key | undefined = undefined;
+  /** Whether the run has stopped because an earlier program uses one of its keys. */
+  isInterrupted = false;
   /** Why the run cannot commit. */
   failure: Failed | undefined = undefined;
   end: ProgramEnd | Failed | undefined = undefined;
 }
 
 export class ProgramPlan implements Plan {
-  readonly #queues: SlotQueues;
-  readonly #slot: number;
-  /** Set while the transaction is in the queue of its slot. */
+  readonly #queues: ProgramQueues;
+  /** These two are set from the first call of `run` until the program commits or ends. */
   #write: PlannedWrite | undefined = undefined;
+  #queued: QueuedProgram | undefined = undefined;
   #run: Run | undefined = undefined;
 
-  constructor(queues: SlotQueues, { rowId }: AdmittedRequest) {
+  constructor(queues: ProgramQueues) {
     this.#queues = queues;
-    this.#slot = slotOf(rowId.key);
   }
 
   reads(): Reads {
     const run = this.#run;
-    if (run?.end === undefined) return NO_READS;
+    if (run?.end === undefined || run.isInterrupted) return NO_READS;
     const { opened, blockedKey } = run;
     if (blockedKey !== undefined) {
       return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
@@ -89,11 +88,12 @@ export class ProgramPlan implements Plan {
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     if (this.#write === undefined) {
       this.#write = write;
-      const queue = this.#queues.get(this.#slot) ?? { plans: [], isAdvancing: false };
-      this.#queues.set(this.#slot, queue);
-      if (queue.plans.push(this) > 1) return undefined;
+      this.#queued = this.#queues.arrive((at) => write.proceed(at));
+      this.#queues.join(this.#queued, write.admitted.rowId.key);
     }
     if (now >= write.keys.deadlineAt) return write.keys.timeoutFailure();
+    this.#queued!.isWaiting = this.#queued!.blockers > 0;
+    if (this.#queued!.isWaiting) return undefined;
     const run = this.#run;
     if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
       return this.#finish(run, run.end);
@@ -129,7 +129,7 @@ export class ProgramPlan implements Plan {
     this.#write!.proceed(now);
   }
 
-  /** The next transaction of the slot starts before this one is acknowledged. */
+  /** The next transaction of its keys starts before this one is acknowledged. */
   onCommitted(now: Instant): void {
     this.end(now);
   }
@@ -138,23 +138,12 @@ export class ProgramPlan implements Plan {
     if (this.#write === undefined) return;
     this.#write = undefined;
     this.#run = undefined;
-    const queue = this.#queues.get(this.#slot)!;
-    const { plans } = queue;
-    const at = plans.indexOf(this);
-    plans.splice(at, 1);
-    if (at > 0 || queue.isAdvancing) return;
-    // Transactions that have timed out end at once, so recursion would overflow the stack.
-    queue.isAdvancing = true;
-    for (let started: ProgramPlan | undefined; plans.length > 0 && plans[0] !== started;) {
-      started = plans[0]!;
-      started.#write!.proceed(now);
-    }
-    queue.isAdvancing = false;
-    if (plans.length === 0) this.#queues.delete(this.#slot);
+    this.#queues.leave(now, this.#queued!);
   }
 
-  /** Whether a key has changed or expired since the run opened it. */
-  #isOutdated({ opened, draft }: Run): boolean {
+  /** Whether the run is incomplete, or a key has changed or expired since the run opened it. */
+  #isOutdated({ opened, draft, isInterrupted }: Run): boolean {
+    if (isInterrupted) return true;
     const { keys } = this.#write!;
     for (const used of opened.values()) {
       if (used.version !== keys.versionOf(used.key) || draft!.isExpiring(used)) return true;
@@ -165,8 +154,14 @@ export class ProgramPlan implements Plan {
   #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
     const { env, admitted, keys } = this.#write!;
     const { partition } = admitted.rowId;
-    if (kindOf(key) !== "plain" || slotOf(key) !== this.#slot) {
-      return failed("INVALID_REQUEST", "a transaction can use only plain keys of one slot");
+    if (kindOf(key) !== "plain" || !env.layout().partitioner.areTogether(admitted.rowId.key, key)) {
+      const detail = "a transaction can use only plain keys of one slot or one unsharded bucket";
+      return failed("INVALID_REQUEST", detail);
+    }
+    this.#queues.join(this.#queued!, key);
+    if (this.#queued!.blockers > 0) {
+      run.isInterrupted = true;
+      return RUN_AGAIN;
     }
     const hasCasValue = env.registers.hasValue(partition, key);
     const isCas = env.layout().catalogue.of(key)?.mode === "cas";

@@ -9,6 +9,7 @@
  *     w = local-quorum                   2 of a b c
  *     w = each-quorum                    2 of a b c, and 2 of x y z
  */
+import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
 import { failed } from "../../protocol/outcomes.ts";
@@ -20,7 +21,7 @@ import { isLocalLevel, type NamedLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest, RegionRoute } from "./operation.ts";
-import { levelCount, type QuorumSet } from "./quorum.ts";
+import { levelCount, type QuorumSet, bitCount } from "./quorum.ts";
 
 export type ReplicaSet = Pick<
   AdmittedRequest,
@@ -45,7 +46,7 @@ type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 
-/** Fails if the request requires more replicas than the key has. */
+/** Fails if the request requires more replicas than the key has, or writes to a closed bucket. */
 export function resolveReplicaSet(
   layout: Layout,
   partition: number,
@@ -54,6 +55,9 @@ export function resolveReplicaSet(
 ): ReplicaSet | Failed {
   const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
+  if (layout.catalogue.isClosed(request.key) && !isReadOnly(request.operation)) {
+    return closedBucket(request.key);
+  }
   const hasRegions = layout.regions.length > 1;
   if (hasRegions && levelsOf(request, config).some(isRegional)) {
     return resolveRegional(layout, partition, request, resolver);
@@ -92,6 +96,32 @@ function levelsOf(
   const read = r === "default" ? config.r : r;
   if (isReadOnly(operation)) return [read, read];
   return [read, w === "default" ? config.w : w];
+}
+
+/**
+ * Whether a request for an unsharded bucket must run on its coordinator, to be isolated from the
+ * transactions there. The coordinator stores a write before it sends it, so whatever another
+ * replica reads is on two nodes. A read can run on any replica if every read quorum includes one
+ * of any two nodes. A read of a single replica promises no isolation.
+ */
+export function needsBucketCoordinator(
+  layout: Layout,
+  { key, operation }: ClientRequest,
+  { replicas, regions, readNeeded }: Pick<ReplicaSet, "replicas" | "regions" | "readNeeded">,
+): boolean {
+  if (isReadOnly(operation)) {
+    const sets = regions?.readSets;
+    const candidates = sets?.length === 1 ? bitCount(sets[0]!.mask) : replicas.length;
+    if (readNeeded === 1 || readNeeded + 2 > candidates) return false;
+  }
+  return layout.partitioner.unshardedPartitionOf(key) !== undefined;
+}
+
+function closedBucket(key: Key): Failed {
+  const detail =
+    `bucket ${bucketOf(key)} refuses writes while its setting sharded changes; if this persists, ` +
+    "the change was interrupted, so set sharded again";
+  return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
 }
 
 function isRegional(level: Level): boolean {

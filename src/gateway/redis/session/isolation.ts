@@ -69,7 +69,9 @@ export function shareSlot(keys: readonly Key[]): boolean {
 export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boolean {
   if (keys.length === 0) return false;
   const isCas = modeIn(session, session.bucket) === "cas";
-  return isCas ? keys.every((key) => key === keys[0]) : shareSlot(keys);
+  const { partitioner } = session.server.host.layout();
+  if (isCas) return keys.every((key) => key === keys[0]);
+  return shareSlot(keys) && keys.every((key) => partitioner.areTogether(keys[0]!, key));
 }
 
 /**

@@ -1,0 +1,96 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { balancedPlacement } from "./balanced-placement.ts";
+import { startChange, withBucketSettings } from "./change-steps.ts";
+import { chunkKeyOf, keyOf } from "./key.ts";
+import type { Layout } from "./layout.ts";
+import { nodeId } from "./node-id.ts";
+import { planLayout } from "./placement.ts";
+import { tupleKeyOf } from "./tuple.ts";
+import { checkSwitch, declaredUnsharded, withBucketClosed } from "./unsharded.ts";
+
+const UNSHARDED = { sharded: false };
+
+function valid(planned: Layout | { readonly problem: string }): Layout {
+  assert.ok(!("problem" in planned), "problem" in planned ? planned.problem : "");
+  return planned;
+}
+
+function plan(count: number, previous?: Layout): Layout {
+  const nodes = Array.from({ length: count }, (_, at) => {
+    return { id: nodeId(`n${at}`), address: "", weight: 100, zone: "" };
+  });
+  const spec = { epoch: 1, clusterId: "c", replicas: 3, partitionCount: 256, nodes, previous };
+  return valid(planLayout(balancedPlacement, spec));
+}
+
+function declare(layout: Layout, count: number): Layout {
+  for (let at = 0; at < count; at++) {
+    layout = valid(withBucketSettings(layout, `b${at}`, UNSHARDED));
+  }
+  return layout;
+}
+
+/** Returns the difference between the nodes with the most and the fewest unsharded buckets. */
+function spreadOf(layout: Layout, declared: Layout, owners: number): number {
+  const all = declaredUnsharded(declared).flatMap(({ partition }) => {
+    return layout.owners(partition).slice(0, owners);
+  });
+  const counts = layout.nodes.map(({ id }) => all.filter((owner) => owner === id).length);
+  return Math.max(...counts) - Math.min(...counts);
+}
+
+test("unsharded: keys of every kind have one partition, and other buckets are unaffected", () => {
+  const before = plan(5);
+  const { partitioner } = declare(before, 1);
+  for (const bucket of ["b0", "db0", "db15", "b1", "db16", "db01"]) {
+    const keys = Array.from({ length: 50 }, (_, at) => keyOf(bucket, `k${at}`));
+    keys.push(tupleKeyOf(bucket, ["ada", 1]), chunkKeyOf(keys[0]!, "c"));
+    const partitions = keys.map((key) => partitioner.of(key));
+    if (["b0", "db0", "db15"].includes(bucket)) assert.equal(new Set(partitions).size, 1);
+    else {
+      assert.deepEqual(
+        partitions,
+        keys.map((key) => before.partitioner.of(key)),
+      );
+    }
+  }
+  assert.ok("problem" in withBucketSettings(before, "db0", { sharded: true }));
+});
+
+test("unsharded: a switch needs the word of every member about the current closing", () => {
+  const open = plan(3);
+  const members = open.nodes.map(({ id }) => id);
+  const closed = valid(withBucketClosed(open, "b", false));
+  const proof = { closedAt: closed.epoch, members };
+  assert.equal(checkSwitch(closed, "b", UNSHARDED, proof), undefined);
+  const reopened = valid(withBucketSettings(closed, "b", { sharded: null }));
+  assert.ok(reopened.catalogue.isEmpty);
+  for (const problem of [
+    checkSwitch(open, "b", UNSHARDED, undefined),
+    checkSwitch(closed, "b", UNSHARDED, { ...proof, members: members.slice(1) }),
+    checkSwitch(reopened, "b", UNSHARDED, proof),
+    checkSwitch(valid(withBucketClosed(reopened, "b", false)), "b", UNSHARDED, proof),
+  ]) {
+    assert.match(problem ?? "", /not every member/);
+  }
+  const switched = valid(withBucketSettings(closed, "b", UNSHARDED));
+  assert.ok(!switched.catalogue.isClosed(keyOf("b", "k")));
+  for (const { epochs, epoch } of [closed, switched]) assert.ok(epochs.every((at) => at === epoch));
+  assert.ok("problem" in withBucketClosed(startChange(open, plan(4, open)), "b", false));
+});
+
+test("unsharded: buckets are spread when they are declared, and when nodes join or leave", () => {
+  for (const [from, to] of [
+    [3, 6],
+    [4, 5],
+    [8, 12],
+    [6, 3],
+  ] as const) {
+    const declared = declare(plan(from), 24);
+    assert.ok(spreadOf(declared, declared, 1) <= 1 && spreadOf(declared, declared, 3) <= 2);
+    const next = plan(to, declared);
+    assert.ok(spreadOf(next, declared, 1) <= 2, `the coordinators of ${to} nodes`);
+    assert.ok(spreadOf(next, declared, 3) <= 2, `the replicas of ${to} nodes`);
+  }
+});
