@@ -68,7 +68,7 @@ function describeAction(request: Pick<ClientRequest, "operation" | "key" | "valu
   if (operation === "put") return `writes ${key}: ${formatValue(value)}`;
   if (operation === "delete") return `deletes ${key}`;
   if (operation === "batch") {
-    return `atomically ${decodeBatch(value)!.map(describeAction).join(" and ")}`;
+    return `atomically ${decodeBatch(value)!.items.map(describeAction).join(" and ")}`;
   }
   if (operation !== "mutate") return `reads ${key}`;
   const { dataType, steps } = decodeMutation(value)!;

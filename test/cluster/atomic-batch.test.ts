@@ -25,7 +25,7 @@ function remove(key: Key, context: Uint8Array = EMPTY_BYTES): AtomicItem {
 }
 
 function batch(items: readonly AtomicItem[], options: Partial<ClientRequest> = {}): ClientRequest {
-  const [key, value] = [items[0]!.key, encodeBatch(items)];
+  const [key, value] = [items[0]!.key, encodeBatch({ checks: [], items })];
   return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
 }
 
@@ -226,12 +226,12 @@ test("atomic batch: one invalid item rejects the whole batch", () => {
   const first = put(ONE, "x");
   for (const [code, request] of [
     ["INVALID_REQUEST", batch([first, put(ONE, "again")])],
-    ["INVALID_REQUEST", batch([first, put(tupleKeyOf("orders", ["bob", 1]), "y")])],
+    ["CROSS_PARTITION", batch([first, put(tupleKeyOf("orders", ["bob", 1]), "y")])],
     ["INVALID_REQUEST", batch([first, put(tupleKeyOf("other", ["ada", 1]), "y")])],
-    ["INVALID_REQUEST", batch([first, put(keyOf("orders", "ada"), "y")])],
-    // Access is checked against the key of the request.
+    ["CROSS_PARTITION", batch([first, put(keyOf("orders", "bob"), "y")])],
+    // The request is routed by its own key.
     ["INVALID_REQUEST", batch(BOTH, { key: tupleKeyOf("orders", ["bob", 1]) })],
-    ["INVALID_REQUEST", batch(Array.from({ length: 101 }, (_, part) => put(keyAt(part), "")))],
+    ["INVALID_REQUEST", batch(Array.from({ length: 1_001 }, (_, part) => put(keyAt(part), "")))],
     ["INVALID_REQUEST", batch(BOTH, { mode: "cas" })],
     ["CONTEXT_INVALID", batch([first, remove(keyAt(3), context)])],
     ["TOO_MANY_SIBLINGS", batch(BOTH, { mode: "siblings" })],

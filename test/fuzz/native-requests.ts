@@ -28,7 +28,12 @@ import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { STRATEGIES } from "#src/core/model/ring/strategies.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
-import { decodeBatch, encodeBatch } from "#src/core/protocol/atomic-batch.ts";
+import {
+  type AtomicItem,
+  type BatchCheck,
+  decodeBatch,
+  encodeBatch,
+} from "#src/core/protocol/atomic-batch.ts";
 import { encodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
@@ -186,16 +191,31 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
     const [from, to] = [values.text(""), values.text(RANGE_END)];
     return encodeRangeQuery({ from, to, reverse: values.flag(), limit: values.unsigned(2) });
   },
-  batch: (values, key) =>
-    encodeBatch(
-      values.list((index) => ({
-        operation: values.pick(["put", "delete"]),
-        key: index === 0 && !values.isWrong() ? key : values.pick(ODD_KEYS),
+  batch: (values, key) => {
+    const keyAt = (index: number): Key => {
+      if (index === 0 && !values.isWrong()) return key;
+      return values.pick(values.oneIn(4) ? ODD_KEYS : TUPLE_KEYS);
+    };
+    const items = values.list((index): AtomicItem => {
+      const operation = values.pick(["put", "delete", "mutate"] as const);
+      const isLarge = index > 0 && values.isLarge;
+      return {
+        operation,
+        key: keyAt(index),
         context: values.isWrong() ? valueFor(values) : EMPTY_BYTES,
-        ttlMs: values.unsigned(0),
-        value: valueFor(values),
-      })),
-    ),
+        ttlMs: operation === "put" ? values.unsigned(0) : values.bounded(0),
+        value: isLarge ? EMPTY_BYTES : PAYLOADS[operation](values, key),
+      };
+    });
+    const check = (index: number): BatchCheck => ({
+      key: keyAt(index),
+      bounds: values.flag() ? { from: values.text(""), to: values.text(RANGE_END) } : undefined,
+      version: { high: 0, low: values.flag() ? 0 : 1 },
+    });
+    const checks = values.flag() ? values.list(check) : [];
+    const preview = values.oneIn(4) ? { key, query: PAYLOADS.query(values, key) } : undefined;
+    return encodeBatch({ checks, items, preview });
+  },
 };
 const OPERATIONS = [
   ...Object.keys(PAYLOADS),

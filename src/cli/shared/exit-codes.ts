@@ -59,6 +59,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "WRONG_TYPE":
     case "NOT_A_NUMBER":
     case "MODE_MISMATCH":
+    case "CROSS_PARTITION":
     case "FORBIDDEN":
       return EXIT.usage;
     case "OUTCOME_UNKNOWN":

@@ -4,7 +4,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   type AtomicItem,
-  checkBatchKeys,
+  BATCH_ITEMS_MAX,
   decodeBatchResults,
   encodeBatch,
 } from "../../core/protocol/atomic-batch.ts";
@@ -38,10 +38,11 @@ export function encodeAtomicBatch<V>(
     if (item.type === "delete") return { ...common, ttlMs: 0, value: EMPTY_BYTES };
     return { ...common, ttlMs: item.ttlMs ?? 0, value: encodeWith(codec, item.value, key) };
   });
-  const problem = checkBatchKeys(encoded.map(({ key }) => key));
-  if (problem === undefined) return { key: encoded[0]!.key, value: encodeBatch(encoded) };
-  const hint = 'Use keys like ["ada",1] and ["ada",2], or a batch that is not atomic';
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  if (encoded.length === 0 || encoded.length > BATCH_ITEMS_MAX) {
+    const problem = `an atomic batch must have 1 to ${BATCH_ITEMS_MAX} items, got ${items.length}`;
+    throw new GrammeError("INVALID_ARGUMENT", problem);
+  }
+  return { key: encoded[0]!.key, value: encodeBatch({ checks: [], items: encoded }) };
 }
 
 export function readAtomicResults(

@@ -144,6 +144,9 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   OUT_OF_MEMORY: "Delete keys, raise --max-memory, or add nodes",
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
+  CROSS_PARTITION:
+    'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], or plain keys ' +
+    "with the same hash tag, such as {ada}:cart and {ada}:total",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
   FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
   ABORTED: "A write that was already sent may still be stored, so read the key to check",

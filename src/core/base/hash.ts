@@ -59,6 +59,13 @@ export function hash64(
   return { high: finish(high, tail, length), low: finish(low, tail, length) };
 }
 
+/** Returns `hash32` of 32-bit words, as if they were stored in little-endian order. */
+export function hash32OfWords(words: readonly number[], seed: number): number {
+  let hash = seed | 0;
+  for (const word of words) hash = absorb(hash, word);
+  return finish(hash, 0, 4 * words.length);
+}
+
 function wordAt(bytes: Uint8Array, at: number): number {
   return bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
 }

@@ -1,19 +1,50 @@
 /**
- * The request and the response of an atomic batch. The request's key is that of its first item.
+ * The request and the response of an atomic batch: checks, and writes that take effect together if
+ * all checks hold. Transactions, `update` and conditional writes are sent as such batches.
  *
- *     request value    per item: isPut u8 · key · context blob, and for a put ttlMs · value blob
- *     response result  per item: existed u8 · context blob
+ *     request value   count × check │ count × item │ optional preview
+ *       check           isRange u8 · key · version u64, and for a range from · to
+ *       item            operation u8 · key · context blob · ttlMs · value blob
+ *       preview         key · query blob
+ *     result          per item: existed u8 · context blob · hasVersion u8 · version u64 if set
+ *       of a preview    version u64 · answer (`model/crdt/answer.ts`)
+ *     conflict        per failed check: index · version u64 · value count + 1, or 0 · value blobs
+ *
+ * The request's key is the first one of `batchKeysOf`. A conflict is the context of a CONFLICT.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
-import { type Key, kindOf, sortKeyStart } from "../model/ring/key.ts";
+import { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { type Answer, readAnswer, writeAnswer } from "../model/crdt/answer.ts";
+import { type KeyVersion, readVersion, writeVersion } from "../model/crdt/key-version.ts";
+import type { Key, KeyBounds } from "../model/ring/key.ts";
 import { readBytes } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
 
-/** The encoded items are also limited by `valueBytesMax`. */
-export const BATCH_ITEMS_MAX = 100;
+/** The limit on the items of a batch, and separately on its checks. */
+export const BATCH_ITEMS_MAX = 1_000;
 
+/** The index is the wire code. */
+const OPERATIONS = ["put", "delete", "mutate"] as const;
+
+export interface AtomicBatch {
+  readonly checks: readonly BatchCheck[];
+  /** They run in order. Only mutations may share a key. */
+  readonly items: readonly AtomicItem[];
+  /** If set, nothing is written. The result answers this query as if the items had been. */
+  readonly preview?: { readonly key: Key; readonly query: Uint8Array } | undefined;
+}
+
+/** Requires a key, or a range of tuple keys, to have a version. */
+export interface BatchCheck {
+  /** The key, or the prefix of the range. */
+  readonly key: Key;
+  /** The bounds of a range, as suffixes of `key`. */
+  readonly bounds?: KeyBounds | undefined;
+  readonly version: KeyVersion;
+}
+
+/** The fields have the same meaning as in a request with this operation. */
 export interface AtomicItem {
-  readonly operation: "put" | "delete";
+  readonly operation: (typeof OPERATIONS)[number];
   readonly key: Key;
   /** A sealed causal context, or an empty array for none. */
   readonly context: Uint8Array;
@@ -27,62 +58,92 @@ export interface AtomicItemResult {
   readonly existed: boolean;
   /** The sealed context, as a put or delete of the key returns it. */
   readonly context: Uint8Array;
+  /** The version that the batch has written. Undefined if the key is a collection. */
+  readonly version: KeyVersion | undefined;
 }
 
-/** Returns why these keys cannot be written atomically, or undefined. */
-export function checkBatchKeys(keys: readonly Key[]): string | undefined {
-  const [first] = keys;
-  if (first === undefined || keys.length > BATCH_ITEMS_MAX) {
-    return `an atomic batch must have 1 to ${BATCH_ITEMS_MAX} items, got ${keys.length}`;
-  }
-  // The sort key starts with the type of the first part.
-  const firstPart = first.slice(0, sortKeyStart(first) + 1);
-  const seen = new Set<Key>();
-  for (const [index, key] of keys.entries()) {
-    const item = `item ${index} of the atomic batch`;
-    if (kindOf(key) !== "tuple") return `${item} does not have a tuple key`;
-    if (!key.startsWith(firstPart)) return `${item} does not have the same first part as item 0`;
-    if (seen.has(key)) return `${item} has the same key as an earlier item`;
-    seen.add(key);
-  }
-  return undefined;
+export interface PreviewResult {
+  /** The version of the key without the items of the batch. */
+  readonly version: KeyVersion;
+  readonly answer: Answer;
 }
 
-export function encodeBatch(items: readonly AtomicItem[]): Uint8Array {
+export interface FailedCheck {
+  /** The position of the check in its batch. */
+  readonly index: number;
+  /** The version that the coordinator has found instead. */
+  readonly version: KeyVersion;
+  /** The siblings, newest first. Undefined for a range, a collection, or values that do not fit. */
+  readonly values: readonly Uint8Array[] | undefined;
+}
+
+/** Returns all keys and range prefixes that the batch names, with repetitions. */
+export function batchKeysOf({ checks, items, preview }: AtomicBatch): Key[] {
+  return [...items, ...(preview ? [preview] : []), ...checks].map(({ key }) => key);
+}
+
+/** Returns the items that take effect if the batch succeeds. */
+export function writtenItemsOf(batch: AtomicBatch | undefined): readonly AtomicItem[] {
+  return batch === undefined || batch.preview !== undefined ? [] : batch.items;
+}
+
+export function encodeBatch({ checks, items, preview }: AtomicBatch): Uint8Array {
   const writer = new ByteWriter();
+  writer.varint(checks.length);
+  for (const { key, bounds, version } of checks) {
+    writer.u8(bounds === undefined ? 0 : 1);
+    writeKey(writer, key);
+    writeVersion(writer, version);
+    if (bounds === undefined) continue;
+    writer.binary(bounds.from);
+    writer.binary(bounds.to);
+  }
+  writer.varint(items.length);
   for (const { operation, key, context, ttlMs, value } of items) {
-    writer.u8(operation === "put" ? 1 : 0);
+    writer.u8(OPERATIONS.indexOf(operation));
     writeKey(writer, key);
     writer.blob(context);
-    if (operation === "delete") continue;
     writer.varint(ttlMs);
     writer.blob(value);
+  }
+  if (preview !== undefined) {
+    writeKey(writer, preview.key);
+    writer.blob(preview.query);
   }
   return writer.finish();
 }
 
-/** Returns undefined if the bytes are malformed or have too many items. The fields are views. */
-export function decodeBatch(bytes: Uint8Array): readonly AtomicItem[] | undefined {
+/** Returns undefined if the bytes are malformed or exceed the limits. The fields are views. */
+export function decodeBatch(bytes: Uint8Array): AtomicBatch | undefined {
   const reader = new ByteReader(bytes);
-  const items: AtomicItem[] = [];
-  while (reader.remaining > 0 && !reader.failed && items.length < BATCH_ITEMS_MAX) {
-    const isPut = readFlag(reader);
-    items.push({
-      operation: isPut ? "put" : "delete",
+  const checks = readList(reader, (): BatchCheck => {
+    const [isRange, key, version] = [readFlag(reader), readKey(reader), readVersion(reader)];
+    if (!isRange) return { key, version };
+    return { key, version, bounds: { from: reader.binary(), to: reader.binary() } };
+  });
+  const items = readList(reader, (): AtomicItem => {
+    const operation = OPERATIONS[reader.u8()];
+    if (operation === undefined) reader.fail();
+    return {
+      operation: operation!,
       key: readKey(reader),
       context: readBytes(reader),
-      ttlMs: isPut ? reader.varint() : 0,
-      value: isPut ? readBytes(reader) : EMPTY_BYTES,
-    });
-  }
-  return reader.finished ? items : undefined;
+      ttlMs: reader.varint(),
+      value: readBytes(reader),
+    };
+  });
+  if (reader.finished) return { checks, items };
+  const preview = { key: readKey(reader), query: readBytes(reader) };
+  return reader.finished ? { checks, items, preview } : undefined;
 }
 
 export function encodeBatchResults(results: readonly AtomicItemResult[]): Uint8Array {
   const writer = new ByteWriter();
-  for (const { existed, context } of results) {
+  for (const { existed, context, version } of results) {
     writer.u8(existed ? 1 : 0);
     writer.blob(context);
+    writer.u8(version === undefined ? 0 : 1);
+    if (version !== undefined) writeVersion(writer, version);
   }
   return writer.finish();
 }
@@ -92,9 +153,56 @@ export function decodeBatchResults(bytes: Uint8Array): readonly AtomicItemResult
   const reader = new ByteReader(bytes);
   const results: AtomicItemResult[] = [];
   while (reader.remaining > 0 && !reader.failed) {
-    results.push({ existed: readFlag(reader), context: readBytes(reader) });
+    const [existed, context] = [readFlag(reader), readBytes(reader)];
+    results.push({ existed, context, version: readFlag(reader) ? readVersion(reader) : undefined });
   }
   return reader.finished ? results : undefined;
+}
+
+export function encodePreviewResult({ version, answer }: PreviewResult): Uint8Array {
+  const writer = new ByteWriter();
+  writeVersion(writer, version);
+  writeAnswer(writer, answer);
+  return writer.finish();
+}
+
+/** Returns undefined if the bytes are malformed. The values are views. */
+export function decodePreviewResult(bytes: Uint8Array): PreviewResult | undefined {
+  const reader = new ByteReader(bytes);
+  const result = { version: readVersion(reader), answer: readAnswer(reader) };
+  return reader.finished ? result : undefined;
+}
+
+export function encodeConflict(failedChecks: readonly FailedCheck[]): Uint8Array {
+  const writer = new ByteWriter();
+  for (const { index, version, values } of failedChecks) {
+    writer.varint(index);
+    writeVersion(writer, version);
+    writer.varint(values === undefined ? 0 : values.length + 1);
+    for (const value of values ?? []) writer.blob(value);
+  }
+  return writer.finish();
+}
+
+/** Returns undefined if the bytes are malformed. The values are views. */
+export function decodeConflict(bytes: Uint8Array): readonly FailedCheck[] | undefined {
+  const reader = new ByteReader(bytes);
+  const failedChecks: FailedCheck[] = [];
+  while (reader.remaining > 0 && !reader.failed) {
+    const [index, version, count] = [reader.varint(), readVersion(reader), reader.varint() - 1];
+    const values: Uint8Array[] = [];
+    while (values.length < count && !reader.failed) values.push(reader.blob());
+    failedChecks.push({ index, version, values: count < 0 ? undefined : values });
+  }
+  return reader.finished ? failedChecks : undefined;
+}
+
+function readList<Entry>(reader: ByteReader, readEntry: () => Entry): Entry[] {
+  const count = reader.varint();
+  if (count > BATCH_ITEMS_MAX) reader.fail();
+  const entries: Entry[] = [];
+  while (entries.length < count && !reader.failed) entries.push(readEntry());
+  return entries;
 }
 
 function readFlag(reader: ByteReader): boolean {

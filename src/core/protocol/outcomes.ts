@@ -102,6 +102,7 @@ export const FAILURE_CODES = [
   "OUT_OF_MEMORY",
   "MODE_MISMATCH",
   "BUCKET_FULL",
+  "CROSS_PARTITION",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];
@@ -124,7 +125,8 @@ export interface Failed {
   /** A human-readable explanation that names the field, limit or replica at fault. */
   readonly detail: string;
   /**
-   * The key's current context if a write with it can resolve the failure. Otherwise it is empty.
+   * The key's current context if a write with it can resolve the failure, or the failed checks of
+   * an atomic batch. Otherwise it is empty.
    */
   readonly context: Uint8Array;
 }

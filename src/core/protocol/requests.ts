@@ -11,7 +11,7 @@ import type { NamedLevel } from "../model/ring/level.ts";
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
  * query or mutation; see `model/crdt/`. `range` reads tuple keys in order; see `range.ts`.
- * `batch` writes several tuple keys atomically; see `atomic-batch.ts`. `transaction` runs a
+ * `batch` checks and writes several keys atomically; see `atomic-batch.ts`. `transaction` runs a
  * program on the keys of one slot; see `transaction.ts`.
  */
 export type OperationKind =

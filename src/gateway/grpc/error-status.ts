@@ -18,6 +18,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   INVALID_REQUEST: Code.InvalidArgument,
   INVALID_ARGUMENT: Code.InvalidArgument,
   CONTEXT_INVALID: Code.InvalidArgument,
+  CROSS_PARTITION: Code.InvalidArgument,
   VALUE_TOO_LARGE: Code.InvalidArgument,
   TOO_MANY_SIBLINGS: Code.FailedPrecondition,
   WRONG_TYPE: Code.FailedPrecondition,

@@ -177,7 +177,7 @@ test("http: an atomic batch succeeds or fails as a whole", async () => {
   );
   assert.deepEqual(await codeOf(await post(put, { ...other, tuple: ["bob"] })), [
     400,
-    "INVALID_ARGUMENT",
+    "CROSS_PARTITION",
   ]);
   assert.deepEqual(await codeOf(await post(put, { ...other, key: "ada" })), [400, "MALFORMED"]);
   assert.equal((await read()).status, 404);

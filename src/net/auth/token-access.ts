@@ -4,6 +4,7 @@
  */
 import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { prefixSubject } from "../../core/model/ring/tuple.ts";
+import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
@@ -34,12 +35,15 @@ export class TokenAccess {
     return this.#file.revalidate(this.#presented) === undefined ? this.#invalid() : undefined;
   }
 
-  /** Checks a request for one key, which counts toward the rate limit. */
-  checkRequest({ operation, key }: ClientRequest): Failed | undefined {
+  /** Checks all keys of a request, which counts once toward the rate limit. */
+  checkRequest(request: ClientRequest): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid();
-    for (const permission of requiredPermissions(operation)) {
-      if (allows(token.grants, permission, plainKeyOf(key))) continue;
+    for (const { operation, key } of accessesOf(request)) {
+      const permission = requiredPermissions(operation).find((each) => {
+        return !allows(token.grants, each, plainKeyOf(key));
+      });
+      if (permission === undefined) continue;
       return failed(
         "FORBIDDEN",
         `token ${token.name} does not have ${permission} permission for this key; use a token ` +
@@ -79,4 +83,12 @@ export class TokenAccess {
     const problem = "has expired or was revoked; create a new one with gramme tokens create";
     return failed("FORBIDDEN", `token ${this.#presented.name} ${problem}`);
   }
+}
+
+/** A check needs the permission of a get, because a conflict returns the key's value. */
+function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "operation" | "key">[] {
+  const batch = request.operation === "batch" ? decodeBatch(request.value) : undefined;
+  if (batch === undefined) return [request];
+  const reads = [...batch.checks, ...(batch.preview ? [batch.preview] : [])];
+  return [...batch.items, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];
 }

@@ -199,7 +199,7 @@ export class Clients {
     }
     entry.batch = batch;
     const { r, w, session } = entry;
-    const value = encodeBatch(items);
+    const value = encodeBatch({ checks: [], items });
     const request = clientRequest({
       operation: "batch",
       key,

@@ -131,9 +131,13 @@ export class CommandClient {
       case "range":
         return encodeRangeQuery({ ...command, from: "", to: RANGE_END });
       case "batch":
-        return encodeBatch(
-          command.commands.map((each) => ({ ...this.#requestOf(each), operation: each.kind })),
-        );
+        return encodeBatch({
+          checks: [],
+          items: command.commands.map((each) => ({
+            ...this.#requestOf(each),
+            operation: each.kind,
+          })),
+        });
       case "script": {
         const requests = command.commands.map((each) => this.#requestOf(each));
         return encodeScript(requests, command.commits);

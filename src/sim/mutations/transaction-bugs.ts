@@ -1,6 +1,6 @@
 /** Injected bugs in transactions. */
 import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
-import { ProgramPlan } from "../../core/replication/coordinator/program-plan.ts";
+import { Draft } from "../../core/replication/coordinator/draft.ts";
 import { withTransactions } from "../runner/transaction-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
@@ -21,9 +21,9 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       description: "the write of a script lacks its first key",
       checker: "S53",
       apply: () =>
-        patchMethod(ProgramPlan.prototype, "changesOf", (original) => {
-          return function (this: ProgramPlan, env, draft, written) {
-            return original.call(this, env, draft, written.slice(1));
+        patchMethod(Draft.prototype, "allChanges", (original) => {
+          return function (this: Draft, written) {
+            return original.call(this, written.slice(1));
           };
         }),
       provoke: withTransactions,

@@ -22,6 +22,10 @@ export function compareTimes(left: HybridTime, right: HybridTime): number {
   return left.ms !== right.ms ? left.ms - right.ms : left.tick - right.tick;
 }
 
+export function laterTime(left: HybridTime, right: HybridTime): HybridTime {
+  return compareTimes(left, right) >= 0 ? left : right;
+}
+
 /** Returns the earliest time that is after `seen` and not before the wall clock. */
 export function timeAfter(wallMs: number, seen: HybridTime): HybridTime {
   const wall = Math.min(Math.max(0, Math.floor(wallMs)), MS_MAX);

@@ -19,7 +19,7 @@ import {
   encodeCount,
   resetsForOtherActors,
 } from "../causality/counter.ts";
-import { type HybridTime, timeAfter } from "../causality/hybrid-time.ts";
+import { type HybridTime, laterTime, TIME_ZERO, timeAfter } from "../causality/hybrid-time.ts";
 import {
   type Dot,
   compareDots,
@@ -62,6 +62,8 @@ export type RowStep =
 export interface MutationAuthor extends Actor {
   readonly n: number;
   readonly wallMs: number;
+  /** The earliest timestamp of the new values. */
+  readonly time?: HybridTime;
 }
 
 /** The path of the `KEY_TTL` dot. No data type uses this prefix. */
@@ -225,10 +227,10 @@ class DeltaBuilder {
   }
 
   #nextTime(): HybridTime {
-    const { wallMs } = this.#author;
+    const { wallMs, time = TIME_ZERO } = this.#author;
     return (this.#time = this.#time
       ? timeAfter(wallMs, this.#time)
-      : nextTime(this.#record, wallMs));
+      : laterTime(time, nextTime(this.#record, wallMs)));
   }
 
   #coverMarkers(): undefined {

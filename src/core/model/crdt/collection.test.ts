@@ -359,3 +359,12 @@ test("collection: every change to a chunk changes the version of the whole key",
   assert.notEqual(version(), before);
   assert.equal(scoreOf(replica.index.value(partPath("sorted-set", "m1"))!), 919);
 });
+
+test("collection: the version changes when a chunk is lost, and returns with its repair", () => {
+  const { index, wallMs } = filled(1000);
+  const [before, chunk] = [index.version(wallMs), index.record(1)];
+  index.setRow(1, EMPTY_RECORD);
+  assert.notDeepEqual(index.version(wallMs), before);
+  index.setRow(1, chunk);
+  assert.deepEqual(index.version(wallMs), before);
+});

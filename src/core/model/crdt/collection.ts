@@ -31,6 +31,13 @@ import {
   type Sibling,
 } from "../causality/register.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, partPath, isPartPath } from "./data-type.ts";
+import {
+  ABSENT_VERSION,
+  addVersions,
+  type KeyVersion,
+  rowVersionOf,
+  versionOfDots,
+} from "./key-version.ts";
 import { isClaim } from "./list-positions.ts";
 import { PartOrder } from "./part-order.ts";
 import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
@@ -86,6 +93,7 @@ export class Collection {
   /** The number of visible parts of each type. */
   readonly #counts = { text: 0, hash: 0, set: 0, "sorted-set": 0, list: 0, stream: 0 };
   #chunkParts = 0;
+  #chunksVersion: KeyVersion = ABSENT_VERSION;
   #memoryBytes = 0;
 
   constructor(limits: RowLimits = ROW_LIMITS) {
@@ -130,7 +138,8 @@ export class Collection {
   setRow(id: number, record: CausalRecord, encoded?: Uint8Array): void {
     if (id !== HEADER_ROW) this.#scoreTree();
     const row = this.#row(id) ?? { id, parts: 0, bytes: 0, encoded: undefined, record: undefined };
-    const changed = changedParts(this.#recordOf(row), record);
+    const before = this.#recordOf(row);
+    const changed = changedParts(before, record);
     const partsBefore = row.parts;
     const others: [path: string, dots: readonly Dot[]][] = [];
     changed.forEach((dots, path) => {
@@ -145,6 +154,8 @@ export class Collection {
     for (const [path, dots] of others) this.#index(path, row, record, dots);
     if (id === HEADER_ROW) return;
     this.#chunkParts += row.parts - partsBefore;
+    const otherChunks = addVersions(this.#chunksVersion, versionOfDots(before), -1);
+    this.#chunksVersion = addVersions(otherChunks, versionOfDots(record));
     if (!record.isTombstone && this.hasRoom(row)) this.#open.set(rowKey(id), row);
     else this.#open.delete(rowKey(id));
   }
@@ -159,6 +170,14 @@ export class Collection {
     if (this.isExpired(wallMs)) return undefined;
     if (this.header.dots.some((dot) => dot.path === "" && !isExpired(dot, wallMs))) return "text";
     return DATA_TYPES.find((each) => this.#counts[each] > 0);
+  }
+
+  /** The version covers the chunks too, because repairs and damage change them one at a time. */
+  version(wallMs: number): KeyVersion {
+    const dataType = this.dataType(wallMs);
+    if (dataType === undefined) return ABSENT_VERSION;
+    const header = rowVersionOf(this.header, wallMs);
+    return dataType === "text" ? header : addVersions(header, this.#chunksVersion);
   }
 
   /** Returns the ids of the rows that have a part, ascending. */

@@ -12,14 +12,67 @@
  * digest changes.
  */
 import { ByteReader, ByteWriter, bytesEqual } from "../../base/bytes.ts";
+import { hash32OfWords } from "../../base/hash.ts";
 import { contextOf } from "../causality/context.ts";
 import { TIME_ZERO } from "../causality/hybrid-time.ts";
 import { digestOf, encodeRecord, type RecordDigest } from "../causality/record-codec.ts";
-import { CausalRecord, MARKER } from "../causality/record.ts";
+import { CausalRecord, compareResets, COUNT, MARKER } from "../causality/record.ts";
 import { distinctPayload, originOf, registerPayload, isDead } from "../causality/register.ts";
 import { liveRecord } from "./stored-parts.ts";
 
 const DIGEST_BYTES = 8;
+const SEEDS = { high: 0x4b657956, low: 0x65727369 };
+
+/**
+ * The sum of the hashes of a key's live dots, in two unsigned halves. It is the same on all
+ * replicas that have the same values, and tombstone GC does not change it. No dot is ever assigned
+ * twice, so a key that is deleted and created again has a new version. The version of a range is
+ * the sum of the versions of its keys.
+ */
+export interface KeyVersion {
+  readonly high: number;
+  readonly low: number;
+}
+
+/** The version of a key that does not exist, and of an empty range. */
+export const ABSENT_VERSION: KeyVersion = { high: 0, low: 0 };
+
+/** Returns the version of a key that has only this row. */
+export function rowVersionOf(record: CausalRecord, wallMs: number): KeyVersion {
+  return versionOfDots(liveRecord(record, wallMs));
+}
+
+/** Like `rowVersionOf`, without regard to expiry. */
+export function versionOfDots({ dots, resets }: CausalRecord): KeyVersion {
+  let [high, low] = [0, 0];
+  for (const dot of dots) {
+    const words = [dot.high, dot.low, dot.epoch, dot.epoch / 2 ** 32, dot.n, dot.n / 2 ** 32];
+    // A concurrent reset lowers a count without replacing its dot.
+    const reset = dot.kind === COUNT && resets.find((each) => compareResets(each, dot) === 0);
+    if (reset) words.push(reset.since, reset.n);
+    high = (high + hash32OfWords(words, SEEDS.high)) >>> 0;
+    low = (low + hash32OfWords(words, SEEDS.low)) >>> 0;
+  }
+  return { high, low };
+}
+
+/** With a `sign` of -1, it removes a version from a sum. */
+export function addVersions(sum: KeyVersion, added: KeyVersion, sign: 1 | -1 = 1): KeyVersion {
+  return { high: (sum.high + sign * added.high) >>> 0, low: (sum.low + sign * added.low) >>> 0 };
+}
+
+export function isSameVersion(one: KeyVersion, other: KeyVersion): boolean {
+  return one.high === other.high && one.low === other.low;
+}
+
+export function writeVersion(writer: ByteWriter, { high, low }: KeyVersion): void {
+  writer.u32(high);
+  writer.u32(low);
+}
+
+export function readVersion(reader: ByteReader): KeyVersion {
+  return { high: reader.u32(), low: reader.u32() };
+}
 
 /**
  * Returns the version of a key with this header, after `changeCount` changes that the header does

@@ -13,7 +13,7 @@ import { EXPIRY_MS_MAX, keyExpiryOf, type Sibling, siblingsOf } from "../causali
 import type { Part } from "./answer.ts";
 import type { Collection } from "./collection.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, hasMarker, partName } from "./data-type.ts";
-import { keyVersionOf } from "./key-version.ts";
+import { type KeyVersion, keyVersionOf } from "./key-version.ts";
 import { isClaimed } from "./list-positions.ts";
 import type { MutationStep } from "./mutation.ts";
 import { PartOrder } from "./part-order.ts";
@@ -85,6 +85,11 @@ export class KeyView {
    */
   get hasObsoleteData(): boolean {
     return this.#hasHiddenParts || (this.dataType === undefined && this.#hasStoredTtl);
+  }
+
+  /** The version of the key without the changes of this view. */
+  get storedVersion(): KeyVersion {
+    return this.stored.version(this.wallMs);
   }
 
   get version(): Uint8Array {

@@ -140,6 +140,11 @@ const PART_STEPS: ReadonlySet<MutationStep["kind"]> = new Set([
   "push",
 ] as const);
 
+/** Whether the step names or pushes one part, so that it counts toward `NAMED_PARTS_MAX`. */
+export function isPartStep({ kind }: MutationStep): boolean {
+  return PART_STEPS.has(kind);
+}
+
 export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   const writer = new ByteWriter();
   writeDataType(writer, dataType);
@@ -203,7 +208,7 @@ export function decodeMutation(
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);
     if (step === undefined || reader.failed) return undefined;
-    if (!PART_STEPS.has(step.kind) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
+    if (!isPartStep(step) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
     if (step.kind === "require-unchanged" && ++versionChecks > 1) return undefined;
     steps.push(step);
   }

@@ -41,6 +41,7 @@ import {
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
+import { BatchPlan } from "./batch-plan.ts";
 import { checkDeclaredMode, isHiddenByChange, withBucketDefaults } from "./bucket-defaults.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { CollectionRead } from "./collection-read.ts";
@@ -582,8 +583,9 @@ export class Coordinator implements CoordinatorEnv {
   #planFor(admitted: AdmittedRequest): Plan {
     const { operation } = admitted.request;
     if (operation === "transaction") return new ProgramPlan(this.#programs);
+    if (operation === "batch") return new BatchPlan(this, admitted);
     const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
-    return isMutation ? new MutationPlan(admitted) : new ValuePlan(this, admitted);
+    return isMutation ? new MutationPlan(admitted) : new ValuePlan(admitted);
   }
 
   /**

@@ -4,6 +4,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
+import { type HybridTime, TIME_ZERO } from "../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../model/causality/record-codec.ts";
 import { deleteDelta, type CausalRecord } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";
@@ -11,7 +12,7 @@ import { type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { KeyView } from "../../model/crdt/key-view.ts";
 import type { CrdtMutation } from "../../model/crdt/mutation.ts";
-import type { RowSteps } from "../../model/crdt/row-router.ts";
+import { routeChanges, type RowSteps } from "../../model/crdt/row-router.ts";
 import { runMutation, type MutationResult } from "../../model/crdt/run-mutation.ts";
 import { rowKeyOf } from "../../model/ring/collection-row.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -23,6 +24,8 @@ import { damagedRow, cannotStore, nextDotOf } from "./local-rows.ts";
 import type { PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
 
+/** Every replica merges the rows of a commit in one step. */
+export const COMMIT_ROWS_MAX = 8_192;
 const REMOVAL_ROWS_DEFAULT = 32;
 /** The steps of a removal, which also renews the marker and may drop the TTL. */
 const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
@@ -41,11 +44,14 @@ export interface DraftKey {
 }
 
 export class Draft {
+  /** The earliest timestamp of the values that the run writes. */
+  readonly time: HybridTime;
   readonly #write: PlannedWrite;
   /** No key expires during a run. */
   readonly #wallMs: number;
 
-  constructor(write: PlannedWrite, wallMs: number) {
+  constructor(write: PlannedWrite, wallMs: number, time: HybridTime = TIME_ZERO) {
+    this.time = time;
     this.#write = write;
     this.#wallMs = wallMs;
   }
@@ -109,6 +115,31 @@ export class Draft {
     return changes;
   }
 
+  /** Returns one change for each row that these views have changed, for a single commit. */
+  allChanges(written: readonly DraftKey[]): RowChange[] | Failed {
+    const { env } = this.#write;
+    const changes: RowChange[] = [];
+    let bytes = 0;
+    for (const opened of written) {
+      const { view, collection } = opened;
+      if (view.isCleared && view.stored.chunkCount > COMMIT_ROWS_MAX) return commitTooLarge(env);
+      const own = this.changes(opened, routeChanges(view));
+      if ("kind" in own) return own;
+      for (const { key, delta } of own) bytes += key.length + recordBytes(delta);
+      // The failed step of an earlier removal must reach every replica that stores this write.
+      for (const earlier of collection?.unconfirmed ?? []) {
+        const at = own.findIndex(({ key }) => key === earlier.key);
+        if (at < 0) own.push(earlier);
+        else own[at] = { ...own[at]!, delta: earlier.delta.join(own[at]!.delta) };
+      }
+      for (const change of own) changes.push(change);
+      if (changes.length > COMMIT_ROWS_MAX || bytes > env.config.recordBytesMax) {
+        return commitTooLarge(env);
+      }
+    }
+    return changes;
+  }
+
   #changeOf(opened: DraftKey, number: number, steps: readonly RowStep[]): RowChange | Failed {
     const { env } = this.#write;
     const key = rowKeyOf(opened.key, number);
@@ -122,7 +153,8 @@ export class Draft {
     const next = nextDotOf(env, key, row.stored, record.context);
     if ("kind" in next) return next;
     const { high, low, epoch, n } = next;
-    const delta = applySteps(record, steps, { high, low, epoch, n, wallMs: this.#wallMs });
+    const author = { high, low, epoch, n, wallMs: this.#wallMs, time: this.time };
+    const delta = applySteps(record, steps, author);
     if ("code" in delta) return failed(delta.code, delta.detail);
     // A removal is never rejected, because it is the only way to free space.
     const isRemoval = steps.every(({ kind }) => REMOVAL_STEPS.has(kind));
@@ -149,6 +181,14 @@ export class Draft {
 /** Returns the most rows that one write of a large removal changes. */
 export function removalRowsOf({ collections }: CoordinatorEnv): number {
   return collections.rowLimits.removalRows ?? REMOVAL_ROWS_DEFAULT;
+}
+
+export function commitTooLarge({ config }: CoordinatorEnv): Failed {
+  const detail =
+    `the transaction changes more than ${COMMIT_ROWS_MAX} rows or ${config.recordBytesMax} bytes ` +
+    "(request.recordBytesMax); nothing was written, so split it, and delete very large " +
+    "collections outside of it";
+  return failed("VALUE_TOO_LARGE", detail);
 }
 
 function checkRowSize(

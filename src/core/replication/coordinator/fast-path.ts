@@ -233,7 +233,7 @@ export class CoordinatorFastPath {
     const admitted = admittedOf(slot);
     this.#leaveBatch(slot);
     if (slot.isWrite) {
-      const plan = new ValuePlan(this.#env, admitted);
+      const plan = new ValuePlan(admitted);
       const commit = plan.putCommit(this.#env, admitted, record, true);
       const sent = { commit, rows: [{ key: slot.request.key, delta: slot.encoded }] };
       const put = new WriteOperation(this.#env, admitted, { plan, sent, hasCommitted: false });

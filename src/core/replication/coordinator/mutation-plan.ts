@@ -29,6 +29,7 @@ import {
   routeChanges,
   clearChunks,
 } from "../../model/crdt/row-router.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
@@ -64,6 +65,10 @@ export class MutationPlan implements Plan {
 
   reads(_now: Instant, _write: PlannedWrite): Reads {
     return this.#locked === undefined ? this.#reads : NO_READS;
+  }
+
+  writes({ admitted }: PlannedWrite): readonly Key[] {
+    return [admitted.rowId.key];
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome {
@@ -222,7 +227,7 @@ function unconfirmedValue({ readNeeded }: AdmittedRequest): Failed {
   return failed("QUORUM_NOT_MET", detail, { needed: readNeeded });
 }
 
-function expiredMeanwhile({ self }: CoordinatorEnv): Failed {
+export function expiredMeanwhile({ self }: CoordinatorEnv): Failed {
   const detail =
     `the key expired on node ${self} while the mutation was waiting; nothing was written, so ` +
     "retry it, and check the clocks of the nodes if this persists";

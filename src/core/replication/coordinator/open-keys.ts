@@ -6,7 +6,7 @@
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
-import { kindOf, plainKeyOf, type Key } from "../../model/ring/key.ts";
+import { kindOf, plainKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
 
 export class OpenKey {
   users = 0;
@@ -23,8 +23,26 @@ export class OpenKey {
   unstoredCommits = 0;
 }
 
+/** A range of tuple keys that an open write reads. */
+export class OpenRange {
+  /** Like `OpenKey.known`, for each key of the range. */
+  readonly known: Map<Key, CausalRecord> = new Map();
+  readonly #bounds: KeyBounds;
+
+  constructor(bounds: KeyBounds) {
+    this.#bounds = bounds;
+  }
+
+  /** Ignores a key outside the range. */
+  merge(key: Key, record: CausalRecord): void {
+    if (key < this.#bounds.from || key >= this.#bounds.to) return;
+    this.known.set(key, this.known.get(key)?.join(record) ?? record);
+  }
+}
+
 export class OpenKeys {
   readonly #keys: Map<Key, OpenKey> = new Map();
+  readonly #ranges: Set<OpenRange> = new Set();
 
   acquire(key: Key): OpenKey {
     let open = this.#keys.get(key);
@@ -35,6 +53,22 @@ export class OpenKeys {
 
   release(key: Key, open: OpenKey): void {
     if (--open.users === 0) this.#keys.delete(key);
+  }
+
+  acquireRange(range: OpenRange): void {
+    this.#ranges.add(range);
+    for (const [key, { known }] of this.#keys) range.merge(key, known);
+  }
+
+  releaseRange(range: OpenRange): void {
+    this.#ranges.delete(range);
+  }
+
+  /** Adds a delta that this node has committed to what it knows of an open key. */
+  onCommitted(key: Key, open: OpenKey, delta: CausalRecord): void {
+    open.known = open.known.join(delta);
+    open.version++;
+    if (kindOf(key) === "tuple") for (const range of this.#ranges) range.merge(key, delta);
   }
 
   /** Reports that a local row is about to change. Every write calls this. */

@@ -1,21 +1,31 @@
 /**
  * The part of a write that depends on its request. `write.ts` runs every plan in the same way.
  *
- *     value-plan.ts      puts, deletes with a context and atomic batches: they replace versions
+ *     value-plan.ts      puts, and deletes with a context: they replace versions
  *     mutation-plan.ts   mutations, and other deletes: steps on the view of one key
+ *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
+import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import type { PreparedKeys, Reads } from "./prepare.ts";
+import { bitCount } from "./quorum.ts";
 
+/** A plan declares what it reads and writes before it runs, and uses no other rows. */
 export interface Plan {
+  /** Whether a second coordinator must not run the request while this one is merely overloaded. */
+  readonly isIsolated?: boolean;
   /** The operation calls this again after each read, because the result may depend on the rows. */
   reads(now: Instant, write: PlannedWrite): Reads;
+  /**
+   * The keys that the next run may change, with their chunks. The run also uses the local rows of
+   * those that `reads` omits, to assign dots. A program declares its keys once it has ended.
+   */
+  writes(write: PlannedWrite): readonly Key[];
   /**
    * Returns the changes to commit, or the outcome if nothing is written. A plan that returns
    * undefined calls `write.proceed` or restarts the request when it can go on.
@@ -65,4 +75,27 @@ export interface Acknowledgments {
  */
 export function planTimeOf({ wall }: CoordinatorEnv, { request }: AdmittedRequest): number {
   return Math.min(wall.ms, request.wallMs);
+}
+
+/** Returns an `onQuorum` that responds only once the next plan of this node must see the commit. */
+export function onceVisible(
+  env: CoordinatorEnv,
+  resultOf: (receipt: CoreReceipt) => Outcome,
+): Commit["onQuorum"] {
+  return (receipt, acks) => {
+    if (isVisible(env, acks.admitted, receipt.stored)) return resultOf(receipt);
+    if (isVisible(env, acks.admitted, ~acks.failed)) return undefined;
+    const detail =
+      `node ${env.self} could not store the transaction (for example, because of a full ` +
+      "disk), and too few other replicas have stored it";
+    return failed("OUTCOME_UNKNOWN", detail);
+  };
+}
+
+/** Whether the next transaction of this node must see the rows that these replicas have stored. */
+function isVisible({ self }: CoordinatorEnv, admitted: AdmittedRequest, stored: number): boolean {
+  const { writeReplicas, replicas, readNeeded, regions } = admitted;
+  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
+  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
+  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
 }

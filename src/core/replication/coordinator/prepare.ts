@@ -4,6 +4,7 @@
  *
  *     a key in one row     a quorum read, whose result is merged into the local row
  *     a large collection   a sync of all its rows with R replicas, once its index is loaded
+ *     a range              a quorum read of each of its pages (`prepared-range.ts`)
  *
  * Each key is read by an operation of its own, so the reads use digests, hedges and fallbacks like
  * any other. These operations are parts of the write, and do not count as requests.
@@ -32,6 +33,12 @@ import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
 import { isLarge } from "./local-rows.ts";
 import type { OpenKey } from "./open-keys.ts";
 import type { AdmittedRequest } from "./operation.ts";
+import {
+  type DeclaredRange,
+  PreparedRange,
+  RangePageRead,
+  type RangeTotals,
+} from "./prepared-range.ts";
 import { mayUseFallbacks } from "./quorum-write.ts";
 import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
@@ -41,9 +48,11 @@ const PREPARE_TIMEOUT_RATIO = 3 / 4;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
 
-/** The keys whose local rows must be brought up to date before a plan runs. */
+/** The keys and ranges that must be brought up to date before a plan runs. */
 export interface Reads {
   readonly keys: readonly Key[];
+  /** They need `needsQuorum`. A plan must return the same object for a range in every call. */
+  readonly ranges?: readonly DeclaredRange[];
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
   readonly needsQuorum: boolean;
 }
@@ -82,8 +91,10 @@ export class PreparedKeys {
   readonly #admitted: AdmittedRequest;
   readonly #onReady: (now: Instant, failure: Failed | undefined) => void;
   readonly #keys: Map<Key, PreparedKey> = new Map();
-  readonly #reads: Set<RowRead | ChunksRead> = new Set();
-  #unread: Key[] = [];
+  #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
+  #rangeTotals: RangeTotals | undefined = undefined;
+  readonly #reads: Set<RowRead | ChunksRead | RangePageRead> = new Set();
+  #unread: (Key | PreparedRange)[] = [];
   #needsQuorum = false;
   #hasGivenUp = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
@@ -110,9 +121,10 @@ export class PreparedKeys {
   /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
   prepare(now: Instant, reads: () => Reads): boolean {
     for (;;) {
-      const { keys, needsQuorum } = reads();
+      const { keys, ranges, needsQuorum } = reads();
       this.#needsQuorum = needsQuorum;
       this.#unread = keys.filter((key) => !this.#isRead(now, key));
+      for (const range of ranges ?? []) this.#addUnread(now, this.#range(range));
       if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
       this.#startReads(now);
       if (this.#isClosed || this.isReading) return false;
@@ -174,7 +186,8 @@ export class PreparedKeys {
 
   /** A number that differs after every change to the key. */
   versionOf(key: Key): number {
-    return this.#key(key).open.version;
+    // Damage changes the index of a large collection without a write.
+    return this.#key(key).open.version + (this.#env.collections.loaded(key)?.rollbacks ?? 0);
   }
 
   row(key: Key): PreparedRow | typeof DAMAGED {
@@ -183,6 +196,13 @@ export class PreparedKeys {
     const stored = this.#env.localReplica.load(this.#admitted.rowId.partition, key);
     if (stored === DAMAGED) return stored;
     return (prepared.row = { stored, record: stored.record.join(prepared.open.known) });
+  }
+
+  /** Returns the record of each key of a prepared range, including tombstones, in no order. */
+  range(range: DeclaredRange): ReadonlyMap<Key, CausalRecord> | Failed {
+    const prepared = this.#range(range);
+    for (const key of prepared.damagedKeys) prepared.open.merge(key, this.#key(key).open.known);
+    return prepared.records(this.#admitted.rowId.partition);
   }
 
   /** Returns the state of the key if it is a large collection. */
@@ -208,10 +228,7 @@ export class PreparedKeys {
 
   onCommitted(changes: readonly RowChange[]): void {
     for (const { key, delta } of changes) {
-      if (kindOf(key) === "chunk") continue;
-      const { open } = this.#key(key);
-      open.known = open.known.join(delta);
-      open.version++;
+      if (kindOf(key) !== "chunk") this.#env.openKeys.onCommitted(key, this.#key(key).open, delta);
     }
   }
 
@@ -230,6 +247,20 @@ export class PreparedKeys {
     for (const read of this.#reads) read.retire(now);
     this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
+    this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
+  }
+
+  #range(range: DeclaredRange): PreparedRange {
+    let prepared = this.#ranges?.get(range);
+    if (prepared === undefined) {
+      (this.#ranges ??= new Map()).set(range, (prepared = new PreparedRange(this.#env, range)));
+    }
+    return prepared;
+  }
+
+  #addUnread(now: Instant, range: PreparedRange): void {
+    if (range.rest !== undefined) this.#unread.push(range);
+    for (const key of range.damagedKeys) if (!this.#isRead(now, key)) this.#unread.push(key);
   }
 
   #key(key: Key): PreparedKey {
@@ -265,7 +296,9 @@ export class PreparedKeys {
     while (!this.#isClosed && this.#unread.length > 0) {
       const isBusy = env.isBusy || env.openCount >= env.config.inFlightMax;
       if (this.#reads.size >= (isBusy ? 1 : READS_MAX)) break;
-      this.#startRead(now, this.#unread.pop()!);
+      const next = this.#unread.pop()!;
+      if (typeof next === "string") this.#startRead(now, next);
+      else this.#startPageRead(now, next);
     }
     this.#isStarting = false;
   }
@@ -303,6 +336,20 @@ export class PreparedKeys {
       : new RowRead(env, part, prepared.open, !this.#needsQuorum, onRead);
     this.#reads.add(read);
     env.startPart(now, read);
+  }
+
+  #startPageRead(now: Instant, range: PreparedRange): void {
+    const part = this.#partOf(now, range.prefix, false);
+    const read = new RangePageRead(this.#env, part, range.rest!, (at, page) => {
+      this.#reads.delete(read);
+      const totals = (this.#rangeTotals ??= { rows: 0, bytes: 0 });
+      const failure = "kind" in page ? page : range.add(page, totals);
+      if (failure !== undefined) return this.#onReady(at, failure);
+      if (range.rest !== undefined) this.#unread.push(range);
+      this.#onReadEnded(at);
+    });
+    this.#reads.add(read);
+    this.#env.startPart(now, read);
   }
 
   #onReadEnded(now: Instant): void {

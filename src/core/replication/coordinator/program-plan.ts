@@ -14,27 +14,19 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import { recordBytes } from "../../model/causality/record-codec.ts";
-import { routeChanges } from "../../model/crdt/row-router.ts";
 import { checkType } from "../../model/crdt/run-query.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import { isReadOnly, type ClientRequest } from "../../protocol/requests.ts";
-import type { RowChange } from "../../protocol/row-change.ts";
 import { type ProgramEnd, abortsProgram } from "../../protocol/transaction.ts";
 import { modeMismatch, hasPlainValue } from "./cas.ts";
-import { type DraftKey, Draft } from "./draft.ts";
-import type { CoordinatorEnv } from "./env.ts";
+import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
-import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
-import type { PlannedWrite, Commit, Plan } from "./plan.ts";
+import { emptyReceipt } from "./operation.ts";
+import { type PlannedWrite, type Commit, onceVisible, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import type { ProgramQueues, QueuedProgram } from "./program-queues.ts";
-import { bitCount } from "./quorum.ts";
 import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
-
-/** Every replica merges the rows of a transaction in one step. */
-const ROWS_MAX = 8_192;
 
 /** The failure of every step after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
@@ -61,6 +53,7 @@ class Run {
 }
 
 export class ProgramPlan implements Plan {
+  readonly isIsolated = true;
   readonly #queues: ProgramQueues;
   /** These two are set from the first call of `run` until the program commits or ends. */
   #write: PlannedWrite | undefined = undefined;
@@ -83,6 +76,11 @@ export class ProgramPlan implements Plan {
     return isAborted && !this.#isOutdated(run)
       ? NO_READS
       : { keys: [...opened.keys()], needsQuorum: true };
+  }
+
+  writes(): readonly Key[] {
+    const used = this.#run?.end === undefined ? [] : [...this.#run.opened.values()];
+    return used.filter(({ isMutated }) => isMutated).map(({ key }) => key);
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
@@ -193,9 +191,10 @@ export class ProgramPlan implements Plan {
     if (mutation === undefined) return UNDECODABLE_MUTATION;
     opened.isMutated = true;
     const result =
-      this.#checkQuota(run, opened, request) ?? run.draft!.mutate(opened, mutation, ROWS_MAX);
+      this.#checkQuota(run, opened, request) ??
+      run.draft!.mutate(opened, mutation, COMMIT_ROWS_MAX);
     if ("kind" in result) return result;
-    if (result.rest !== undefined) return (run.failure = tooLarge(env));
+    if (result.rest !== undefined) return (run.failure = commitTooLarge(env));
     return outcomeOf(env, request, result.answer!, undefined, receipt);
   }
 
@@ -220,61 +219,15 @@ export class ProgramPlan implements Plan {
     const resultOf = (receipt: CoreReceipt): Outcome => {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
     };
-    const onQuorum: Commit["onQuorum"] = (receipt, acks) => {
-      if (isVisible(env, acks.admitted, receipt.stored)) return resultOf(receipt);
-      if (isVisible(env, acks.admitted, ~acks.failed)) return undefined;
-      const detail =
-        `node ${env.self} could not store the transaction (for example, because of a full ` +
-        "disk), and too few other replicas have stored it";
-      return failed("OUTCOME_UNKNOWN", detail);
-    };
     const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
-    const changes = this.changesOf(env, run.draft!, mutated);
+    const changes = run.draft?.allChanges(mutated) ?? [];
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
-    return { kind: "commit", changes, keys, onQuorum };
+    return { kind: "commit", changes, keys, onQuorum: onceVisible(env, resultOf) };
   }
-
-  /** Returns one change for each written row. */
-  changesOf(env: CoordinatorEnv, draft: Draft, written: readonly DraftKey[]): RowChange[] | Failed {
-    const changes: RowChange[] = [];
-    let bytes = 0;
-    for (const opened of written) {
-      const { view, collection } = opened;
-      if (view.isCleared && view.stored.chunkCount > ROWS_MAX) return tooLarge(env);
-      const own = draft.changes(opened, routeChanges(view));
-      if ("kind" in own) return own;
-      for (const { key, delta } of own) bytes += key.length + recordBytes(delta);
-      // The failed step of an earlier removal must reach every replica that stores this write.
-      for (const earlier of collection?.unconfirmed ?? []) {
-        const at = own.findIndex(({ key }) => key === earlier.key);
-        if (at < 0) own.push(earlier);
-        else own[at] = { ...own[at]!, delta: earlier.delta.join(own[at]!.delta) };
-      }
-      for (const change of own) changes.push(change);
-      if (changes.length > ROWS_MAX || bytes > env.config.recordBytesMax) return tooLarge(env);
-    }
-    return changes;
-  }
-}
-
-/** Whether the next transaction of this node must see the rows that these replicas have stored. */
-function isVisible({ self }: CoordinatorEnv, admitted: AdmittedRequest, stored: number): boolean {
-  const { writeReplicas, replicas, readNeeded, regions } = admitted;
-  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
-  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
-  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
 }
 
 function isWritten({ view }: DraftKey): boolean {
   return view.steps.length > 0;
-}
-
-function tooLarge({ config }: CoordinatorEnv): Failed {
-  const detail =
-    `the transaction changes more than ${ROWS_MAX} rows or ${config.recordBytesMax} bytes ` +
-    "(request.recordBytesMax); nothing was written, so split it, and delete very large " +
-    "collections outside of it";
-  return failed("VALUE_TOO_LARGE", detail);
 }

@@ -77,7 +77,7 @@ export class RangeOperation extends ReadOperation<RangePage> {
   }
 }
 
-class PageRead extends QuorumRead<RangePage> {
+export class PageRead extends QuorumRead<RangePage> {
   protected override fallbackReadsLeft = 0;
   readonly #query: RangeQuery;
   /** All replicas count live rows at this time, so that equal rows give equal pages. */

@@ -1,13 +1,11 @@
 /**
- * The plan of a put, of a delete with a context, and of an atomic batch of puts and deletes. Unlike
- * a mutation, these replace versions of a key: each delta covers a causal context. `coveredBy` says
- * which one.
+ * The plan of a put, and of a delete with a context. Unlike a mutation, these replace versions of a
+ * key: each delta covers a causal context. `coveredBy` says which one.
  *
  * A single overwrite skips prepare, and is validated by its acknowledgments instead. If a replica
  * has kept other live dots, the plan prepares and writes the value again under a new dot. Two
  * overwrites that race may both do so. Each new dot then survives the other, so neither is lost.
  */
-import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import {
   EMPTY_CONTEXT,
@@ -16,8 +14,7 @@ import {
   joinContexts,
 } from "../../model/causality/context.ts";
 import { resetsFor, resetsForOtherActors } from "../../model/causality/counter.ts";
-import { type HybridTime, compareTimes } from "../../model/causality/hybrid-time.ts";
-import { recordBytes } from "../../model/causality/record-codec.ts";
+import { type HybridTime } from "../../model/causality/hybrid-time.ts";
 import {
   putDelta,
   type Dot,
@@ -39,100 +36,63 @@ import {
   withExpired,
   expiringPayload,
 } from "../../model/causality/register.ts";
-import { openContext, sealContext } from "../../model/causality/sealed-context.ts";
+import { sealContext } from "../../model/causality/sealed-context.ts";
 import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import { TTL_MS_MAX } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { formatUserKey } from "../../model/ring/tuple.ts";
-import {
-  decodeBatch,
-  encodeBatchResults,
-  checkBatchKeys,
-  type AtomicItem,
-  type AtomicItemResult,
-} from "../../protocol/atomic-batch.ts";
-import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import { type AtomicItem } from "../../protocol/atomic-batch.ts";
+import { type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, BucketMode } from "../../protocol/requests.ts";
-import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import { modeMismatch, hasPlainValue } from "./cas.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
 import { MutationPlan } from "./mutation-plan.ts";
-import { type AdmittedRequest, emptyReceipt, contextFor } from "./operation.ts";
+import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
 
-interface Item extends Omit<AtomicItem, "context"> {
+export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
 }
 
 type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 
 export class ValuePlan implements Plan {
-  readonly #items: readonly Item[] | Failed;
+  readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
   #clearing: MutationPlan | undefined = undefined;
   /** The first commit of an overwrite, if a replica has reported a conflict with it. */
   #conflict: { readonly dot: Dot; readonly outcome: Outcome } | undefined = undefined;
   #hasRead = false;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    const { request, context } = admitted;
-    const { operation, key, value, ttlMs } = request;
-    this.#items =
-      operation === "put" || operation === "delete"
-        ? [{ operation, key, value, ttlMs, context }]
-        : openBatch(env, admitted);
+  constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
+    this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
   }
 
   reads(now: Instant, write: PlannedWrite): Reads {
-    const items = this.#items;
     if (this.#clearing !== undefined) return this.#clearing.reads(now, write);
-    if ("kind" in items) return NO_READS;
     const { env, admitted } = write;
-    const isBatch = admitted.request.operation === "batch";
-    const isValidated = !isBatch && !this.#conflict && !env.isRefilling(admitted.rowId.partition);
-    const keys: Key[] = [];
-    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
-    let [needsQuorum, bytes] = [this.#conflict !== undefined, 0];
-    for (const item of items) {
-      const row = write.keys.row(item.key);
-      if (
-        row !== DAMAGED &&
-        (bytes += recordBytes(row.record)) > env.config.recordBytesMax &&
-        isBatch
-      ) {
-        return NO_READS;
-      }
-      if (row !== DAMAGED && this.#clearsChunks(write, item, row.record)) {
-        return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
-      }
-      const isBlind = isOverwrite(admitted.request.mode, item);
-      // The put would remove values because of a TTL that another replica may have extended.
-      const isExpired =
-        item.operation === "put" &&
-        !isBlind &&
-        row !== DAMAGED &&
-        keyExpiryOf(row.record) <= planTimeOf(env, admitted);
-      const isRequired = isExpired || (item.operation === "delete" && item.context === undefined);
-      needsQuorum ||= isRequired;
-      if (isRequired || (isBlind && !isValidated) || (isBatch && row === DAMAGED)) {
-        keys.push(item.key);
-      }
+    const item = this.#item;
+    const row = write.keys.row(item.key);
+    if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
+      return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
     }
-    this.#hasRead ||= keys.length > 0;
-    return { keys, needsQuorum };
+    const isValidated = !this.#conflict && !env.isRefilling(admitted.rowId.partition);
+    const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
+    if (!isExpired && (isValidated || !isOverwrite(admitted.request.mode, item))) return NO_READS;
+    this.#hasRead = true;
+    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
+    return { keys: [item.key], needsQuorum: isExpired || this.#conflict !== undefined };
+  }
+
+  writes(): readonly Key[] {
+    return [this.#item.key];
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
-    const items = this.#items;
     const { env, admitted, keys } = write;
     if (this.#clearing !== undefined) return this.#clearing.run(now, write);
-    if ("kind" in items) return items;
-    if (admitted.request.operation === "batch") return planBatch(write, items);
-    const item = items[0]!;
+    const item = this.#item;
     const row = keys.row(item.key);
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
@@ -144,7 +104,7 @@ export class ValuePlan implements Plan {
       const isAlone = record.dots.length === 1 && !keys.hasUnmarkedChunks(item.key);
       if (!isLive || isAlone) return outcome;
     }
-    if (this.#clearsChunks(write, item, record)) {
+    if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
         return (this.#clearing = new MutationPlan(admitted)).run(now, write);
       }
@@ -198,17 +158,6 @@ export class ValuePlan implements Plan {
     this.#clearing?.end(now, outcome);
   }
 
-  #clearsChunks({ env, admitted, keys }: PlannedWrite, item: Item, header: CausalRecord): boolean {
-    if (!hasMarker(header)) {
-      return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
-    }
-    const covered =
-      item.operation === "put"
-        ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))
-        : item.context!;
-    return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
-  }
-
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
   #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
     return request.operation === "put" && needsIndex !== true && this.#conflict === undefined;
@@ -216,8 +165,34 @@ export class ValuePlan implements Plan {
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
-function isOverwrite(mode: BucketMode, { operation, context }: Item): boolean {
+export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
   return operation === "put" && (mode === "lww" || (mode === "overwrite" && context === undefined));
+}
+
+/** Whether the put would remove values because of a TTL that another replica may have extended. */
+export function isPutOnExpired(
+  { env, admitted }: PlannedWrite,
+  item: ValueItem,
+  record: CausalRecord,
+): boolean {
+  if (item.operation !== "put" || isOverwrite(admitted.request.mode, item)) return false;
+  return keyExpiryOf(record) <= planTimeOf(env, admitted);
+}
+
+/** Whether the item covers the marker of a large collection, and so must clear its chunks. */
+export function clearsChunks(
+  { env, admitted, keys }: PlannedWrite,
+  item: ValueItem,
+  header: CausalRecord,
+): boolean {
+  if (!hasMarker(header)) {
+    return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
+  }
+  const covered =
+    item.operation === "put"
+      ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))
+      : item.context!;
+  return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */
@@ -235,7 +210,11 @@ function coveredBy(
   return withExpired(covered, current, wallMs);
 }
 
-function planDelete({ env, admitted }: PlannedWrite, item: Item, record: CausalRecord): Commit {
+function planDelete(
+  { env, admitted }: PlannedWrite,
+  item: ValueItem,
+  record: CausalRecord,
+): Commit {
   const { delta, existed } = tombstoneOf(record, item.context!, env.wall.ms);
   const context = contextFor(env, admitted.request, delta.context);
   return {
@@ -250,50 +229,10 @@ function planDelete({ env, admitted }: PlannedWrite, item: Item, record: CausalR
   };
 }
 
-function planBatch(write: PlannedWrite, items: readonly Item[]): Commit | Outcome {
-  const { env, admitted } = write;
-  const { recordBytesMax } = env.config;
-  const rows: PreparedRow[] = [];
-  let bytes = 0;
-  for (const { key } of items) {
-    const row = write.keys.row(key);
-    if (row === DAMAGED) return naming(key, damagedRow(env));
-    rows.push(row);
-    // Every replica loads these records in one step.
-    if ((bytes += recordBytes(row.record)) <= recordBytesMax) continue;
-    const detail =
-      `the keys of the atomic batch already hold at least ${bytes} bytes, but ` +
-      `request.recordBytesMax is ${recordBytesMax}; use smaller batches or single writes`;
-    return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
-  }
-  // With one time for all values, concurrent batches are in the same order in every key.
-  const time = rows
-    .map(({ record }) => nextTime(record, admitted.request.wallMs))
-    .reduce((left, right) => (compareTimes(left, right) >= 0 ? left : right));
-  const changes: RowChange[] = [];
-  const results: AtomicItemResult[] = [];
-  for (const [index, item] of items.entries()) {
-    const { key, operation, context } = item;
-    const row = rows[index]!;
-    const { delta, existed } =
-      operation === "put"
-        ? { delta: putDeltaOf(write, item, row, time), existed: false }
-        : tombstoneOf(row.record, context ?? row.record.context, env.wall.ms);
-    if ("kind" in delta) return naming(key, delta);
-    results.push({ existed, context: sealContext(env.secret, key, delta.context) });
-    if (delta.context.length > 0) changes.push({ key, delta, isMinted: operation === "put" });
-  }
-  const onQuorum = (receipt: CoreReceipt): Outcome => {
-    return { kind: "result", result: encodeBatchResults(results), context: EMPTY_BYTES, receipt };
-  };
-  if (changes.length === 0) return onQuorum(emptyReceipt(env, admitted));
-  return { kind: "commit", changes, keys: items.map(({ key }) => key), onQuorum };
-}
-
 /** Returns the delta that puts a value into a row under a new dot. */
-function putDeltaOf(
+export function putDeltaOf(
   { env, admitted }: PlannedWrite,
-  put: Item,
+  put: ValueItem,
   { stored, record }: PreparedRow,
   time: HybridTime,
 ): CausalRecord | Failed {
@@ -355,7 +294,7 @@ function checkSiblingLimits(
 }
 
 /** Returns the delta that deletes the covered dots, and whether a live value is among them. */
-function tombstoneOf(
+export function tombstoneOf(
   observed: CausalRecord,
   covered: CausalContext,
   wallMs: number,
@@ -363,38 +302,4 @@ function tombstoneOf(
   const deleted = observed.dots.filter((dot) => contains(covered, dot, dot.n));
   const existed = deleted.length > 0 && !isDead(new CausalRecord(covered, deleted), wallMs);
   return { delta: deleteDelta(covered, resetsFor(deleted)), existed };
-}
-
-function openBatch(env: CoordinatorEnv, { request, rowId }: AdmittedRequest): Item[] | Failed {
-  const items = decodeBatch(request.value);
-  if (items?.[0]?.key !== request.key || request.context.length > 0) {
-    return failed("INVALID_REQUEST", "the atomic batch cannot be decoded");
-  }
-  const problem = checkBatchKeys(items.map(({ key }) => key));
-  if (problem !== undefined) return failed("INVALID_REQUEST", problem);
-  const { partition } = rowId;
-  const defaultTtlMs = request.ttlMs || (env.layout().catalogue.of(request.key)?.ttlMs ?? 0);
-  const opened: Item[] = [];
-  for (const item of items) {
-    const { key, ttlMs, context: sealed } = item;
-    if (ttlMs > TTL_MS_MAX) {
-      return naming(key, failed("INVALID_REQUEST", `ttlMs must be at most ${TTL_MS_MAX}`));
-    }
-    if (env.registers.hasValue(partition, key) && !hasPlainValue(env, { partition, key })) {
-      return naming(key, modeMismatch(request, "a value of a cas bucket"));
-    }
-    const context = openContext(env.secret, key, sealed, env.config.vectorEntriesMax);
-    if (context === undefined && sealed.length > 0) {
-      const detail = "the context was not issued by this cluster for this key, or is too large";
-      return naming(key, failed("CONTEXT_INVALID", detail));
-    }
-    opened.push({ ...item, ttlMs: ttlMs || defaultTtlMs, context });
-  }
-  return opened;
-}
-
-/** The failure's context is dropped, because the caller could not tell to which key it belongs. */
-function naming(key: Key, failure: Failed): Failed {
-  const detail = `at key ${formatUserKey(key)}, ${failure.detail}`;
-  return { ...failure, detail, context: EMPTY_BYTES };
 }

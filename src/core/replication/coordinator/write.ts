@@ -64,9 +64,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   start(now: Instant): void {
     const { sent } = this.#progress;
     if (sent !== undefined) return this.#resend(now, sent.commit, sent.rows);
-    // A program may turn out to write nothing.
-    const isProgram = this.admitted.request.operation === "transaction";
-    const unreachable = isProgram ? undefined : this.#checkReachable();
+    const unreachable = this.plan.writes(this).length > 0 ? this.#checkReachable() : undefined;
     if (unreachable !== undefined) return this.#finish(now, unreachable);
     this.proceed(now);
     if (this.isClosed || this.#quorumWrite !== undefined) return;
@@ -203,7 +201,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     const keys = sent?.commit.keys;
     if (keys !== undefined) this.env.effects.emit({ kind: "batch-written", keys });
     if (outcome.kind !== "failed") return outcome;
-    if (outcome.code === "OVERLOADED" && this.admitted.request.operation === "transaction") {
+    if (outcome.code === "OVERLOADED" && plan.isIsolated === true) {
       // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
       return { ...outcome, needed: outcome.needed || 1 };
     }

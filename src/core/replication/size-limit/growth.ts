@@ -1,38 +1,43 @@
 /** Estimates how much a write changes the size of its bucket, from the rows of its coordinator. */
 import { decodeMutation } from "../../model/crdt/mutation.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { addsData } from "../../protocol/adds-data.ts";
 import { type AtomicItem, decodeBatch } from "../../protocol/atomic-batch.ts";
 import type { BucketMode, ClientRequest } from "../../protocol/requests.ts";
 import type { RecencyIndex, Size } from "./recency-index.ts";
 
 /** The request must be one that adds data. The result is negative if it frees more than it adds. */
 export function growthOf(request: ClientRequest, index: RecencyIndex, partition: number): Size {
-  const { operation, key, value, mode } = request;
-  if (operation === "batch") {
-    const total = { keys: 0, bytes: 0 };
-    for (const item of decodeBatch(value) ?? []) {
-      const { keys, bytes } = itemGrowth(item, mode, index.rowBytes(partition, item.key));
-      total.keys += keys;
-      total.bytes += bytes;
-    }
-    return total;
+  const writes = request.operation === "batch" ? decodeBatch(request.value)!.items : [request];
+  /** The size of each written row after the writes so far, or undefined if it is deleted. */
+  const rows = new Map<Key, number | undefined>();
+  for (const write of writes) {
+    const before = rows.has(write.key) ? rows.get(write.key) : index.rowBytes(partition, write.key);
+    rows.set(write.key, rowBytesAfter(write, request.mode, before));
   }
-  const before = index.rowBytes(partition, key);
+  const total = { keys: 0, bytes: 0 };
+  for (const [key, after] of rows) {
+    const before = index.rowBytes(partition, key);
+    total.keys += Number(after !== undefined) - Number(before !== undefined);
+    total.bytes += (after ?? 0) - (before ?? 0);
+  }
+  return total;
+}
+
+function rowBytesAfter(
+  write: AtomicItem | ClientRequest,
+  mode: BucketMode,
+  before: number | undefined,
+): number | undefined {
+  const { operation, key, value, context } = write;
+  if (operation === "delete") return undefined;
   if (operation === "put") {
-    return rowGrowth(key.length + value.length, before, replacesRow(mode, request.context));
+    return key.length + value.length + (replacesRow(mode, context) ? 0 : (before ?? 0));
   }
-  const replace = decodeMutation(value)?.steps.find((step) => step.kind === "replace");
-  return rowGrowth(key.length + (replace?.value ?? value).length, before, replace !== undefined);
-}
-
-function itemGrowth(item: AtomicItem, mode: BucketMode, before: number | undefined): Size {
-  const { operation, key, value, context } = item;
-  if (operation === "delete") return { keys: before === undefined ? 0 : -1, bytes: -(before ?? 0) };
-  return rowGrowth(key.length + value.length, before, replacesRow(mode, context));
-}
-
-function rowGrowth(written: number, before: number | undefined, isReplaced: boolean): Size {
-  if (before === undefined) return { keys: 1, bytes: written };
-  return { keys: 0, bytes: isReplaced ? written - before : written };
+  const steps = decodeMutation(value)?.steps ?? [];
+  if (!addsData(write)) return steps[0]?.kind === "clear" ? undefined : before;
+  const replace = steps.find((step) => step.kind === "replace");
+  return key.length + (replace?.value.length ?? value.length + (before ?? 0));
 }
 
 /** In the modes that keep siblings, a put without a context adds one. */

@@ -314,5 +314,5 @@ export class LimitedBucket {
 }
 
 function keysOf({ operation, key, value }: ClientRequest): readonly Key[] {
-  return operation === "batch" ? (decodeBatch(value) ?? []).map((item) => item.key) : [key];
+  return operation === "batch" ? (decodeBatch(value)?.items ?? []).map((item) => item.key) : [key];
 }

@@ -1,0 +1,132 @@
+/** Decodes and validates the atomic batch of a request, before any of its keys is read. */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { openContext } from "../../model/causality/sealed-context.ts";
+import { type CrdtMutation, NAMED_PARTS_MAX, isPartStep } from "../../model/crdt/mutation.ts";
+import { TTL_MS_MAX } from "../../model/ring/catalogue.ts";
+import { bucketOf, type Key, kindOf } from "../../model/ring/key.ts";
+import { formatUserKey, TUPLE_BYTES_MAX } from "../../model/ring/tuple.ts";
+import {
+  type AtomicBatch,
+  type AtomicItem,
+  BATCH_ITEMS_MAX,
+  batchKeysOf,
+  decodeBatch,
+} from "../../protocol/atomic-batch.ts";
+import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { hasPlainValue, modeMismatch } from "./cas.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { checkKeyKind } from "./key-rules.ts";
+import { mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
+import type { AdmittedRequest } from "./operation.ts";
+import type { ValueItem } from "./value-plan.ts";
+
+/** A node runs all steps of a batch without yielding. An item needs up to two such steps. */
+const COSTLY_STEPS_MAX = 2 * BATCH_ITEMS_MAX;
+
+export interface OpenedItem extends ValueItem {
+  /** The steps of the item, for the case that it runs on a view of its key. */
+  readonly mutation: CrdtMutation;
+}
+
+export interface OpenedBatch extends Omit<AtomicBatch, "items"> {
+  readonly items: readonly OpenedItem[];
+}
+
+export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): OpenedBatch | Failed {
+  const { request } = admitted;
+  const batch = decodeBatch(request.value);
+  if (batch === undefined || batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
+    return invalid(
+      `the atomic batch cannot be decoded, or has more than ${BATCH_ITEMS_MAX} items or checks`,
+    );
+  }
+  const problem = checkKeys(env, admitted, batch) ?? checkRanges(batch);
+  if (problem !== undefined) return problem;
+  const operations = new Map<Key, AtomicItem["operation"]>();
+  const items: OpenedItem[] = [];
+  let [partSteps, costlySteps] = [0, 0];
+  for (const item of batch.items) {
+    const { key, operation } = item;
+    const earlier = operations.get(key);
+    if (earlier !== undefined && (earlier !== "mutate" || operation !== "mutate")) {
+      return naming(key, invalid("a put or delete must be the only item of its key"));
+    }
+    operations.set(key, operation);
+    const opened = openItem(env, admitted, item);
+    if ("kind" in opened) return naming(key, opened);
+    items.push(opened);
+    for (const step of opened.mutation.steps) {
+      if (isPartStep(step)) partSteps++;
+      else costlySteps++;
+    }
+    if (partSteps <= NAMED_PARTS_MAX && costlySteps <= COSTLY_STEPS_MAX) continue;
+    return invalid(
+      `an atomic batch may name at most ${NAMED_PARTS_MAX} members and have ` +
+        `${COSTLY_STEPS_MAX} other steps; split it`,
+    );
+  }
+  return { ...batch, items };
+}
+
+/** The failure's context is dropped, because the caller could not tell to which key it belongs. */
+export function naming(key: Key, failure: Failed): Failed {
+  const detail = `at key ${formatUserKey(key)}, ${failure.detail}`;
+  return { ...failure, detail, context: EMPTY_BYTES };
+}
+
+function checkKeys(
+  env: CoordinatorEnv,
+  { request, rowId: { partition } }: AdmittedRequest,
+  batch: AtomicBatch,
+): Failed | undefined {
+  const { partitioner } = env.layout();
+  for (const key of new Set(batchKeysOf(batch))) {
+    if (kindOf(key) === "chunk" || bucketOf(key) !== bucketOf(request.key)) {
+      return invalid("an atomic batch can use only plain keys and tuple keys of one bucket");
+    }
+    if (partitioner.of(key) !== partition) {
+      const detail =
+        `its keys are in partitions ${partition} and ${partitioner.of(key)}, but they must all ` +
+        "be in one; nothing was written";
+      return failed("CROSS_PARTITION", detail);
+    }
+    if (env.registers.hasValue(partition, key) && !hasPlainValue(env, { partition, key })) {
+      return naming(key, modeMismatch(request, "a value of a cas bucket"));
+    }
+  }
+  return undefined;
+}
+
+function checkRanges({ checks }: AtomicBatch): Failed | undefined {
+  for (const { key, bounds } of checks) {
+    if (bounds === undefined) continue;
+    if (kindOf(key) !== "tuple") return invalid("a range needs a tuple as its prefix");
+    if (Math.max(bounds.from.length, bounds.to.length) <= TUPLE_BYTES_MAX + 1) continue;
+    return invalid("a bound of a range is longer than any key");
+  }
+  return undefined;
+}
+
+function openItem(
+  env: CoordinatorEnv,
+  { request }: AdmittedRequest,
+  { operation, key, value, ttlMs: ownTtlMs, context: sealed }: AtomicItem,
+): OpenedItem | Failed {
+  if (ownTtlMs > TTL_MS_MAX) return invalid(`ttlMs must be at most ${TTL_MS_MAX}`);
+  if (operation !== "put" && ownTtlMs > 0) return invalid("ttlMs applies only to a put");
+  if (operation === "mutate" && sealed.length > 0) return invalid("a mutation has no context");
+  const context = openContext(env.secret, key, sealed, env.config.vectorEntriesMax);
+  if (context === undefined && sealed.length > 0) {
+    const detail = "the context was not issued by this cluster for this key, or is too large";
+    return failed("CONTEXT_INVALID", detail);
+  }
+  const ttlMs = ownTtlMs || request.ttlMs || (env.layout().catalogue.of(key)?.ttlMs ?? 0);
+  const alone = { ...request, operation, key, value, ttlMs };
+  const mutation = mutationOf(alone);
+  if (mutation === undefined) return UNDECODABLE_MUTATION;
+  return checkKeyKind(alone) ?? { operation, key, value, ttlMs, context, mutation };
+}
+
+function invalid(detail: string): Failed {
+  return failed("INVALID_REQUEST", detail);
+}

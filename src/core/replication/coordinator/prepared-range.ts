@@ -1,0 +1,137 @@
+/**
+ * A range of tuple keys that a write reads. Prepare reads it from a quorum, page by page. The plan
+ * then sees those rows merged with the local ones, which may have changed in the meantime.
+ */
+import type { Instant } from "../../base/instant.ts";
+import { recordBytes } from "../../model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
+import type { Key, KeyBounds } from "../../model/ring/key.ts";
+import { type Failed, failed } from "../../protocol/outcomes.ts";
+import type { RangePage } from "../../protocol/range-page.ts";
+import { RANGE_ROWS_MAX, rangeAfter, type RangeQuery } from "../../protocol/range.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { OpenRange } from "./open-keys.ts";
+import type { AdmittedRequest } from "./operation.ts";
+import { PageRead } from "./range.ts";
+import { ReadOperation } from "./read-operation.ts";
+
+/** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */
+const RANGES_ROWS_MAX = 10_000;
+
+/** The tuple keys that start with `key`, and whose suffixes are within the bounds. */
+export interface DeclaredRange {
+  readonly key: Key;
+  readonly bounds: KeyBounds;
+}
+
+/** The size of the ranges that one write has read. */
+export interface RangeTotals {
+  rows: number;
+  bytes: number;
+}
+
+export class PreparedRange {
+  readonly prefix: Key;
+  readonly open: OpenRange;
+  /** The part of the range that has not been read from a quorum yet. */
+  rest: RangeQuery | undefined;
+  /** The keys that a replica could not read, so that each needs a quorum read of its own. */
+  readonly damagedKeys: Key[] = [];
+  readonly #env: CoordinatorEnv;
+  readonly #whole: RangeQuery;
+
+  constructor(env: CoordinatorEnv, { key, bounds: { from, to } }: DeclaredRange) {
+    this.#env = env;
+    this.prefix = key;
+    this.rest = this.#whole = { from, to, reverse: false, limit: RANGE_ROWS_MAX };
+    this.open = new OpenRange({ from: key + from, to: key + to });
+    env.openKeys.acquireRange(this.open);
+  }
+
+  /** Adds the next page of the quorum read. */
+  add(page: RangePage, totals: RangeTotals): Failed | undefined {
+    for (const { suffix, record, isDamaged } of page.rows) {
+      const key = (this.prefix + suffix) as Key;
+      this.open.merge(key, record);
+      if (isDamaged) this.damagedKeys.push(key);
+    }
+    this.rest = restAfter(this.rest!, page);
+    return this.#count(page, totals);
+  }
+
+  /** Returns the current record of each key in the range, including tombstones, in no order. */
+  records(partition: number): Map<Key, CausalRecord> | Failed {
+    const { localReplica, wall } = this.#env;
+    const records = new Map(this.open.known);
+    const totals = { rows: 0, bytes: 0 };
+    for (let rest: RangeQuery | undefined = this.#whole; rest !== undefined;) {
+      const local = localReplica.page({ partition, key: this.prefix }, rest, wall.ms);
+      // The quorum has not counted this node, and `known` has its commits since then.
+      if (local === DAMAGED) break;
+      for (const { suffix, record } of local.page.rows) {
+        const key = (this.prefix + suffix) as Key;
+        records.set(key, record.join(records.get(key) ?? EMPTY_RECORD));
+      }
+      const excess = this.#count(local.page, totals);
+      if (excess !== undefined) return excess;
+      rest = restAfter(rest, local.page);
+    }
+    return records;
+  }
+
+  #count({ rows }: RangePage, totals: RangeTotals): Failed | undefined {
+    const { recordBytesMax } = this.#env.config;
+    totals.rows += rows.length;
+    for (const { suffix, record } of rows) totals.bytes += suffix.length + recordBytes(record);
+    if (totals.rows <= RANGES_ROWS_MAX && totals.bytes <= recordBytesMax) return undefined;
+    const detail =
+      `the checked ranges have more than ${RANGES_ROWS_MAX} keys, including deleted ones, ` +
+      `or more than ${recordBytesMax} bytes (request.recordBytesMax); nothing was written, so ` +
+      "read smaller ranges";
+    return failed("VALUE_TOO_LARGE", detail);
+  }
+}
+
+function restAfter(query: RangeQuery, { rows, isFull }: RangePage): RangeQuery | undefined {
+  return isFull ? rangeAfter(query, rows.at(-1)!.suffix) : undefined;
+}
+
+/** The quorum read of the next page of a prepared range. */
+export class RangePageRead extends ReadOperation<RangePage> {
+  readonly #onRead: (now: Instant, result: RangePage | Failed) => void;
+
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    query: RangeQuery,
+    onRead: (now: Instant, result: RangePage | Failed) => void,
+  ) {
+    super(env, admitted, new PageRead(env, admitted, query));
+    this.#onRead = onRead;
+  }
+
+  /** The write is rerouted instead, and reads again. */
+  override get isOutdated(): boolean {
+    return false;
+  }
+
+  /** A write takes effect even if its client leaves. */
+  override abandon(): void {}
+
+  giveUp(now: Instant): void {
+    this.retire(now);
+  }
+
+  protected succeed(now: Instant, page: RangePage): void {
+    this.retire(now);
+    this.quorumRead.startReadRepair(now, 0);
+    this.#onRead(now, page);
+  }
+
+  protected override fail(now: Instant, detail: string): void {
+    const counts = this.quorumRead.tracker.readFailureCounts;
+    this.retire(now);
+    this.#onRead(now, failed("QUORUM_NOT_MET", `${detail}; nothing was written`, counts));
+  }
+}

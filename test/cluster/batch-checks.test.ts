@@ -1,0 +1,207 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { partPath } from "#src/core/model/crdt/data-type.ts";
+import { ABSENT_VERSION, addVersions, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
+import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { encodeQuery } from "#src/core/model/crdt/query.ts";
+import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
+import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import {
+  type AtomicBatch,
+  type AtomicItem,
+  type BatchCheck,
+  batchKeysOf,
+  decodeBatchResults,
+  decodeConflict,
+  decodePreviewResult,
+  encodeBatch,
+  type PreviewResult,
+} from "#src/core/protocol/atomic-batch.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import { RANGE_END } from "#src/core/protocol/range.ts";
+import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import { isRetryable } from "#src/core/retry/retries.ts";
+import { bytesOf, kindOrCode, SmallCluster, textOf } from "../support/small-cluster.ts";
+
+const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
+const [ONE, TWO] = [keyAt(1), keyAt(2)];
+const [OUTSIDE, TAGS] = [keyOf("orders", "{ada}total"), keyOf("orders", "{ada}tags")];
+const NO_OPTIONS = { context: EMPTY_BYTES, ttlMs: 0 };
+
+function put(key: Key, text: string): AtomicItem {
+  return { operation: "put", key, value: bytesOf(text), ...NO_OPTIONS };
+}
+
+function addTags(names: readonly string[]): AtomicItem {
+  const steps = names.map((name) => {
+    return {
+      kind: "put",
+      path: partPath("set", name),
+      value: EMPTY_BYTES,
+      when: "always",
+    } as const;
+  });
+  const value = encodeMutation({ dataType: "set", steps });
+  return { operation: "mutate", key: TAGS, value, ...NO_OPTIONS };
+}
+
+function rangeIs(...versions: readonly KeyVersion[]): BatchCheck {
+  const version = versions.reduce((sum, each) => addVersions(sum, each), ABSENT_VERSION);
+  return { key: tupleKeyOf("orders", ["ada"]), bounds: { from: "", to: RANGE_END }, version };
+}
+
+function batch(parts: Partial<AtomicBatch>, options: Partial<ClientRequest> = {}): ClientRequest {
+  const whole = { checks: [], items: [], ...parts };
+  const [key, value] = [batchKeysOf(whole)[0]!, encodeBatch(whole)];
+  return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
+}
+
+function versionsIn(outcome: Outcome): KeyVersion[] {
+  assert.ok(outcome.kind === "result", JSON.stringify(outcome));
+  return decodeBatchResults(outcome.result)!.map(({ version }) => version!);
+}
+
+function preview(cluster: SmallCluster, key: Key, items: AtomicItem[] = []): PreviewResult {
+  const query = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+  const outcome = cluster.do("a", batch({ items, preview: { key, query } }));
+  assert.ok(outcome.kind === "result", JSON.stringify(outcome));
+  return decodePreviewResult(outcome.result)!;
+}
+
+test("batch checks: of two batches with the same check, one commits and the other sees its value", () => {
+  const cluster = new SmallCluster();
+  const [version] = versionsIn(cluster.do("a", batch({ items: [put(ONE, "open")] })));
+  const checks = [{ key: ONE, version: version! }];
+  const ids = ["b", "c"].map((at) => cluster.submit(at, batch({ checks, items: [put(ONE, at)] })));
+  cluster.run();
+  const outcomes = ids.map((id) => cluster.reply(id));
+  const [won, lost] = outcomes[0]!.kind === "failed" ? outcomes.toReversed() : outcomes;
+  assert.ok(lost?.kind === "failed" && lost.code === "CONFLICT");
+  const [failedCheck] = decodeConflict(lost.context)!;
+  const winner = won === outcomes[0] ? "b" : "c";
+  assert.deepEqual(failedCheck!.version, versionsIn(won!)[0]);
+  assert.deepEqual(failedCheck!.values!.map(textOf), [winner]);
+  for (const name of "abc") assert.deepEqual(cluster.at(name).values(ONE), [winner]);
+  cluster.finish();
+});
+
+test("batch checks: an acknowledged put that the coordinator has missed fails a check", () => {
+  for (const check of [{ key: ONE, version: ABSENT_VERSION }, rangeIs()]) {
+    for (const disk of ["durable", "full"] as const) {
+      const cluster = new SmallCluster();
+      cluster.submit("b", { operation: "put", key: ONE, value: bytesOf("new") });
+      cluster.run("a");
+      cluster.at("a").disk = disk;
+      const outcome = cluster.do("a", batch({ checks: [check], items: [put(OUTSIDE, "0")] }));
+      assert.equal(kindOrCode(outcome), "CONFLICT");
+      assert.deepEqual(cluster.at("b").values(OUTSIDE), []);
+      cluster.finish();
+    }
+  }
+});
+
+test("batch checks: of two inserts into an empty range, one commits, even on a full disk", () => {
+  for (const disk of ["durable", "full"] as const) {
+    const cluster = new SmallCluster();
+    cluster.at("a").disk = disk;
+    const inserts = [ONE, TWO].map((key) => batch({ checks: [rangeIs()], items: [put(key, "x")] }));
+    const ids = cluster.submitAll("a", inserts);
+    cluster.run();
+    assert.deepEqual(
+      ids.map((id) => kindOrCode(cluster.reply(id))),
+      ["result", "CONFLICT"],
+    );
+    cluster.finish();
+  }
+});
+
+test("batch checks: a range of several pages is checked up to its last key, within a limit", () => {
+  const cluster = new SmallCluster();
+  const fill = (from: number): KeyVersion[] => {
+    const items = Array.from({ length: 1_000 }, (_, part) => put(keyAt(from + part), "x"));
+    return versionsIn(cluster.do("a", batch({ items }, { mode: "siblings" })));
+  };
+  const checks = [rangeIs(...fill(0), ...fill(1_000), ...fill(2_000))];
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "result");
+  const fourTimes = [...checks, ...checks, ...checks, ...checks];
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks: fourTimes }))), "VALUE_TOO_LARGE");
+  cluster.submit("b", { operation: "put", key: keyAt(3_000), value: bytesOf("new") });
+  cluster.run("a");
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "CONFLICT");
+  cluster.finish();
+});
+
+test("batch checks: a damaged row in a range is read from the other replicas", () => {
+  const cluster = new SmallCluster();
+  cluster.do("a", batch({ items: [put(ONE, "old")] }));
+  const id = cluster.submit("a", batch({ items: [put(ONE, "new")] }));
+  cluster.runFor(500, "b");
+  const checks = [rangeIs(...versionsIn(cluster.reply(id)))];
+  cluster.at("a").scramble(ONE);
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "result");
+  cluster.finish();
+});
+
+test("batch checks: a key that is deleted and created again has a new version", () => {
+  const cluster = new SmallCluster();
+  const [first] = versionsIn(cluster.do("a", batch({ items: [put(ONE, "same")] })));
+  cluster.delete("b", { key: ONE });
+  assert.deepEqual(preview(cluster, ONE).version, ABSENT_VERSION);
+  cluster.do("a", batch({ items: [put(ONE, "same")] }));
+  const checks = [{ key: ONE, version: first! }];
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "CONFLICT");
+  cluster.finish();
+});
+
+test("batch checks: a put replaces all siblings of a key that the batch has checked", () => {
+  const cluster = new SmallCluster();
+  for (const name of "bc") cluster.put(name, name, { key: ONE, mode: "siblings" });
+  const checks = [{ key: ONE, version: preview(cluster, ONE).version }];
+  cluster.do("a", batch({ checks, items: [put(ONE, "merged")] }, { mode: "siblings" }));
+  assert.deepEqual(cluster.at("c").values(ONE), ["merged"]);
+  cluster.finish();
+});
+
+test("batch checks: a preview answers as if its items were written, and writes nothing", () => {
+  const cluster = new SmallCluster();
+  cluster.do("a", batch({ items: [addTags(["a"])] }));
+  const before = preview(cluster, TAGS);
+  const changed = preview(cluster, TAGS, [addTags(["b"]), addTags(["a", "c"])]);
+  assert.deepEqual([changed.answer.summary.size, changed.version], [3, before.version]);
+  assert.deepEqual(preview(cluster, TAGS), before);
+  cluster.finish();
+});
+
+test("batch checks: a failing mutation discards the whole batch", () => {
+  const cluster = new SmallCluster();
+  cluster.put("a", "text", { key: TAGS });
+  const outcome = cluster.do("a", batch({ items: [put(ONE, "x"), addTags(["a"])] }));
+  assert.equal(kindOrCode(outcome), "WRONG_TYPE");
+  assert.deepEqual(cluster.at("a").values(ONE), []);
+  cluster.finish();
+});
+
+test("batch checks: a put in a batch clears the chunks of a large collection", () => {
+  const cluster = new SmallCluster();
+  cluster.do("a", batch({ items: [addTags(Array.from({ length: 200 }, (_, at) => `${at}`))] }));
+  cluster.do("b", batch({ items: [put(ONE, "x"), put(TAGS, "text")] }));
+  assert.deepEqual(cluster.at("c").values(TAGS), ["text"]);
+  assert.ok(cluster.at("c").record(rowKeyOf(TAGS, 1)).isTombstone);
+});
+
+test("batch checks: a batch that writes nothing needs only a read quorum", () => {
+  const cluster = new SmallCluster({ config: { pr: 1 } });
+  cluster.disconnect("a", "c");
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks: [rangeIs()] }, { w: "all" }))), "result");
+  const unread = batch({ checks: [rangeIs()] }, { r: "all" });
+  assert.equal(kindOrCode(cluster.do("a", unread)), "QUORUM_NOT_MET");
+});
+
+test("batch checks: after an unknown outcome, a batch with checks is sent again only if it writes nothing", () => {
+  const checks = [{ key: ONE, version: ABSENT_VERSION }];
+  const remove = { ...put(TWO, ""), operation: "delete", context: bytesOf("context") } as const;
+  assert.ok(isRetryable("OUTCOME_UNKNOWN", batch({ checks })));
+  assert.ok(!isRetryable("OUTCOME_UNKNOWN", batch({ checks, items: [remove] })));
+});
