@@ -506,7 +506,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "cli: sim --elastic transfers partitions between members",
     ["sim --elastic"],
   ],
-  ["test/end-to-end/cas", "cas: the simulator checks registers", ["sim --cas"]],
+  ["test/end-to-end/cas", "the simulator checks linearizable buckets", ["sim --linearizable"]],
   ["test/end-to-end/cli-sim", "cli: sim --cache evicts keys", ["sim --cache"]],
   ["test/end-to-end/cli-sim", "cli: sim --blocking checks blocking pops", ["sim --blocking"]],
   [

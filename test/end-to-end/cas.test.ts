@@ -165,11 +165,11 @@ test("cas: scan lists both values of a key that was written in both modes at onc
   assert.equal(await scan(), `${key}\tcas\n`);
 });
 
-test("cas: the simulator checks registers", async () => {
-  const { code, stdout } = await gramme(["sim", "--cas", "--seed", "1", "--json"]);
+test("the simulator checks linearizable buckets", async () => {
+  const { code, stdout } = await gramme(["sim", "--linearizable", "--seed", "1", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["S10"]! > 0);
+  assert.ok(checked["S59"]! > 0);
 });
 
 test("cas: a node that lost its disk votes again after recovery", async () => {

@@ -3,10 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ABSENT, encodeVersion } from "#src/core/protocol/cas-options.ts";
 import { TTL_MS_MAX } from "#src/core/protocol/requests.ts";
-import { registers } from "#src/sim/checks/registers.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { type ClientOperation, Simulation } from "#src/sim/index.ts";
-import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 
 const CAS = { mode: "cas" } as const;
 const ACQUIRE = { ...CAS, context: encodeVersion(ABSENT), ttlMs: 5_000 };
@@ -23,26 +21,6 @@ test("cas expiry: a lease lasts for its TTL, and its version conflicts afterward
   const renewal = client.put("lease", "c", { ...ACQUIRE, context: first.context });
   assert.equal(ended(sim, renewal).code, "CONFLICT");
   assert.ok(ended(sim, client.put("lease", "d", ACQUIRE)).version!.counter > version!.counter);
-});
-
-test("cas expiry: S10 finds fencing tokens that restart, although all values are right", () => {
-  const violations = (): readonly string[] => {
-    const sim = started();
-    const checker = registers(sim);
-    const client = sim.client("c1");
-    for (const holder of ["a", "b"]) {
-      assert.equal(ended(sim, client.put("lease", holder, ACQUIRE)).status, "ok");
-      sim.runFor(5_100);
-    }
-    return checker.finish(sim);
-  };
-  assert.deepEqual(violations(), []);
-  const undo = INJECTED_BUGS.get("fencing-token-restarts")!.apply();
-  try {
-    assert.match(violations().join("\n"), /^[^\n]* has fencing token 1, and operation \d+ has 1$/);
-  } finally {
-    undo();
-  }
 });
 
 test("cas expiry: an invalid TTL is rejected", () => {

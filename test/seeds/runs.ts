@@ -1,7 +1,7 @@
 /** The kinds of run that the seed tests use, and the format of their findings. */
 import { withBlocking } from "#src/sim/runner/blocking-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
-import { withRegisters } from "#src/sim/runner/cas-run.ts";
+import { withLinearizable } from "#src/sim/runner/linearizable-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { withRegions } from "#src/sim/runner/region-run.ts";
@@ -16,7 +16,7 @@ type Mode =
   | "blocking"
   | "transactions"
   | "cache"
-  | "cas"
+  | "linearizable"
   | "regions"
   | "sequential";
 
@@ -26,7 +26,7 @@ export const MODES: Record<Mode, (drawn: RunOptions) => RunOptions> = {
   blocking: withBlocking,
   transactions: withTransactions,
   cache: withCache,
-  cas: withRegisters,
+  linearizable: withLinearizable,
   regions: withRegions,
   sequential: withSequentialClient,
 };

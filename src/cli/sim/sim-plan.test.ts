@@ -6,7 +6,7 @@ import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
 const AS_DRAWN: SimPlan = {
   full: false,
   elastic: false,
-  cas: false,
+  linearizable: false,
   cache: false,
   nodes: undefined,
   durationMs: undefined,

@@ -9,7 +9,7 @@ import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
 import { withBlocking } from "../../sim/runner/blocking-run.ts";
 import { withCache } from "../../sim/runner/cache-run.ts";
-import { withRegisters } from "../../sim/runner/cas-run.ts";
+import { withLinearizable } from "../../sim/runner/linearizable-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
 import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
@@ -23,8 +23,8 @@ export interface SimPlan {
   readonly full: boolean;
   /** Like `full`, while members join and leave (`elastic-run.ts`). */
   readonly elastic: boolean;
-  /** Uses only `cas` buckets (`cas-run.ts`). */
-  readonly cas: boolean;
+  /** Uses only a linearizable bucket (`linearizable-run.ts`). */
+  readonly linearizable: boolean;
   /** Uses tuple keys and ranges (`ordered-run.ts`). */
   readonly ordered?: boolean;
   /** Gives every bucket a size limit with eviction (`cache-run.ts`). */
@@ -47,10 +47,11 @@ export interface SimPlan {
 }
 
 export function optionsOf(seed: number, plan: SimPlan): RunOptions {
-  const { full, elastic, cas, cache, ordered, nodes, durationMs, injected, collections } = plan;
+  const { full, elastic, linearizable, cache, ordered, nodes, durationMs, injected, collections } =
+    plan;
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);
-  const drawn = cas ? withRegisters(base) : base;
+  const drawn = linearizable ? withLinearizable(base) : base;
   const faults = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
   let options = cache ? withCache(drawn) : drawn;
   if (faults !== undefined) options = faults(options);

@@ -6,7 +6,7 @@
  *     --full               five nodes, at least 30 virtual seconds and 40 faults in each run
  *     --elastic            like --full, while members join, leave and are replaced
  *     --ordered            use tuple keys and ranges; combines with any of the above
- *     --cas                use only `cas` buckets; combines with any of the above
+ *     --linearizable       use a linearizable bucket; combines with any of the above
  *     --regions            use several regions, cut the links and destroy a region
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
@@ -42,7 +42,7 @@ interface SimFlags {
   readonly jobs: number;
   readonly full?: true;
   readonly elastic?: true;
-  readonly cas?: true;
+  readonly linearizable?: true;
   readonly ordered?: true;
   readonly cache?: true;
   readonly regions?: true;
@@ -73,17 +73,19 @@ const EXIT_BY_VERDICT: Readonly<Record<Verdict, ExitCode>> = {
 const RUN_KINDS: readonly (readonly [flag: string, description: string, conflicts?: string[]])[] = [
   ["--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults"],
   ["--elastic", "like --full, while members join, leave and are replaced"],
-  ["--ordered", "use tuple keys and check ranges and atomic batches", ["cas"]],
-  ["--cas", "use only cas buckets and check linearizability"],
-  ["--cache", "limit the size of buckets and check eviction", ["cas", "ordered"]],
+  ["--ordered", "use tuple keys and check ranges and atomic batches", ["linearizable"]],
+  ["--linearizable", "use a linearizable bucket and check strict serializability"],
+  ["--cache", "limit the size of buckets and check eviction", ["linearizable", "ordered"]],
   ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
-  ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
-  ["--transactions", "also check scripts", ["cas", "ordered", "cache", "blocking"]],
-  ["--blocking", "also check blocking pops", ["cas", "ordered", "cache", "collections"]],
+  ["--collections", "also check large collections", ["linearizable", "ordered", "cache"]],
+  ["--transactions", "also check scripts", ["linearizable", "ordered", "cache", "blocking"]],
+  ["--blocking", "also check blocking pops", ["linearizable", "ordered", "cache", "collections"]],
   [
     "--sequential",
     "compare the commands of one client with a single server",
-    "full elastic ordered cas cache regions collections transactions blocking nodes".split(" "),
+    "full elastic ordered linearizable cache regions collections transactions blocking nodes".split(
+      " ",
+    ),
   ],
 ];
 
@@ -148,7 +150,7 @@ async function simulate(flags: SimFlags): Promise<void> {
   const plan: SimPlan = {
     full: flags.full === true,
     elastic: flags.elastic === true,
-    cas: flags.cas === true,
+    linearizable: flags.linearizable === true,
     ordered: flags.ordered === true,
     cache: flags.cache === true,
     regions: flags.regions === true,
@@ -232,12 +234,12 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
 }
 
 function replayCommand(plan: SimPlan): string {
-  const { full, elastic, cas, cache, nodes, durationMs, injected } = plan;
+  const { full, elastic, linearizable, cache, nodes, durationMs, injected } = plan;
   const args = ["gramme sim"];
   if (full) args.push("--full");
   if (elastic) args.push("--elastic");
   if (plan.ordered === true) args.push("--ordered");
-  if (cas) args.push("--cas");
+  if (linearizable) args.push("--linearizable");
   if (cache) args.push("--cache");
   if (plan.regions === true) args.push("--regions");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);

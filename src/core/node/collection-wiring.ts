@@ -48,12 +48,14 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, done) => {
         const value = encodeMutation({ dataType: undefined, steps: [] });
+        const isLinearizable = node.layout().catalogue.of(key)?.mode === "linearizable";
+        const reading = isLinearizable ? { mode: "linearizable" as const } : { r: "all" as const };
         const request = clientRequest({
           operation: "mutate",
           key,
           value,
-          r: "all",
           wallMs: asOfMs,
+          ...reading,
         });
         node.coordinator().requestInternal(now, request, { context: undefined, onOutcome: done });
       },

@@ -12,6 +12,7 @@ import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 
 export type Message =
   | ReplicationMessage
@@ -22,6 +23,7 @@ export type Message =
   | CollectionEnvelope
   | KeyWatchEnvelope
   | RebalanceEnvelope
+  | LogEnvelope
   | CasEnvelope
   | LayoutRequest
   | LayoutResponse;

@@ -87,6 +87,9 @@ import { Outbox } from "./outbox.ts";
 import { type RegionLag, regionLag } from "./region-lag.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
+import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
+import { LOG_TOKENS_MIN } from "../consensus/commit-log/log-store.ts";
+import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -110,6 +113,8 @@ export class Node {
   readonly #handoff: Handoff;
   /** The CASPaxos registers that back `cas` buckets. */
   readonly registers: Registers;
+  /** Orders the commits of linearizable buckets. */
+  readonly logs: CommitLogs;
   readonly #handler: ReplicaHandler;
   readonly #coordinator: Coordinator;
   readonly #load: LoadMonitor;
@@ -119,7 +124,8 @@ export class Node {
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
     handler: () => this.#handler,
-    hasHint: (partition, key) => this.#handoff.hasHint(partition, key),
+    hasHint: (partition, key) =>
+      this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
     hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
@@ -176,6 +182,7 @@ export class Node {
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });
     this.registers = this.#createRegisters(deps);
+    this.logs = this.#createLogs(deps);
     this.#handoff = this.#createHandoff(deps);
     this.#handler = this.#createHandler(deps);
     this.#coordinator = this.#createCoordinator(deps);
@@ -198,6 +205,7 @@ export class Node {
       tombstoneGc: this.#tombstoneGc,
       layouts: this.#layouts,
       registers: this.registers,
+      logs: this.logs,
       keyWatches: this.#keyWatches,
     });
   }
@@ -212,6 +220,8 @@ export class Node {
     this.#sizeLimits.onLayout(now);
     this.registers.start(now);
     this.#layouts.start(now);
+    this.logs.start(now);
+    this.logs.flush(now);
   }
 
   /**
@@ -246,10 +256,12 @@ export class Node {
     this.background.onClientOperation(now, requests.length);
     for (const request of requests) this.#sizeLimits.onRequest(now, request);
     // A single request has nothing to share.
-    if (requests.length === 1) return this.#coordinator.request(now, requests[0]!, undefined);
-    this.#outbox.open();
-    this.#coordinator.requestBatch(now, requests);
-    this.#outbox.close();
+    if (requests.length === 1) this.#coordinator.request(now, requests[0]!, undefined);
+    else {
+      this.#outbox.open();
+      this.#coordinator.requestBatch(now, requests);
+    }
+    this.#endInput(now);
   }
 
   /** See `CoordinatorFastPath.readLocal`. */
@@ -272,7 +284,7 @@ export class Node {
     this.#now = now;
     this.#outbox.open();
     this.#coordinator.endProgram(now, run, end);
-    this.#outbox.close();
+    this.#endInput(now);
   }
 
   /** Cancels requests whose client has disconnected. Work that is no longer needed is skipped. */
@@ -289,7 +301,22 @@ export class Node {
 
   receive(now: Instant, from: NodeId, message: Message): void {
     this.#now = now;
-    if (!this.#peerEvents.accepts(from, message)) return this.#drop(from, "removed");
+    this.#admit(now, from, message);
+    this.#endInput(now);
+  }
+
+  /** Sends what the input has produced for the commit logs, and any batches of the outbox. */
+  #endInput(now: Instant): void {
+    this.logs.flush(now);
+    this.#outbox.close();
+  }
+
+  #admit(now: Instant, from: NodeId, message: Message): void {
+    if (this.#peerEvents.accepts(from, message)) this.#dispatch(now, from, message);
+    else this.#drop(from, "removed");
+  }
+
+  #dispatch(now: Instant, from: NodeId, message: Message): void {
     switch (message.kind) {
       case "write":
         this.background.onClientOperation(now);
@@ -355,6 +382,8 @@ export class Node {
         return this.#keyWatches.receive(now, from, message.payload);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
+      case "commit-log":
+        return this.#onLogEnvelope(now, from, message);
       case "cas":
         // A node that serves only `cas` buckets gets no other response from a replica.
         if (message.payload.kind === "promised") this.#peers.onLateResponse(from);
@@ -375,12 +404,13 @@ export class Node {
     this.#now = now;
     if (tokens.length > 1) this.#outbox.open();
     for (let i = 0; i < tokens.length; i++) this.#onCompleted(now, tokens[i]!, results[i]!);
-    this.#outbox.close();
+    this.#endInput(now);
   }
 
   #onCompleted(now: Instant, token: number, answer: DiskWriteResult): void {
     // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
     if (token < 0) this.#handoff.completed(now, token, answer);
+    else if (token > LOG_TOKENS_MIN) this.logs.completed(now, token, answer);
     else if (token > CAS_TOKENS_MIN) this.registers.completed(now, token, answer);
     else if (token > LAYOUT_TOKENS_MIN) this.#layouts.completed(now, token, answer);
     else if (token > GC_TOKENS_MIN) this.#tombstoneGc.completed(now, token, answer);
@@ -404,7 +434,11 @@ export class Node {
     this.#wall.observe(wallMs);
     if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt());
     this.#deadlines.advance(now);
-    if (!this.#isStarted) return;
+    if (this.#isStarted) this.#advanceSubsystems(now);
+    this.#endInput(now);
+  }
+
+  #advanceSubsystems(now: Instant): void {
     // Membership has its own timer wheel, because it must detect a local stall before its timers
     // fire.
     this.#membership.advance(now);
@@ -581,12 +615,19 @@ export class Node {
       isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       isUp: (peer) => this.#peers.isConnected(peer),
       job: this.background.job("transfers"),
-      onRefilled: (now, partition) => this.#antiEntropy.onRefilled(now, partition),
+      hasLogs: () => this.logs.hasLogs,
+      onRefilled: (now, partitions, result) => {
+        for (const partition of partitions) this.#antiEntropy.onRefilled(now, partition);
+        this.logs.recovery.onRefilled(now, partitions, result);
+      },
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
-      migrateRegisters: (now, partition, done) => this.registers.migrate(now, partition, done),
+      migrateRegisters: (now, partition, done) =>
+        this.registers.migrate(now, partition, (at) =>
+          this.logs.recovery.move(at, partition, done),
+        ),
       staleRegisterPartitions: () => this.registers.stalePartitions,
       hintCount: () => this.#handoff.hintCount,
-      onAdopted: (now, layout) => this.#onLayout(now, layout),
+      onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
     });
   }
 
@@ -637,6 +678,7 @@ export class Node {
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
         this.#coordinator.openKeys.onRow(key);
+        if (before === DAMAGED) this.logs.onRowRepaired(this.#now, partition);
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
@@ -665,7 +707,7 @@ export class Node {
       isConnected: (node) => this.#peers.isConnected(node),
       repairedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
       onWriteMissed: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
-      onHintStored: (key) => this.#tombstoneGc.onHintStored(key),
+      onHintStored: (key) => this.#tombstoneGc.onHeld(this.layout.partitioner.of(key), key),
       job: this.background.job("hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {
@@ -687,6 +729,7 @@ export class Node {
       onGcEpoch: (now, oldest) => {
         this.#coordinator.abortBefore(now, oldest);
         this.#antiEntropy.abortBefore(now, oldest);
+        this.logs.abortBefore(now, oldest);
       },
     };
   }
@@ -700,6 +743,21 @@ export class Node {
       layouts: this.#layouts,
       requests: () => this.#coordinator,
       wallMs: () => this.#wall.lastReadingMs,
+    });
+  }
+
+  #createLogs(deps: NodeDeps): CommitLogs {
+    return new CommitLogs({
+      ...deps,
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      replica: this.#replica,
+      deadlines: this.#deadlines,
+      random: deps.random.fork("commit-logs"),
+      refill: this.#layouts,
+      onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
+      storeHint: (now, rows, target) => this.#handoff.storeLocalHint(now, rows, target, now),
+      onLogged: (partition, key) => this.#tombstoneGc.onHeld(partition, key),
     });
   }
 
@@ -717,6 +775,7 @@ export class Node {
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
       registers: this.registers,
+      logs: this.logs,
       deadlines: this.#deadlines,
       layout: () => this.layout,
       wall: this.#wall,
@@ -735,10 +794,18 @@ export class Node {
     this.#outbox.close();
   }
 
+  #onLogEnvelope(now: Instant, from: NodeId, envelope: LogEnvelope): void {
+    if (this.#isGcEpochExpired(from, envelope.gcEpoch)) return this.#drop(from, "late");
+    // A node that serves only linearizable buckets may get no other response from a replica.
+    this.#peers.onLateResponse(from);
+    this.#outbox.open();
+    this.logs.receive(now, from, envelope);
+  }
+
   #onWriteRelay(now: Instant, { origin, targets, writes }: WriteRelay): void {
     const passedOn = writeRelay(origin, [], writes);
     for (const target of targets) this.#effects.send(target, passedOn);
-    this.receive(now, origin, requestBatch(writes));
+    this.#admit(now, origin, requestBatch(writes));
   }
 
   #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {
@@ -767,9 +834,10 @@ export class Node {
   }
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
-  #onLayout(now: Instant, layout: Layout): void {
+  #onLayout(now: Instant, layout: Layout, before: Layout): void {
     this.background.setMemberCount(layout.nodes.length);
     this.#membership.onLayout(now, layout.nodes, layout.removed);
+    this.logs.onLayout(now, before);
     this.#coordinator.onLayout(now);
     this.registers.onLayout(now);
     this.#handoff.onLayout(now);
@@ -777,7 +845,7 @@ export class Node {
     this.#tombstoneGc.onLayout(now);
     this.#sizeLimits.onLayout(now);
     this.#keyWatches.reroute(now);
-    for (const { from, message } of this.#handler.onLayout()) this.receive(now, from, message);
+    for (const { from, message } of this.#handler.onLayout()) this.#admit(now, from, message);
   }
 
   /**

@@ -20,6 +20,7 @@ import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
+import type { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 
 export interface PeerEventListeners {
   readonly effects: Effects<Message, CoreEvent>;
@@ -33,6 +34,7 @@ export interface PeerEventListeners {
   readonly sizeLimits: SizeLimits;
   readonly layouts: ClusterLayout;
   readonly registers: Registers;
+  readonly logs: CommitLogs;
   readonly keyWatches: KeyWatches;
 }
 
@@ -81,6 +83,8 @@ export class PeerEventDispatcher {
     tombstoneGc.onPeerUp(now, gcEpoch);
     layouts.onConnected(now, from, layoutEpoch);
     registers.onPeerConnected(from);
+    this.#listeners.logs.onPeerLost(from);
+    this.#listeners.logs.recovery.schedule(now);
     sizeLimits.onConnected(now, from);
     this.#listeners.keyWatches.reroute(now);
     return true;
@@ -143,6 +147,7 @@ export class PeerEventDispatcher {
 
   #onLost(now: Instant, peer: NodeId): void {
     const { coordinator, handoff, antiEntropy, layouts, registers } = this.#listeners;
+    this.#listeners.logs.onPeerLost(peer);
     coordinator.onPeerLost(now, peer);
     this.#listeners.collections.onPeerLost(now, peer);
     layouts.onPeerLost(now, peer);

@@ -117,7 +117,7 @@ export function createSizeLimits(
       // Writes wait for eviction, so it must not wait for another region if they do not.
       const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
       // Eviction must keep up with writes at any level, so it needs only the local replica.
-      const w = context === undefined ? r : "one";
+      const w = context === undefined || mode === "linearizable" ? r : "one";
       const wallMs = coordinator().wall.lastReadingMs;
       const request = clientRequest({ operation: "delete", key, mode, r, w, wallMs });
       coordinator().requestInternal(now, request, {

@@ -34,6 +34,11 @@ export interface CoreReceipt {
   /** The unavailable replicas for which a fallback stores a hint. */
   readonly hinted: number;
   readonly siblings: number;
+  /**
+   * In a linearizable bucket, the position in the partition's commit log at which the request took
+   * effect. It is the fencing token: every later write of the key has a higher one.
+   */
+  readonly sequence?: number;
 }
 
 /** More siblings than any configuration allows, but few enough to decode safely. */

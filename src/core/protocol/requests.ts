@@ -44,10 +44,16 @@ export type Level = number | "default" | NamedLevel;
  * - `lww`: a put replaces the values that the coordinator has, and a read returns only the newest
  *   of any concurrent values.
  * - `merge`: like `siblings`, but the client merges the siblings with the bucket's resolver.
+ * - `linearizable`: the commit log of the partition orders all requests, so none are concurrent.
  * - `cas`: the key is a linearizable register, and a put can require a specific version. `context`
  *   has the format described in `cas-options.ts`.
  */
-export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "cas";
+export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "cas" | "linearizable";
+
+/** Whether a read returns only the newest sibling. Writes in another mode can leave several. */
+export function readsNewest(mode: BucketMode): boolean {
+  return mode === "lww" || mode === "linearizable";
+}
 
 export interface ClientRequest {
   /** The caller's ID for the request, which is returned with the outcome. */
@@ -91,7 +97,7 @@ export interface ClientRequest {
  * nodes coordinate the key. Consensus prevents that in a `cas` bucket.
  */
 export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
-  if (mode === "cas") return false;
+  if (mode === "cas" || mode === "linearizable") return false;
   if (operation === "batch" || operation === "transaction") return true;
   return operation === "mutate" || (operation === "delete" && context.length === 0);
 }
@@ -101,7 +107,9 @@ export function needsSingleCoordinator({ mode, operation, context }: ClientReque
  * `cas` request, this only avoids contention.
  */
 export function needsPreferredCoordinator(request: ClientRequest): boolean {
-  return request.mode === "cas" || needsSingleCoordinator(request);
+  return (
+    request.mode === "cas" || request.mode === "linearizable" || needsSingleCoordinator(request)
+  );
 }
 
 export { TTL_MS_MAX } from "../model/ring/catalogue.ts";

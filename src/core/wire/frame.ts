@@ -70,6 +70,7 @@ export const FRAME_KIND = {
   layoutRequest: 48,
   layoutResponse: 49,
   collectionEnvelope: 50,
+  logEnvelope: 51,
   keyWatchEnvelope: 55,
 
   statusRequest: 64,

@@ -139,6 +139,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   keyWatchEnvelope: messageReencoder(FRAME_KIND.keyWatchEnvelope),
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
+  logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
   casEnvelope: messageReencoder(FRAME_KIND.casEnvelope),
   overlayMessage: (writer, bytes, start, end) => {
     const message = decodeKademlia(bytes, start, end);

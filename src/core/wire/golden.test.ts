@@ -59,6 +59,7 @@ import { readFixtures } from "./payload-codec.test.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
+import { type LogMessage, NO_ENTRY } from "../consensus/commit-log/messages.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
@@ -444,6 +445,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   ["cas-talk-wanted-ask", casEnvelope({ kind: "pending-check-request", request: 7, id: 8 })],
   ["cas-talk-wanted", casEnvelope({ kind: "pending-check-response", id: 8, isPending: true })],
+  ["commit-log", { kind: "commit-log", gcEpoch: 3, messages: logMessages() }],
   ["layout-ask", LAYOUT_REQUEST],
   ["layout-told", layoutResponse(smallLayout())],
   ["layout-told-changing", layoutResponse(changingLayout())],
@@ -819,6 +821,35 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 57]]);
+  const kindsByVersion = new Map([[1, 58]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
+
+function logMessages(): readonly LogMessage[] {
+  const ballot = { counter: 7, proposer: 0x1234 };
+  const entry = { origin: ballot, rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }] };
+  const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
+  const [vote, request] = [
+    { partition: 9, ballot },
+    { partition: 9, ballot, epoch: 2 },
+  ];
+  const state = { isIntact: true, hasLogs: true, promised: ballot, tail: undefined };
+  return [
+    { kind: "log-prepare", ...request },
+    { kind: "log-promised", ...vote, tail },
+    {
+      kind: "log-accept",
+      ...request,
+      sequence: 300,
+      canUseReserve: false,
+      entry,
+      previous: undefined,
+    },
+    { kind: "log-accepted", ...vote, sequence: 300 },
+    { kind: "log-confirm", ...request, round: 4 },
+    { kind: "log-confirmed", ...vote, round: 4 },
+    { kind: "log-rejected", ...request, reason: "preempted", promised: ballot },
+    { kind: "log-state-request", partition: 9, epoch: 2, id: 5 },
+    { kind: "log-state-response", partition: 9, id: 5, ...state },
+  ];
+}

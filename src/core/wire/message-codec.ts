@@ -93,6 +93,8 @@ import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";
 import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
+import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
+import { LOG_ENVELOPE } from "./commit-log-codec.ts";
 
 const WRITE_FLAG_OVERWRITE = 1;
 const READ_FLAG_CHUNKS = 1;
@@ -149,6 +151,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeDiskHealth(writer, message);
     case "rebalance":
       return encodeRebalanceEnvelope(writer, message);
+    case "commit-log":
+      return encodeLogEnvelope(writer, message);
     case "cas":
       return encodeCasEnvelope(writer, message);
     case "layout-request":
@@ -229,6 +233,8 @@ export function decodeMessage(
       return decodeDiskHealth(reader);
     case FRAME_KIND.rebalanceEnvelope:
       return decodeRebalanceEnvelope(reader);
+    case FRAME_KIND.logEnvelope:
+      return decodeLogEnvelope(reader);
     case FRAME_KIND.casEnvelope:
       return decodeCasEnvelope(reader);
     case FRAME_KIND.layoutRequest:
@@ -531,6 +537,17 @@ function encodeRebalanceEnvelope(writer: ByteWriter, { payload }: RebalanceEnvel
 function decodeRebalanceEnvelope(reader: ByteReader): RebalanceEnvelope | undefined {
   const payload = readRebalance(reader);
   return payload !== undefined && reader.finished ? { kind: "rebalance", payload } : undefined;
+}
+
+function encodeLogEnvelope(writer: ByteWriter, envelope: LogEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.logEnvelope);
+  LOG_ENVELOPE.write(writer, envelope);
+  endFrame(writer, frame);
+}
+
+function decodeLogEnvelope(reader: ByteReader): LogEnvelope | undefined {
+  const { gcEpoch, messages } = LOG_ENVELOPE.read(reader);
+  return reader.finished ? { kind: "commit-log", gcEpoch, messages } : undefined;
 }
 
 function encodeCasEnvelope(writer: ByteWriter, { payload }: CasEnvelope): void {

@@ -199,6 +199,7 @@ function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Fa
   writer.varint(receipt.stored);
   writer.varint(receipt.hinted);
   writer.varint(receipt.siblings);
+  writer.varint(receipt.sequence ?? 0);
   writer.blob(context);
 }
 
@@ -210,6 +211,8 @@ function readReceipt(reader: ByteReader): CoreReceipt {
   const stored = reader.varint();
   const hinted = reader.varint();
   const siblings = reader.varint();
+  const sequence = reader.varint();
   if (stored >= MASK_END || hinted >= MASK_END) reader.fail();
-  return { coordinator, epoch, needed, answered, stored, hinted, siblings };
+  if (sequence === 0) return { coordinator, epoch, needed, answered, stored, hinted, siblings };
+  return { coordinator, epoch, needed, answered, stored, hinted, siblings, sequence };
 }

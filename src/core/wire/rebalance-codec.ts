@@ -60,7 +60,8 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
     fields: {
       id: u64,
       epoch: varint,
-      isNewCluster: bool,
+      isNewCluster: firstFlag(2),
+      hasLogs: nextFlag(1),
       partitions: restList(u16, PARTITION_COUNT_MAX),
     },
   },

@@ -40,6 +40,7 @@ const MODES = [
   "lww",
   "merge",
   "cas",
+  "linearizable",
 ] as const satisfies readonly BucketMode[];
 const LEVEL_NAMES = ["default", ...NAMED_LEVELS] as const;
 

@@ -293,6 +293,13 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
     return this.readBody(reader, reader.u8());
   }
 
+  /** Like `read`, for a message that others may follow. A malformed one fails the reader. */
+  readNext(reader: ByteReader): M | undefined {
+    const message = this.#byCode.get(reader.u8())?.read(reader);
+    if (message === undefined) reader.fail();
+    return message;
+  }
+
   /** For formats in which the fields do not directly follow the code. */
   encodingOf(message: M): Encoding<M, Code> {
     return this.#byKind.get(message.kind)!;

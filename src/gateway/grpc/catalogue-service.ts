@@ -21,7 +21,13 @@ import {
 import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
 import { GRPC_LEVELS } from "./levels.ts";
 
-const MODES = { overwrite: Mode.OVERWRITE, siblings: Mode.SIBLINGS, lww: Mode.LWW, cas: Mode.CAS };
+const MODES = {
+  overwrite: Mode.OVERWRITE,
+  siblings: Mode.SIBLINGS,
+  lww: Mode.LWW,
+  cas: Mode.CAS,
+  linearizable: Mode.CAS,
+};
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
 export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {

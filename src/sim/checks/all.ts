@@ -28,7 +28,7 @@ import { placement } from "./placement.ts";
 import { fencing } from "./fencing.ts";
 import { queues } from "./queues.ts";
 import { ranges } from "./ranges.ts";
-import { registers } from "./registers.ts";
+import { serializability } from "./serializability.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
 import { sequences } from "./sequences.ts";
@@ -36,9 +36,11 @@ import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage-durability.ts";
 import { transactions } from "./transactions.ts";
 
-/** The checkers for a run on `cas` buckets, which have no contexts or siblings to check. */
-export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
-  registers,
+/** The checkers for a run on a linearizable bucket, which has no contexts or siblings to check. */
+export const LINEARIZABLE_CHECKERS: readonly CheckerFactory[] = [
+  serializability,
+  convergence,
+  placement,
   fencing,
   monotonicIdentity,
   requestBounds,

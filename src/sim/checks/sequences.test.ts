@@ -11,8 +11,16 @@ function check(...events: readonly Event[]): { checked: number; violations: numb
   const commandHistory = events.map(([command, result], at): CommandEntry => {
     const period = { fromMs: at * 1_000, toMs: at * 1_000 + 10 };
     return typeof result === "string"
-      ? { command, node: "n1", period, status: result, reply: undefined }
-      : { command, node: "n1", period, status: "ok", reply: result };
+      ? {
+          command,
+          sentAt: 0,
+          token: undefined,
+          node: "n1",
+          period,
+          status: result,
+          reply: undefined,
+        }
+      : { command, sentAt: 0, token: undefined, node: "n1", period, status: "ok", reply: result };
   });
   const run = { commandHistory } as unknown as RunView;
   const checker = sequences(run);

@@ -144,7 +144,8 @@ export class Clients {
     },
   ): ClientOperation {
     const { value, update } = input;
-    const options = input.options.mode === "cas" ? this.#casOptions(input.options) : input.options;
+    const options =
+      input.options.mode === "cas" ? this.#casOptions(input.options) : withoutLevels(input.options);
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
     const key = this.#key(options.mode ?? "overwrite", input.key);
@@ -432,6 +433,12 @@ export class Clients {
     assert(host !== undefined, "there is no node {}", name);
     return host;
   }
+}
+
+/** Probes and readers send the same options in every mode. */
+function withoutLevels(options: OperationOptions): OperationOptions {
+  const { r: _r, w: _w, context: _context, ...others } = options;
+  return options.mode === "linearizable" ? others : options;
 }
 
 function outcomeOfItem(outcome: CallOutcome, item: RecordedEntry, index: number): CallOutcome {

@@ -28,6 +28,8 @@ import { encodeScript, outcomesOf } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import type { Answer } from "../../core/model/crdt/answer.ts";
+import { plainOrOwnKey } from "../../core/model/ring/key.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
 
 export type SequentialMode = "overwrite" | "lww";
 
@@ -39,13 +41,13 @@ const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER"])
 export class CommandClient {
   readonly #sim: Simulation;
   readonly #client: Client;
-  readonly #mode: SequentialMode;
+  readonly #mode: BucketMode;
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
   /** The version that the last query of each whole text returned. */
   readonly #versions: Map<string, Uint8Array> = new Map();
 
-  constructor(sim: Simulation, mode: SequentialMode = "overwrite") {
+  constructor(sim: Simulation, mode: BucketMode = "overwrite") {
     this.#sim = sim;
     this.#client = sim.client("sequential", { bypassThrottle: true });
     this.#mode = mode;
@@ -59,6 +61,7 @@ export class CommandClient {
     onDone: (entry: CommandEntry) => void,
   ): void {
     const fromMs = Math.min(...this.#clocks);
+    const sentAt = this.#sim.commandHistory.length;
     const request = { ...this.#requestOf(command), ...options };
     const operation = this.#client.send(request, node, RETRIES);
     operation.onDone = () => {
@@ -70,6 +73,8 @@ export class CommandClient {
         status: isAnswered ? "ok" : operation.entry.status,
         reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
         period: { fromMs, toMs: Math.max(...this.#clocks) },
+        sentAt,
+        token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
       };
       if (outcome.kind === "parts" && command.kind === "query" && command.type === "text") {
         this.#versions.set(command.key, outcome.version);
@@ -98,6 +103,15 @@ export class CommandClient {
     const key = keyIn(this.#mode, name);
     this.#names.set(key, name);
     return key;
+  }
+
+  /** Returns a read of each of these keys that a command has used. Only `hash` keys are hashes. */
+  readsOf(keys: readonly Key[]): readonly Command[] {
+    return [...new Set(keys.flatMap((key) => this.#names.get(plainOrOwnKey(key)) ?? []))].map(
+      (key) => {
+        return key.endsWith("hash") ? { kind: "query", key, type: "hash" } : { kind: "get", key };
+      },
+    );
   }
 
   get #clocks(): readonly number[] {

@@ -137,10 +137,19 @@ export interface CommandEntry {
   readonly reply: Reply | undefined;
   /** Contains the readings of all nodes' clocks between the call and its end. */
   readonly period: Period;
+  /** The number of commands that had ended when this one was sent. */
+  readonly sentAt: number;
+  /** The fencing token of a command that has succeeded in a linearizable bucket. */
+  readonly token: number | undefined;
 }
 
 export function keysOf(command: Command): readonly string[] {
   return "commands" in command ? command.commands.map(({ key }) => key) : [command.key];
+}
+
+/** Whether only one command writes the key, so that it shows whether that command took effect. */
+export function isMarker(key: string): boolean {
+  return key.includes("marker");
 }
 
 export function writtenKeysOf(command: Command): readonly string[] {

@@ -226,7 +226,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** True if the node has all of its acceptor state, for both registers and layouts. */
   get hasAcceptorState(): boolean {
     const node = this.#node;
-    return node?.registers.isIntact === true && node.layoutReport().hasVote;
+    if (node?.registers.isUsed === true && !node.registers.isIntact) return false;
+    return node?.logs.recovery.hasAllVotes === true && node.layoutReport().hasVote;
   }
 
   get hasLayoutVote(): boolean {

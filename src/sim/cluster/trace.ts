@@ -119,6 +119,8 @@ export function messageDigest(message: Message): number {
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
     case "rebalance":
       return mix(22, textDigest(message.payload.kind));
+    case "commit-log":
+      return message.messages.reduce((sum, { kind }) => mix(sum, textDigest(kind)), 24);
     case "cas":
       return mix(23, textDigest(message.payload.kind));
     case "layout-request":

@@ -5,7 +5,7 @@
  * `apply` patches the classes in this process, so the bug affects every run until it is undone.
  * `gramme sim --inject-bug <name>` applies one.
  */
-import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
+import { COMMIT_LOG_BUGS } from "./commit-log-bugs.ts";
 import { BLOCKING_BUGS } from "./blocking-bugs.ts";
 import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
@@ -32,8 +32,7 @@ export type { InjectedBug } from "./injected-bug.ts";
 
 export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...REBALANCE_BUGS,
-  ...CAS_BUGS,
-  ...ACCEPTOR_BUGS,
+  ...COMMIT_LOG_BUGS,
   ...IDENTITY_BUGS,
   ...TOMBSTONE_GC_BUGS,
   ...MERGE_BUGS,

@@ -17,6 +17,7 @@ const TOPICS: Partial<Record<Message["kind"], Topic>> = {
   "size-limit": "gossip",
   rebalance: "transfer",
   cas: "transfer",
+  "commit-log": "transfer",
   "layout-request": "transfer",
   "layout-response": "transfer",
 };

@@ -79,7 +79,7 @@ export class HealthySubset {
   /** Returns the reason why the subset cannot achieve the goal, or undefined if it can. */
   infeasibleReason(target: WorkloadKey, goal: ProbeGoal): string | undefined {
     const { owners, coOwners } = this.#sim.holders(target.id);
-    if (target.mode === "cas") {
+    if (target.mode === "linearizable") {
       return this.#majorityShortage(owners) ?? this.#majorityShortage(coOwners);
     }
     const problem = this.#infeasibleReasonFor(owners, target, goal);
@@ -107,13 +107,7 @@ export class HealthySubset {
   }
 
   #majorityShortage(voters: readonly NodeId[]): string | undefined {
-    const joining = this.#sim.layout.change?.joining ?? [];
-    const left = voters.filter((voter) => this.members.includes(voter));
-    // An owner votes only once it has enrolled with the others, which includes a joining node.
-    const lacksJoiner = voters.some((voter) => joining.includes(voter) && !left.includes(voter));
-    const available = left.filter(
-      (voter) => !lacksJoiner || this.#sim.node(voter).hasAcceptorState,
-    ).length;
+    const available = voters.filter((voter) => this.members.includes(voter)).length;
     if (available > voters.length >> 1 || voters.length === 0) return undefined;
     return `${available} of ${voters.length} voters are left`;
   }

@@ -36,7 +36,7 @@ export interface OutageFinding {
 export interface OutageOptions {
   /** Whether the checkers of the run accept counters. */
   readonly hasCounters: boolean;
-  /** Whether the lost region returns without its disks. `cas` buckets would not survive that. */
+  /** Whether the lost region returns without its disks. Commit logs would not survive that. */
   readonly losesDisks: boolean;
 }
 

@@ -29,7 +29,7 @@ export function withRegions(drawn: RunOptions): RunOptions {
   );
   // The removals of a register by different owners would otherwise always overlap.
   const scanIntervalMs = Math.max(simulation.registerGc?.scanIntervalMs ?? 0, 100 * regionDelayMs);
-  const isCas = workload.modes.includes("cas");
+  const isLinearizable = workload.modes.includes("linearizable");
   const [r, w] = [workload.r.flatMap(regionalLevels), workload.w.flatMap(regionalLevels)];
   return {
     ...drawn,
@@ -46,7 +46,7 @@ export function withRegions(drawn: RunOptions): RunOptions {
     workload: { ...workload, r, w },
     nemesis: {
       ...nemesis,
-      dataLossNodes: isCas
+      dataLossNodes: isLinearizable
         ? nemesis.dataLossNodes
         : Math.min(nemesis.dataLossNodes, minWriteQuorum({ w }, replicas) - 1),
       regionFaults: {

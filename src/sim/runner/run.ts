@@ -31,7 +31,7 @@ import {
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
-  REGISTER_CHECKERS,
+  LINEARIZABLE_CHECKERS,
   SEQUENTIAL_CHECKERS,
   TRANSACTION_CHECKERS,
 } from "../checks/all.ts";
@@ -53,6 +53,7 @@ import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
 import { TransactionWorkload } from "./transaction-run.ts";
 import type { WorkloadKey } from "./workload.ts";
 import { RandomWorkload } from "./workload.ts";
+import { LinearizableWorkload } from "./linearizable-run.ts";
 
 /** The result of a run: `ok`, or the kind of its most severe finding. */
 export type Verdict = "ok" | "crash" | "safety" | "liveness";
@@ -143,6 +144,7 @@ class Run {
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
   #collections: CollectionWorkload | undefined = undefined;
+  #linearizable: LinearizableWorkload | undefined = undefined;
   #outage: RegionOutage | undefined = undefined;
   #blocking: BlockingWorkload | undefined = undefined;
   #sequential: SequentialWorkload | undefined = undefined;
@@ -165,7 +167,9 @@ class Run {
 
   result(): RunResult {
     const random = new Random(this.#seed);
-    const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
+    const Workload = this.#isLinearizableRun ? LinearizableWorkload : RandomWorkload;
+    const workload = new Workload(this.#sim, random.fork("workload"), this.#options.workload);
+    if (workload instanceof LinearizableWorkload) this.#linearizable = workload;
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
     if (this.#isOrderedRun) {
@@ -182,7 +186,7 @@ class Run {
     workload.stop();
     nemesis.stop();
     const { unavailableNodes = 0 } = this.#options;
-    if (this.#isCasRun) this.#expectAcceptorRecovery();
+    if (this.#isLinearizableRun) this.#expectAcceptorRecovery();
     if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
     this.#runCheckers();
@@ -218,7 +222,7 @@ class Run {
     if (this.#options.sequentialMode !== undefined) return SEQUENTIAL_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;
     if (isCacheRun(this.#options)) return CACHE_CHECKERS;
-    return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
+    return this.#isLinearizableRun ? LINEARIZABLE_CHECKERS : ALL_CHECKERS;
   }
 
   get #isHealthy(): boolean {
@@ -238,7 +242,7 @@ class Run {
     this.#blocking?.setPaused(sim.settings.regionDelayMs > 0);
     this.#expectQuorumOperations();
     this.#blocking?.setPaused(false);
-    if (this.#isCasRun) this.#expectAcceptorRecovery();
+    if (this.#isLinearizableRun) this.#expectAcceptorRecovery();
     this.#runFor(this.#drainMs());
     this.#expectConvergence();
     this.#runFor(this.#drainMs());
@@ -253,10 +257,11 @@ class Run {
       this.#expectConvergence();
     }
     this.#expectRegionOutage();
+    for (const detail of this.#linearizable?.finish() ?? []) this.#report("liveness", "L1", detail);
     this.#settleCollections();
     // Two regions remove a tombstone or an expired value at different times, and the final reads of
     // the collections can detect a damaged row.
-    const mayDiffer = this.#outage !== undefined || this.#collections !== undefined;
+    const mayDiffer = (this.#outage ?? this.#collections ?? this.#linearizable) !== undefined;
     if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
     this.#expectIdle();
   }
@@ -266,7 +271,7 @@ class Run {
     if (sim.layout.regions.length < 2 || this.#findings.length > 0 || !this.#isHealthy) return;
     const outage = new RegionOutage(sim, new Random(this.#seed).fork("outage"), {
       hasCounters: this.#options.hasCollections === true,
-      losesDisks: !this.#isCasRun && this.#options.hasCollections !== true,
+      losesDisks: !this.#isLinearizableRun && this.#options.hasCollections !== true,
     });
     this.#outage = outage;
     this.#findings.push(...outage.run());
@@ -287,8 +292,8 @@ class Run {
     return this.#options.workload.firstParts !== undefined;
   }
 
-  get #isCasRun(): boolean {
-    return this.#options.workload.modes.includes("cas");
+  get #isLinearizableRun(): boolean {
+    return this.#options.workload.modes.includes("linearizable");
   }
 
   /** Expects every member that lost acceptor state to recover it and vote again. */
@@ -296,14 +301,9 @@ class Run {
     const sim = this.#sim;
     sim.disableFaults();
     const recovering = (): readonly NodeId[] =>
-      sim.members.filter((id) => {
-        const node = sim.node(id);
-        return !node.hasAcceptorState || this.#targets.some((target) => node.isDamaged(target.id));
-      });
-    // Reads every key, because a damaged row is only detected when it is read.
-    const read = (): void => {
-      for (const { key, mode } of this.#targets) this.#reader.get(key, { mode });
-    };
+      sim.members.filter((id) => !sim.node(id).hasAcceptorState);
+    // A refill waits for the repair of damaged rows.
+    const read = (): void => this.#readDivergentKeys();
     this.#until(() => recovering().length === 0, ACCEPTOR_RECOVERY_WITHIN_MS, read);
     if (!this.#isHealthy) return;
     for (const node of recovering()) {
@@ -383,7 +383,7 @@ class Run {
         const rows = sim.replicas(id).flatMap((node) => sim.row(node, id) ?? []);
         return rows.length > 0 && rows.every((row) => row === DAMAGED);
       };
-      const isBlocked = (): boolean => mode !== "cas" && isLost() && isRefilling();
+      const isBlocked = (): boolean => isLost() && isRefilling();
       // A hint may still supply the row.
       this.#until(() => !isBlocked(), SUCCEED_WITHIN_MS);
       if (!isBlocked()) continue;
@@ -508,6 +508,7 @@ class Run {
     const sim = this.#sim;
     this.#collections?.readDivergent();
     this.#outage?.readDivergent();
+    this.#linearizable?.readDivergent();
     for (const { key, mode, id } of this.#targets) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
@@ -558,7 +559,10 @@ class Run {
     }
   }
 
-  #summary({ stepsDone }: RandomWorkload, { injections, hits }: Nemesis): RunResult {
+  #summary(
+    { stepsDone }: Pick<RandomWorkload, "stepsDone">,
+    { injections, hits }: Nemesis,
+  ): RunResult {
     const sim = this.#sim;
     const operations: Record<OperationStatus, number> = { open: 0, ok: 0, fail: 0, info: 0 };
     for (const { status } of [...sim.history, ...sim.registerHistory]) operations[status]++;

@@ -166,7 +166,7 @@ export class SweepTotals {
   readonly #failed: number[] = [];
   /** Describes the runs that had fewer effective faults than required. */
   readonly #tooFewFaults: string[] = [];
-  /** Sequential runs and those on `cas` buckets lack many of the required faults and events. */
+  /** Sequential and linearizable runs lack many of the required faults and events. */
   #isRestricted = false;
   #isElastic = false;
   #hasRegions = false;
@@ -179,7 +179,7 @@ export class SweepTotals {
   /** Adds the result of one run. */
   add(result: RunResult): void {
     this.#runs++;
-    if (result.options.workload.modes.includes("cas")) this.#isRestricted = true;
+    if (result.options.workload.modes.includes("linearizable")) this.#isRestricted = true;
     if (result.options.sequentialMode !== undefined) this.#isRestricted = true;
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;

@@ -48,7 +48,7 @@ import { SystemRows } from "./system-rows.ts";
 import { PageQueue } from "./page-queue.ts";
 import type { RowStore } from "./row-store.ts";
 import { RebalanceLeader } from "./rebalance-leader.ts";
-import { Refill, type RefillReport } from "./refill.ts";
+import { Refill, type RefillDeps, type RefillReport } from "./refill.ts";
 import { ProgressReporter } from "./progress-reporter.ts";
 
 export interface ClusterLayoutDeps {
@@ -71,7 +71,8 @@ export interface ClusterLayoutDeps {
   /** Schedules transfers and partition cleanup. */
   readonly job: BackgroundJob;
   /** See `RefillDeps`. */
-  readonly onRefilled: (now: Instant, partition: number) => void;
+  readonly onRefilled: RefillDeps["onRefilled"];
+  readonly hasLogs: RefillDeps["hasLogs"];
   /** Called when a peer turns out to be refilling its partitions. */
   readonly onPeerRefilling: (now: Instant, peer: NodeId) => void;
   /** See `TransferReceiverDeps`. */
@@ -85,7 +86,7 @@ export interface ClusterLayoutDeps {
   /** The number of hints that this node stores for other nodes. */
   readonly hintCount: () => number;
   /** Called when a new layout is durable and takes effect. */
-  readonly onAdopted: (now: Instant, layout: Layout) => void;
+  readonly onAdopted: (now: Instant, layout: Layout, before: Layout) => void;
 }
 
 export interface ChangeReport {
@@ -168,6 +169,7 @@ export class ClusterLayout {
       downtime,
       layout,
       onRefilled,
+      hasLogs: deps.hasLogs,
       isBehind: () => this.#freshness.isBehind,
       isTrusted: deps.trustRestoredData === true,
       requestId: firstId,
@@ -215,6 +217,11 @@ export class ClusterLayout {
   /** Whether this node's rows of the partition must not count toward a read quorum yet. */
   isRefilling(partition: number): boolean {
     return this.#refill.isRefilling(partition);
+  }
+
+  /** See `Refill.repeat`. */
+  refillAgain(now: Instant, partition: number): void {
+    this.#refill.repeat(now, partition);
   }
 
   /** Whether this node knows of a later layout than the one that it has adopted. */
@@ -483,7 +490,7 @@ export class ClusterLayout {
     this.#sender.onLayout();
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
-    this.#deps.onAdopted(now, layout);
+    this.#deps.onAdopted(now, layout, before);
     this.#refill.plan(now);
     if (!layout.catalogue.equals(before.catalogue)) this.#leader.onCatalogueChanged(now);
     this.#progressReporter.scheduleNow(now);

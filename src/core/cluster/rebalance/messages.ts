@@ -117,6 +117,8 @@ export interface RefillResponse {
   readonly epoch: number;
   /** The sender started empty, and some member has not been connected to it since. */
   readonly isNewCluster: boolean;
+  /** The sender has the commit log of some partition. */
+  readonly hasLogs: boolean;
   /** The requester's partitions for which the sender has rows. */
   readonly partitions: readonly number[];
 }

@@ -2,8 +2,8 @@
  * The partitions for which this node may lack writes that it once acknowledged.
  *
  * The set is persisted as a bitmap in a row that is stamped with the node's actor ID. An empty,
- * restored or copied disk has no such row, so all partitions are incomplete. The set only shrinks,
- * so a crash before the row is durable merely repeats some work.
+ * restored or copied disk has no such row, so all partitions are incomplete. A crash before the
+ * row is durable merely repeats some work.
  *
  * Partitions that the node does not own stay in the set. A node with a new disk may start with an
  * old layout, and learn only later that it owns them.
@@ -31,6 +31,11 @@ export class RefillState {
 
   has(partition: number): boolean {
     return (this.#bitmap[partition >> 3]! & (1 << (partition & 7))) !== 0;
+  }
+
+  /** A crash may undo this. The commit log, which asks for it, then asks again. */
+  add(partition: number): void {
+    this.#bitmap[partition >> 3]! |= 1 << (partition & 7);
   }
 
   /** The rows of these partitions must be durable already. */

@@ -22,6 +22,7 @@ import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RefillState } from "./refill-state.ts";
 import { hasRows } from "./row-store.ts";
 import type { Transfer } from "./transfer.ts";
+import type { RefillResult } from "../../consensus/commit-log/recovery.ts";
 
 export interface RefillDeps extends RebalanceDeps {
   readonly layout: () => Layout;
@@ -31,8 +32,10 @@ export interface RefillDeps extends RebalanceDeps {
   readonly isTrusted: boolean;
   /** Identifies the requests of this boot. */
   readonly requestId: number;
-  /** Called when a partition starts to count toward read quorums. */
-  readonly onRefilled: (now: Instant, partition: number) => void;
+  /** Whether this node has the commit log of some partition. */
+  readonly hasLogs: () => boolean;
+  /** Called when partitions start to count toward read quorums. */
+  readonly onRefilled: (now: Instant, partitions: readonly number[], result: RefillResult) => void;
 }
 
 /** The replicas from which one partition is refilled. */
@@ -95,6 +98,7 @@ export class Refill {
   #plans: RefillPlan[] = [];
   readonly #blocked: Map<number, BlockedPartition> = new Map();
   #waitsFor: ReadonlySet<NodeId> = new Set();
+  #peersHaveLogs = false;
   #remaining = 0;
   #completed = 0;
   #rows = 0;
@@ -178,12 +182,14 @@ export class Refill {
     }
     const { epoch } = layout;
     const isNewCluster = this.#mayBeNewCluster;
-    send(from, { kind: "refill-response", id, epoch, isNewCluster, partitions });
+    const hasLogs = this.#deps.hasLogs();
+    send(from, { kind: "refill-response", id, epoch, isNewCluster, hasLogs, partitions });
   }
 
   onResponse(now: Instant, from: NodeId, response: RefillResponse): void {
     const { id, epoch, isNewCluster, partitions } = response;
     if (id !== this.#deps.requestId || this.#remaining === 0) return;
+    this.#peersHaveLogs ||= response.hasLogs;
     this.#inventories.set(from, { epoch, isNewCluster, partitions: new Set(partitions) });
     this.#plan(now);
   }
@@ -214,6 +220,14 @@ export class Refill {
   /** Call this when a layout change has transferred a partition that this node does not own yet. */
   onReceived(partition: number): void {
     this.#state?.remove([partition]);
+  }
+
+  /** Reads the other replicas once more, because one that was skipped has returned. */
+  repeat(now: Instant, partition: number): void {
+    this.#state!.add(partition);
+    this.#inventories.clear();
+    this.#plans = [];
+    this.#planAt = now;
   }
 
   /** Plans the remaining partitions, and repeats the requests that have no response. */
@@ -335,10 +349,9 @@ export class Refill {
     this.#state?.remove(partitions);
     this.#remaining -= partitions.length;
     this.#completed += partitions.length;
-    for (const partition of partitions) {
-      this.#blocked.delete(partition);
-      onRefilled(now, partition);
-    }
+    for (const partition of partitions) this.#blocked.delete(partition);
+    const isNewCluster = this.#skipsAllDownReplicas(now);
+    onRefilled(now, partitions, { without, isNewCluster, hasLogs: this.#peersHaveLogs });
     effects.emit({ kind: "partitions-refilled", partitions, without });
     if (this.#remaining > 0) return;
     const elapsedMs = now - this.#startedAt;

@@ -27,25 +27,24 @@ import {
   type RowWrite,
   DAMAGED,
 } from "../../storage/engine.ts";
-import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
+import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
 
 const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 /** The first write token of this module. Tombstone GC uses the range below it. */
 export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
-const SCAN_BATCH_ROWS = 256;
 
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
 
-/** Returns the engine's statistics without the layout's system rows. */
-export function statsWithoutSystemRows(engine: Pick<Engine, "scan" | "stats">): EngineStats {
+/** Returns the engine's statistics without the layout's system rows and the commit logs. */
+export function statsWithoutSystemRows(engine: Pick<Engine, "keyspaces" | "stats">): EngineStats {
   let { keys, bytes } = engine.stats();
-  const cursor = new PartitionCursor(engine, LAYOUT_PARTITION);
-  while (!cursor.isDone) {
-    const { entries, damaged } = cursor.read(SCAN_BATCH_ROWS);
-    keys -= entries.length + damaged.length;
-    for (const { key, row } of entries) bytes -= key.length + row.length;
+  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION]) {
+    for (const totals of engine.keyspaces(partition).values()) {
+      keys -= totals.keys;
+      bytes -= totals.bytes;
+    }
   }
   return { keys, bytes };
 }

@@ -173,3 +173,8 @@ function bucketProblem(bucket: string): string {
   }
   return `a bucket name may contain only A-Z a-z 0-9 . _ -, got ${JSON.stringify(bucket)}`;
 }
+
+/** Returns the key of the collection for a chunk, and any other key as it is. */
+export function plainOrOwnKey(key: Key): Key {
+  return kindOf(key) === "chunk" ? plainKeyOf(key) : key;
+}

@@ -57,6 +57,7 @@ import {
   putDeltaOf,
   tombstoneOf,
 } from "./value-plan.ts";
+import { readsNewest } from "../../protocol/requests.ts";
 
 const EMPTY_BATCH: OpenedBatch = { checks: [], items: [] };
 
@@ -260,7 +261,7 @@ function rangeVersionOf(
 function plainValuesOf({ admitted }: PlannedWrite, view: KeyView): Uint8Array[] | undefined {
   if (view.dataType !== undefined && view.dataType !== "text") return undefined;
   const values = view.siblings().map(({ value }) => value);
-  return admitted.request.mode === "lww" ? values.slice(0, 1) : values;
+  return readsNewest(admitted.request.mode) ? values.slice(0, 1) : values;
 }
 
 function previewOutcome(

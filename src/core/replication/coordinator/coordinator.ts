@@ -79,6 +79,9 @@ import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
+import type { LocalLogs } from "../../protocol/log-term.ts";
+import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
+import { ReadPlan } from "./read-plan.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -89,6 +92,7 @@ export interface CoordinatorDeps extends Omit<
   | "hasTooManyOpen"
   | "openCount"
   | "openKeys"
+  | "programs"
   | "nextId"
   | "startPart"
   | "close"
@@ -112,6 +116,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
+  readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
@@ -124,7 +129,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
   readonly openKeys: OpenKeys = new OpenKeys();
-  readonly #programs: ProgramQueues = new ProgramQueues();
+  readonly programs: ProgramQueues = new ProgramQueues();
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -151,6 +156,7 @@ export class Coordinator implements CoordinatorEnv {
     this.localReplica = deps.localReplica;
     this.hints = deps.hints;
     this.registers = deps.registers;
+    this.logs = deps.logs;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
     this.deadlines = deps.deadlines;
@@ -264,7 +270,9 @@ export class Coordinator implements CoordinatorEnv {
 
   #programOf(run: number): ProgramPlan | undefined {
     const operation = this.#operations.get(run);
-    const plan = operation instanceof WriteOperation ? operation.plan : undefined;
+    const hasPlan =
+      operation instanceof WriteOperation || operation instanceof LinearizableOperation;
+    const plan = hasPlan ? operation.plan : undefined;
     return plan instanceof ProgramPlan ? plan : undefined;
   }
 
@@ -496,7 +504,7 @@ export class Coordinator implements CoordinatorEnv {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
       return this.#fail(now, before.admitted, outcome);
     }
-    const routing = { id: this.nextId(), runsHere: false };
+    const routing = { id: this.nextId(), runsHere: false, passesOn: false };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
@@ -555,6 +563,11 @@ export class Coordinator implements CoordinatorEnv {
         `${this.self} is not a replica of this key at layout epoch ${epoch}`,
       );
     }
+    const isLinearizable = request.mode === "linearizable";
+    const mayPassOn = isLinearizable && !admitted.runsHere && admitted.onOutcome === undefined;
+    if (mayPassOn && !this.logs.shouldLead(now, admitted.rowId.partition)) {
+      return new ForwardOperation(this, { ...admitted, passesOn: true });
+    }
     if (this.#shouldForward(now, admitted)) return new ForwardOperation(this, admitted);
     if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
       const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
@@ -562,6 +575,7 @@ export class Coordinator implements CoordinatorEnv {
       if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
       if (stall !== undefined) return stall;
     }
+    if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (request.mode === "cas") return new CasOperation(this, admitted);
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
     const plan = this.#planFor(admitted);
@@ -582,7 +596,8 @@ export class Coordinator implements CoordinatorEnv {
 
   #planFor(admitted: AdmittedRequest): Plan {
     const { operation } = admitted.request;
-    if (operation === "transaction") return new ProgramPlan(this.#programs);
+    if (isReadOnly(operation)) return new ReadPlan(admitted);
+    if (operation === "transaction") return new ProgramPlan(this.programs);
     if (operation === "batch") return new BatchPlan(this, admitted);
     const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
     return isMutation ? new MutationPlan(admitted) : new ValuePlan(admitted);
@@ -712,6 +727,7 @@ export class Coordinator implements CoordinatorEnv {
     return (
       checkKeyKind(request) ??
       checkTtl(request) ??
+      (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
       (request.mode === "cas" ? checkCasRequest(request) : checkLevels(request))
     );
   }

@@ -27,6 +27,8 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
+import type { LocalLogs } from "../../protocol/log-term.ts";
+import type { ProgramQueues } from "./program-queues.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
@@ -188,6 +190,8 @@ export interface LocalReplica {
     rows: readonly RowDelta[],
     waiter: { readonly to: NodeId; readonly id: number },
   ): RejectReason | "malformed" | undefined;
+  reserveDots(changes: readonly RowChange[]): void;
+  releaseDots(changes: readonly RowChange[]): void;
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
 
@@ -250,6 +254,7 @@ export interface CoordinatorEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
+  readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
@@ -265,6 +270,7 @@ export interface CoordinatorEnv {
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
   readonly openKeys: OpenKeys;
+  readonly programs: ProgramQueues;
   gcEpoch(): number;
   nextId(): number;
   /**

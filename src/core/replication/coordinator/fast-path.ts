@@ -194,7 +194,14 @@ export class CoordinatorFastPath {
     const env = this.#env;
     const layout = env.layout();
     const route = this.#routeOf(layout, partition, DEFAULT_PUT);
-    if (route === null || mode === "cas" || env.liveness.isDegraded(env.self)) return undefined;
+    if (
+      route === null ||
+      mode === "cas" ||
+      mode === "linearizable" ||
+      env.liveness.isDegraded(env.self)
+    ) {
+      return undefined;
+    }
     const settings = layout.catalogue.of(key);
     if ((settings?.mode ?? mode) !== mode || settings?.r !== undefined) return undefined;
     if (route.readNeeded > 1 || env.mayBeBehind(now)) return undefined;
@@ -533,7 +540,7 @@ function isPlain(request: ClientRequest): boolean {
   const { r, w, pr, pw, mode, session, forwarded, context, value } = request;
   if ((r !== "default" && !isLocalLevel(r)) || (w !== "default" && !isLocalLevel(w))) return false;
   if (pr !== "default" || pw !== "default") return false;
-  if (mode === "cas" || session || forwarded) return false;
+  if (mode === "cas" || mode === "linearizable" || session || forwarded) return false;
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 

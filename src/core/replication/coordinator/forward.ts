@@ -66,7 +66,12 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    this.#tried = ~(this.admitted.regions?.coordinators ?? -1);
+    const { regions, replicas, request } = this.admitted;
+    this.#tried = ~(regions?.coordinators ?? -1);
+    // A linearizable request that was forwarded here moves only onward, so it cannot circle.
+    if (request.forwarded && request.mode === "linearizable") {
+      this.#tried |= (1 << replicas.indexOf(this.env.self)) - 1;
+    }
     this.#tryNext(now);
   }
 
@@ -308,6 +313,7 @@ export class ForwardOperation extends CoordinatorOperation {
   #digest(): ForwarderDigest | undefined {
     const { localReplica, collections } = this.env;
     const { request, rowId, epoch } = this.admitted;
+    if (request.mode === "linearizable") return undefined;
     if (request.operation === "put" || request.operation === "range" || request.mode === "cas") {
       return undefined;
     }
@@ -355,7 +361,8 @@ export class ForwardOperation extends CoordinatorOperation {
     const { liveness, self } = this.env;
     let unresponsive = -1;
     for (const [replica, target] of this.admitted.replicas.entries()) {
-      if (target === self) return -1;
+      if (target === self && !this.admitted.passesOn) return -1;
+      if (target === self) continue;
       if ((this.#tried & (1 << replica)) !== 0 || !liveness.isConnected(target)) continue;
       if (liveness.isResponsive(target)) return replica;
       if (unresponsive < 0) unresponsive = replica;

@@ -33,7 +33,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
-import { type DraftKey, removalRowsOf, Draft } from "./draft.ts";
+import { type DraftKey, removalRowsOf, Draft, COMMIT_ROWS_MAX } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, emptyReceipt, contextFor } from "./operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
@@ -137,7 +137,8 @@ export class MutationPlan implements Plan {
     mutation: CrdtMutation,
   ): readonly RowSteps[] | Failed {
     const { view } = opened;
-    const rowsMax = removalRowsOf(env);
+    // In a linearizable bucket, no request may see a part of the removal.
+    const rowsMax = admitted.request.mode === "linearizable" ? COMMIT_ROWS_MAX : removalRowsOf(env);
     // The node's own mutation without steps is a marker check. From a client, it only reads.
     const isMarkerCheck = mutation.steps.length === 0 && admitted.onOutcome !== undefined;
     const result = draft.mutate(opened, mutation, rowsMax);

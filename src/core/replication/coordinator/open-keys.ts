@@ -6,7 +6,7 @@
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
-import { kindOf, plainKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
+import { kindOf, plainOrOwnKey, type Key, type KeyBounds } from "../../model/ring/key.ts";
 
 export class OpenKey {
   users = 0;
@@ -76,8 +76,4 @@ export class OpenKeys {
     const open = this.#keys.size === 0 ? undefined : this.#keys.get(plainOrOwnKey(key));
     if (open !== undefined) open.version++;
   }
-}
-
-function plainOrOwnKey(key: Key): Key {
-  return kindOf(key) === "chunk" ? plainKeyOf(key) : key;
 }

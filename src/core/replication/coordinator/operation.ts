@@ -72,6 +72,8 @@ export interface AdmittedRequest {
   readonly needsIndex?: true;
   /** Set if this node coordinates the request although it would prefer to forward it. */
   readonly runsHere?: boolean;
+  /** Set if this replica cannot lead the commit log, so that the later replicas are tried too. */
+  readonly passesOn?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
   /**

@@ -42,6 +42,8 @@ import {
 import { mayUseFallbacks } from "./quorum-write.ts";
 import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
+import type { LogTerm } from "../../protocol/log-term.ts";
+import type { RangePage } from "../../protocol/range-page.ts";
 
 /** The commit needs the rest of the timeout. A failure before it has no effect. */
 const PREPARE_TIMEOUT_RATIO = 3 / 4;
@@ -90,6 +92,7 @@ export class PreparedKeys {
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
   readonly #onReady: (now: Instant, failure: Failed | undefined) => void;
+  readonly #term: LogTerm | undefined;
   readonly #keys: Map<Key, PreparedKey> = new Map();
   #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
   #rangeTotals: RangeTotals | undefined = undefined;
@@ -101,16 +104,21 @@ export class PreparedKeys {
   #isStarting = false;
   #isClosed = false;
 
-  /** `onReady` is called after `prepare` has returned false. */
+  /**
+   * `onReady` is called after `prepare` has returned false. With the `term` of a linearizable
+   * request, every read needs its quorum, and a key is read only once in the term.
+   */
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
     onReady: (now: Instant, failure: Failed | undefined) => void,
+    term?: LogTerm,
   ) {
     const { startedAt, runsAt, deadlineAt } = admitted;
     this.#env = env;
     this.#admitted = admitted;
     this.#onReady = onReady;
+    this.#term = term;
     this.deadlineAt = Math.max(startedAt, runsAt) + (deadlineAt - runsAt) * PREPARE_TIMEOUT_RATIO;
   }
 
@@ -122,7 +130,7 @@ export class PreparedKeys {
   prepare(now: Instant, reads: () => Reads): boolean {
     for (;;) {
       const { keys, ranges, needsQuorum } = reads();
-      this.#needsQuorum = needsQuorum;
+      this.#needsQuorum = needsQuorum || this.#term !== undefined;
       this.#unread = keys.filter((key) => !this.#isRead(now, key));
       for (const range of ranges ?? []) this.#addUnread(now, this.#range(range));
       if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
@@ -200,9 +208,12 @@ export class PreparedKeys {
 
   /** Returns the record of each key of a prepared range, including tombstones, in no order. */
   range(range: DeclaredRange): ReadonlyMap<Key, CausalRecord> | Failed {
-    const prepared = this.#range(range);
-    for (const key of prepared.damagedKeys) prepared.open.merge(key, this.#key(key).open.known);
-    return prepared.records(this.#admitted.rowId.partition);
+    return this.#repairedRange(range).records(this.#admitted.rowId.partition);
+  }
+
+  /** Like `range`, in order, for a range that declares `firstPage`. */
+  firstPage(range: DeclaredRange): RangePage | Failed {
+    return this.#repairedRange(range).firstPage(this.#admitted.rowId.partition);
   }
 
   /** Returns the state of the key if it is a large collection. */
@@ -250,10 +261,17 @@ export class PreparedKeys {
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
   }
 
+  #repairedRange(range: DeclaredRange): PreparedRange {
+    const prepared = this.#range(range);
+    for (const key of prepared.damagedKeys) prepared.open.merge(key, this.#key(key).open.known);
+    return prepared;
+  }
+
   #range(range: DeclaredRange): PreparedRange {
     let prepared = this.#ranges?.get(range);
     if (prepared === undefined) {
-      (this.#ranges ??= new Map()).set(range, (prepared = new PreparedRange(this.#env, range)));
+      prepared = new PreparedRange(this.#env, range, this.#term !== undefined);
+      (this.#ranges ??= new Map()).set(range, prepared);
     }
     return prepared;
   }
@@ -276,7 +294,12 @@ export class PreparedKeys {
 
   /** A key that has become large, or whose chunks have lost writes, must be read again. */
   #isRead(now: Instant, key: Key): boolean {
-    const { readAt, hasQuorum } = this.#key(key);
+    const prepared = this.#key(key);
+    if (!prepared.hasQuorum && this.#term?.isCurrent(key) && this.row(key) !== DAMAGED) {
+      prepared.hasQuorum = true;
+      prepared.readAt = -1;
+    }
+    const { readAt, hasQuorum } = prepared;
     if (!hasQuorum) return !this.#needsQuorum && (readAt !== undefined || this.#hasGivenUp);
     return readAt === (this.collection(now, key)?.rollbacks ?? readAt);
   }
@@ -326,7 +349,9 @@ export class PreparedKeys {
       }
       prepared.readAt = collection?.rollbacks ?? -1;
       prepared.hasQuorum = failure === undefined;
-      prepared.hadMismatch = hadMismatch;
+      // The log has already put the rows of a linearizable bucket on a majority.
+      prepared.hadMismatch = hadMismatch && this.#term === undefined;
+      if (this.#term !== undefined && this.#isStored(at, key)) this.#term.markCurrent(key);
       this.#onReadEnded(at);
     };
     const isDamaged = collection === undefined && this.row(key) === DAMAGED;
@@ -350,6 +375,13 @@ export class PreparedKeys {
     });
     this.#reads.add(read);
     this.#env.startPart(now, read);
+  }
+
+  /** Whether the key is one row, and the disk has all that this node knows of it. */
+  #isStored(now: Instant, key: Key): boolean {
+    const row = this.row(key);
+    if (row === DAMAGED || !row.stored.record.absorbs(row.record)) return false;
+    return this.collection(now, key) === undefined;
   }
 
   #onReadEnded(now: Instant): void {

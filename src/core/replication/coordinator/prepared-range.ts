@@ -7,7 +7,7 @@ import { recordBytes } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import type { Key, KeyBounds } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import type { RangePage } from "../../protocol/range-page.ts";
+import { type LocalPage, RangePage } from "../../protocol/range-page.ts";
 import { RANGE_ROWS_MAX, rangeAfter, type RangeQuery } from "../../protocol/range.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -15,6 +15,7 @@ import { OpenRange } from "./open-keys.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import { PageRead } from "./range.ts";
 import { ReadOperation } from "./read-operation.ts";
+import { damagedRow } from "./local-rows.ts";
 
 /** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */
 const RANGES_ROWS_MAX = 10_000;
@@ -23,6 +24,8 @@ const RANGES_ROWS_MAX = 10_000;
 export interface DeclaredRange {
   readonly key: Key;
   readonly bounds: KeyBounds;
+  /** If set, only the first page of this query is read. It has the same bounds. */
+  readonly firstPage?: RangeQuery;
 }
 
 /** The size of the ranges that one write has read. */
@@ -40,11 +43,19 @@ export class PreparedRange {
   readonly damagedKeys: Key[] = [];
   readonly #env: CoordinatorEnv;
   readonly #whole: RangeQuery;
+  readonly #isOnePage: boolean;
+  readonly #needsLocalRows: boolean;
+  #lastPage: RangePage | undefined = undefined;
 
-  constructor(env: CoordinatorEnv, { key, bounds: { from, to } }: DeclaredRange) {
+  /** The leader of a commit log `needsLocalRows`, because only they may have the last entry. */
+  constructor(env: CoordinatorEnv, range: DeclaredRange, needsLocalRows: boolean) {
+    const { key, bounds, firstPage } = range;
+    const { from, to } = bounds;
+    this.#isOnePage = firstPage !== undefined;
+    this.#needsLocalRows = needsLocalRows;
     this.#env = env;
     this.prefix = key;
-    this.rest = this.#whole = { from, to, reverse: false, limit: RANGE_ROWS_MAX };
+    this.rest = this.#whole = firstPage ?? { from, to, reverse: false, limit: RANGE_ROWS_MAX };
     this.open = new OpenRange({ from: key + from, to: key + to });
     env.openKeys.acquireRange(this.open);
   }
@@ -56,17 +67,23 @@ export class PreparedRange {
       this.open.merge(key, record);
       if (isDamaged) this.damagedKeys.push(key);
     }
-    this.rest = restAfter(this.rest!, page);
+    this.#lastPage = page;
+    this.rest = this.#isOnePage ? undefined : restAfter(this.rest!, page);
     return this.#count(page, totals);
   }
 
   /** Returns the current record of each key in the range, including tombstones, in no order. */
   records(partition: number): Map<Key, CausalRecord> | Failed {
-    const { localReplica, wall } = this.#env;
+    if (this.#isOnePage) {
+      const page = this.firstPage(partition);
+      if ("kind" in page) return page;
+      return new Map(page.rows.map((row) => [(this.prefix + row.suffix) as Key, row.record]));
+    }
     const records = new Map(this.open.known);
     const totals = { rows: 0, bytes: 0 };
     for (let rest: RangeQuery | undefined = this.#whole; rest !== undefined;) {
-      const local = localReplica.page({ partition, key: this.prefix }, rest, wall.ms);
+      const local = this.#localPage(partition, rest);
+      if (local === DAMAGED && this.#needsLocalRows) return damagedRow(this.#env);
       // The quorum has not counted this node, and `known` has its commits since then.
       if (local === DAMAGED) break;
       for (const { suffix, record } of local.page.rows) {
@@ -78,6 +95,25 @@ export class PreparedRange {
       rest = restAfter(rest, local.page);
     }
     return records;
+  }
+
+  /** Returns the page of the quorum, joined with the current local rows. */
+  firstPage(partition: number): RangePage | Failed {
+    const local = this.#localPage(partition, this.#whole);
+    if (local === DAMAGED) return damagedRow(this.#env);
+    const { reverse, rows, isFull } = this.#lastPage!.join(local.page);
+    const repaired = rows.map((row) => {
+      const known = this.open.known.get((this.prefix + row.suffix) as Key) ?? EMPTY_RECORD;
+      return row.isDamaged ? { ...row, record: row.record.join(known), isDamaged: false } : row;
+    });
+    return new RangePage(reverse, repaired, isFull);
+  }
+
+  #localPage(partition: number, query: RangeQuery): LocalPage | typeof DAMAGED {
+    const { localReplica, wall } = this.#env;
+    const local = localReplica.page({ partition, key: this.prefix }, query, wall.ms);
+    if (local === DAMAGED || !this.#needsLocalRows) return local;
+    return local.page.rows.some(({ isDamaged }) => isDamaged) ? DAMAGED : local;
   }
 
   #count({ rows }: RangePage, totals: RangeTotals): Failed | undefined {

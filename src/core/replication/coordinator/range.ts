@@ -23,6 +23,8 @@ import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs } from "./operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
 import { ReadOperation } from "./read-operation.ts";
+import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
+import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
 
 export class RangeOperation extends ReadOperation<RangePage> {
   readonly #limit: number;
@@ -35,15 +37,9 @@ export class RangeOperation extends ReadOperation<RangePage> {
   }
 
   protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const result = this.resultOf(page);
-    const { sizeLimits } = this.env;
-    const { key } = this.admitted.rowId;
-    if (sizeLimits.of(key) !== undefined) {
-      for (const { suffix } of result.entries) sizeLimits.onUse(now, (key + suffix) as Key);
-    }
-    const encoded = encodeRangeResult(result);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
-    this.respond(now, { kind: "result", result: encoded, context: EMPTY_BYTES, receipt });
+    const { env, admitted } = this;
+    this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
     this.quorumRead.startReadRepair(now, 0);
   }
 
@@ -58,23 +54,45 @@ export class RangeOperation extends ReadOperation<RangePage> {
     super.fail(now, [detail, ...remedies].join("; "));
   }
 
-  /** A merged page can exceed the limits, because each replica may have contributed other rows. */
-  resultOf({ rows, isFull }: RangePage): RangeResult {
-    const entries: RangeResultEntry[] = [];
-    let bytes = 0;
-    for (const { suffix, record, isDamaged } of rows) {
-      const all = isDamaged ? [] : siblingsOf(record, this.env.wall.ms);
-      if (all.length === 0 && !isDamaged) continue;
-      const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
-      const values = siblings.map(({ value }) => value);
-      bytes += values.reduce((sum, value) => sum + value.length, suffix.length);
-      if (entries.length === this.#limit || (bytes > RANGE_BYTES_MAX && entries.length > 0)) {
-        return { entries, next: entries.at(-1)!.suffix };
-      }
-      entries.push({ suffix, values });
-    }
-    return { entries, next: isFull ? rows.at(-1)!.suffix : undefined };
+  resultOf(page: RangePage): RangeResult {
+    return rangeResultOf(this.admitted.request, page, this.#limit, this.env.wall.ms);
   }
+}
+
+/** A merged page can exceed the limits, because each replica may have contributed other rows. */
+export function rangeResultOf(
+  { mode }: ClientRequest,
+  { rows, isFull }: RangePage,
+  limit: number,
+  wallMs: number,
+): RangeResult {
+  const entries: RangeResultEntry[] = [];
+  let bytes = 0;
+  for (const { suffix, record, isDamaged } of rows) {
+    const all = isDamaged ? [] : siblingsOf(record, wallMs);
+    if (all.length === 0 && !isDamaged) continue;
+    const siblings = readsNewest(mode) ? all.slice(0, 1) : all;
+    const values = siblings.map(({ value }) => value);
+    bytes += values.reduce((sum, value) => sum + value.length, suffix.length);
+    if (entries.length === limit || (bytes > RANGE_BYTES_MAX && entries.length > 0)) {
+      return { entries, next: entries.at(-1)!.suffix };
+    }
+    entries.push({ suffix, values });
+  }
+  return { entries, next: isFull ? rows.at(-1)!.suffix : undefined };
+}
+
+export function rangeOutcome(
+  now: Instant,
+  { sizeLimits }: CoordinatorEnv,
+  prefix: Key,
+  result: RangeResult,
+  receipt: CoreReceipt,
+): Outcome {
+  if (sizeLimits.of(prefix) !== undefined) {
+    for (const { suffix } of result.entries) sizeLimits.onUse(now, (prefix + suffix) as Key);
+  }
+  return { kind: "result", result: encodeRangeResult(result), context: EMPTY_BYTES, receipt };
 }
 
 export class PageRead extends QuorumRead<RangePage> {

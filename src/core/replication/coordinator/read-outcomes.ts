@@ -20,6 +20,7 @@ import {
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { contextFor } from "./operation.ts";
+import { readsNewest } from "../../protocol/requests.ts";
 
 const UNDECODABLE_QUERY: Failed = failed(
   "INVALID_REQUEST",
@@ -33,9 +34,10 @@ export function valueOutcome(
   request: ClientRequest,
   record: CausalRecord,
   counts: CoreReceipt,
+  wallMs: number = env.wall.ms,
 ): Outcome {
-  const siblings = siblingsOf(record, env.wall.ms);
-  const problem = siblings.length === 0 ? checkDataType(record, "text", env.wall.ms) : undefined;
+  const siblings = siblingsOf(record, wallMs);
+  const problem = siblings.length === 0 ? checkDataType(record, "text", wallMs) : undefined;
   if (problem !== undefined) return failed("WRONG_TYPE", problem);
   const context = contextFor(env, request, clientContextOf(record));
   return siblingsOutcome(env, request, siblings, context, counts);
@@ -49,7 +51,7 @@ export function siblingsOutcome(
   context: Uint8Array,
   counts: CoreReceipt,
 ): Outcome {
-  const siblings = request.mode === "lww" && all.length > 1 ? all.slice(0, 1) : all;
+  const siblings = all.length > 1 && readsNewest(request.mode) ? all.slice(0, 1) : all;
   const count = siblings.length;
   if (count > SIBLINGS_MAX) {
     const detail = `the key has ${count} siblings, too many for a response; overwrite or delete it`;

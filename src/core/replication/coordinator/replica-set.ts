@@ -92,7 +92,7 @@ function levelsOf(
   { operation, mode, r, w }: ClientRequest,
   config: NodeConfig,
 ): readonly [read: number | NamedLevel, write: number | NamedLevel] {
-  if (mode === "cas") return ["quorum", "quorum"];
+  if (mode === "cas" || mode === "linearizable") return ["quorum", "quorum"];
   const read = r === "default" ? config.r : r;
   if (isReadOnly(operation)) return [read, read];
   return [read, w === "default" ? config.w : w];
@@ -106,9 +106,10 @@ function levelsOf(
  */
 export function needsBucketCoordinator(
   layout: Layout,
-  { key, operation }: ClientRequest,
+  { key, operation, mode }: ClientRequest,
   { replicas, regions, readNeeded }: Pick<ReplicaSet, "replicas" | "regions" | "readNeeded">,
 ): boolean {
+  if (mode === "linearizable") return false;
   if (isReadOnly(operation)) {
     const sets = regions?.readSets;
     const candidates = sets?.length === 1 ? bitCount(sets[0]!.mask) : replicas.length;
@@ -246,18 +247,20 @@ function quorumSetsOf(
 
 function readQuorumSize(
   config: NodeConfig,
-  { session, r, pr }: ClientRequest,
+  { mode, session, r, pr }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
+  if (mode === "linearizable") return majority(1, replicas);
   const needed = quorumSize(config, "r", r, pr, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
 function writeQuorumSize(
   config: NodeConfig,
-  { operation, session, w, pw }: ClientRequest,
+  { operation, mode, session, w, pw }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
+  if (mode === "linearizable") return majority(1, replicas);
   const needed = isReadOnly(operation) ? ONE : quorumSize(config, "w", w, pw, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }

@@ -50,6 +50,7 @@ import { MutationPlan } from "./mutation-plan.ts";
 import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
+import { readsNewest } from "../../protocol/requests.ts";
 
 export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
@@ -160,13 +161,16 @@ export class ValuePlan implements Plan {
 
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
   #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
+    if (request.mode === "linearizable") return false;
     return request.operation === "put" && needsIndex !== true && this.#conflict === undefined;
   }
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
 export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
-  return operation === "put" && (mode === "lww" || (mode === "overwrite" && context === undefined));
+  return (
+    operation === "put" && (readsNewest(mode) || (mode === "overwrite" && context === undefined))
+  );
 }
 
 /** Whether the put would remove values because of a TTL that another replica may have extended. */
@@ -202,7 +206,7 @@ function coveredBy(
   context: CausalContext | undefined,
   wallMs: number,
 ): CausalContext {
-  const replacesAll = mode === "lww" || (mode === "overwrite" && context === undefined);
+  const replacesAll = readsNewest(mode) || (mode === "overwrite" && context === undefined);
   const covered = joinContexts(
     replacesAll ? current.context : EMPTY_CONTEXT,
     context ?? EMPTY_CONTEXT,

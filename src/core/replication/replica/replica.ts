@@ -156,6 +156,8 @@ export class Replica {
   readonly #onDamaged: ReplicaDeps["onDamaged"];
   readonly #pending: IdTable<Pending> = new IdTable();
   readonly #unpersisted: UnpersistedDots;
+  /** The keys whose next dot is in a commit log, and not in the row yet. */
+  readonly #reserved: Set<Key> = new Set();
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
@@ -244,7 +246,7 @@ export class Replica {
    * Returns undefined if no epoch is leased, or if a full disk has left too many dots unpersisted.
    */
   nextDot(key: Key, row: Row, context: CausalContext | undefined): LocalDot | undefined {
-    if (this.isBlockedByFullDisk(key)) return undefined;
+    if (this.isBlockedByFullDisk(key) || this.#isReserved(key)) return undefined;
     const own = this.#highestKnown(key, row);
     const claimed = context === undefined ? undefined : highestDotOf(context, this.#identity);
     if (own === undefined) return this.#startEpoch(key, "first");
@@ -283,6 +285,7 @@ export class Replica {
   overwrite(rowId: RowId, put: ValueWrite, waiter: Waiter): Uint8Array | undefined {
     const { partition, key } = rowId;
     if (this.#unpersisted.isFull || this.#unpersisted.get(key) !== undefined) return undefined;
+    if (this.#isReserved(key)) return undefined;
     const row = this.#read(partition, key);
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
@@ -358,6 +361,51 @@ export class Replica {
     }
     const merged = this.#mergeRows(partition, changes, waiter);
     return typeof merged === "string" ? merged : undefined;
+  }
+
+  /** Keeps a write in another mode from taking the dots of changes that wait for their log. */
+  reserveDots(changes: readonly RowChange[]): void {
+    for (const { key, isMinted } of changes) if (isMinted) this.#reserved.add(key);
+  }
+
+  releaseDots(changes: readonly RowChange[]): void {
+    for (const { key } of changes) this.#reserved.delete(key);
+  }
+
+  /**
+   * Merges the changes of a chosen log entry that this node has planned. Returns false if a row
+   * cannot be stored. The rows are written one by one, because no limit may block a chosen entry,
+   * and the log still has it after a crash. A damaged row is left to its repair.
+   */
+  storeChosen(partition: number, changes: readonly RowChange[], canUseReserve = false): boolean {
+    for (const change of changes) {
+      const { key, delta, isMinted } = change;
+      const merged = this.#merge(partition, change);
+      if (merged === "damaged") continue;
+      if (typeof merged === "string") return false;
+      for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
+        this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
+      }
+      const dot = this.#unpersisted.get(key) && merged.dot;
+      if (!this.#persist({ partition, key }, merged.row, undefined, dot, canUseReserve)) {
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /** Like `storeChosen`, for the encoded deltas of any log entry. */
+  mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean {
+    return rows.every(({ key, delta: bytes }) => {
+      const rowId = { partition, key };
+      if (this.#replacesRow(rowId, bytes)) {
+        return this.#persist(rowId, wrapRecord(0, bytes), undefined, undefined, canUseReserve);
+      }
+      const delta = decodeRecord(bytes);
+      return (
+        !delta || this.storeChosen(partition, [{ key, delta, isMinted: false }], canUseReserve)
+      );
+    });
   }
 
   /**
@@ -548,6 +596,10 @@ export class Replica {
     return this.#rows.range(partition, key, boundAfter(key), false, 1).length === 0;
   }
 
+  #isReserved(key: Key): boolean {
+    return this.#reserved.size > 0 && this.#reserved.has(key);
+  }
+
   #read(partition: number, key: Key): RowRead {
     this.#lastKey = key;
     return (this.#lastRow = this.#rows.get(partition, key));
@@ -563,6 +615,7 @@ export class Replica {
     row: Uint8Array | undefined,
     waiter: Waiter | undefined,
     dot: LocalDot | undefined,
+    canUseReserve = false,
   ): boolean {
     const { partition, key } = rowId;
     const before = this.#lastKey === key ? this.#lastRow : this.#rows.get(partition, key);
@@ -572,7 +625,8 @@ export class Replica {
     const isAwaited = waiter !== undefined || dot !== undefined;
     const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
     if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
-    const isStored = this.#effects.persist([{ partition, key, row }], token);
+    const write = canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
+    const isStored = this.#effects.persist([write], token);
     this.#onWritten(rowId, before, isStored ? row : before);
     return isStored;
   }

@@ -20,7 +20,7 @@ export interface TombstoneGcStore extends RowReader, RowScanner {
   digestOf(row: Uint8Array): RecordDigest;
   /** Returns the kind of this node's row if it is collectable and has exactly that digest. */
   match(partition: number, key: Key, digest: RecordDigest): Collectable | undefined;
-  /** Whether this node stores a hint for the key. */
+  /** Whether this node stores a delta of the key in a hint or in a commit log. */
   hasHint(partition: number, key: Key): boolean;
   /**
    * Removes or rewrites the row if it has that digest. `isConfirmed` means that this node confirmed

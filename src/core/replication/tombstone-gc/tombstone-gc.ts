@@ -109,8 +109,9 @@ export class TombstoneGc {
     this.#leader.onRow(now, partition, key, before, row);
   }
 
-  onHintStored(key: Key): void {
-    this.#participant.onChange(this.#deps.layout().partitioner.of(key), key);
+  /** Handles a delta that is stored outside the rows: in a hint, or in a commit log. */
+  onHeld(partition: number, key: Key): void {
+    this.#participant.onChange(partition, key);
   }
 
   /** Adopts the GC epoch from a peer's handshake, if it is newer. */

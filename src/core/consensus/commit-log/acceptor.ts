@@ -1,0 +1,112 @@
+/**
+ * A holder's votes on the commit logs.
+ *
+ * A leader proposes an entry only after the previous one is chosen. The acceptor merges that one
+ * into its rows before it stores the new one. Once an entry is chosen, a majority therefore has the
+ * previous one in its rows, where every quorum read finds it, and no log needs it any more.
+ *
+ * A promise or an acceptance is reported only once it is durable. The rows are written first, so
+ * they are durable by then too.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import type { LogStore } from "./log-store.ts";
+import type { AcceptorRequest, AcceptorResponse, LogAccept, LogRejection } from "./messages.ts";
+
+/** This node's rows. The methods that write return false if the disk has no space. */
+export interface ChosenRows {
+  mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean;
+  /** Merges the changes that this node has planned from its current rows. */
+  storeChosen(partition: number, changes: readonly RowChange[]): boolean;
+}
+
+export type Respond = (now: Instant, response: AcceptorResponse) => void;
+
+export class LogAcceptor {
+  readonly #store: LogStore;
+  readonly #rows: ChosenRows;
+  readonly #onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void;
+
+  /** `onStored` is called for the rows of each entry that enters a log. */
+  constructor(
+    store: LogStore,
+    rows: ChosenRows,
+    onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void,
+  ) {
+    this.#store = store;
+    this.#rows = rows;
+    this.#onStored = onStored;
+  }
+
+  /** Returns the reason for a rejection. Otherwise it responds, at once or after a disk write. */
+  handle(now: Instant, request: AcceptorRequest, respond: Respond): LogRejection | undefined {
+    const { partition, ballot } = request;
+    const log = this.#store.log(partition);
+    if (this.isPreempted(request)) return "preempted";
+    if (request.kind === "log-confirm") {
+      respond(now, { kind: "log-confirmed", partition, ballot, round: request.round });
+      return undefined;
+    }
+    log.writtenAt = now;
+    if (request.kind === "log-accept") return this.#accept(now, request, respond);
+    const response = { kind: "log-promised", partition, ballot, tail: log.tail } as const;
+    return this.#store.promise(partition, ballot, (at) => respond(at, response))
+      ? undefined
+      : "full";
+  }
+
+  isPreempted({ partition, ballot }: AcceptorRequest): boolean {
+    return isHigherBallot(this.#store.log(partition).promised, ballot);
+  }
+
+  /**
+   * Merges the last entry as soon as this node, its leader, knows that it is chosen. `changes` are
+   * its rows, unless the entry is inherited from an earlier term.
+   */
+  onChosen(partition: number, changes: readonly RowChange[] | undefined): boolean {
+    const log = this.#store.log(partition);
+    return (log.isMerged =
+      changes === undefined
+        ? this.#rows.mergeChosen(partition, log.tail!.entry.rows, true)
+        : this.#rows.storeChosen(partition, changes));
+  }
+
+  /** Merges a chosen entry before the log forgets the one before it. */
+  mergePrevious(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean {
+    return this.#rows.mergeChosen(partition, rows, canUseReserve);
+  }
+
+  /** Whether the log has a delta of this row, which may still be merged somewhere. */
+  holds(partition: number, key: Key): boolean {
+    const { tail } = this.#store.log(partition);
+    if (tail === undefined) return false;
+    return [tail.entry, tail.previous].some(({ rows }) => rows.some((row) => row.key === key));
+  }
+
+  #accept(now: Instant, request: LogAccept, respond: Respond): LogRejection | undefined {
+    const { partition, ballot, sequence, entry, canUseReserve } = request;
+    const { tail, isMerged } = this.#store.log(partition);
+    const done = (at: Instant): void => {
+      respond(at, { kind: "log-accepted", partition, ballot, sequence });
+    };
+    const last = tail !== undefined && isSameBallot(tail.ballot, ballot) ? tail : undefined;
+    if (last !== undefined && last.sequence >= sequence) {
+      // The first copy of a repeated request may not be durable yet.
+      if (last.sequence === sequence) this.#store.promise(partition, ballot, done);
+      return undefined;
+    }
+    const isNext = last?.sequence === sequence - 1;
+    const previous = isNext ? last.entry : request.previous;
+    if (previous === undefined) return "gap";
+    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous.rows, canUseReserve)) {
+      return "full";
+    }
+    const next = { ballot, sequence, entry, previous };
+    if (!this.#store.accept(partition, next, canUseReserve, done)) return "full";
+    this.#onStored(now, partition, isNext ? entry.rows : [...previous.rows, ...entry.rows]);
+    return undefined;
+  }
+}

@@ -1,0 +1,301 @@
+/**
+ * Orders the commits of linearizable buckets, with one Multi-Paxos log for each partition. This is
+ * the entry point of the module. See docs/internals/commit-log.md.
+ *
+ *     coordinator ──▶ leader.ts, term.ts ──▶ acceptor.ts ──▶ log-store.ts
+ *                                               │     ▲
+ *                                     the rows ◀┘     └── recovery.ts
+ *
+ * This file routes the messages, and combines those of one input for each peer. It also completes
+ * logs that their leader has abandoned, so that their entries reach the rows without a request.
+ */
+import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Random } from "../../base/random.ts";
+import type { ActorId } from "../../model/causality/actor.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+import type { DiskWriteResult, RowReader } from "../../storage/engine.ts";
+import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
+import type { LogEnv } from "./env.ts";
+import { Leader } from "./leader.ts";
+import { LogStore } from "./log-store.ts";
+import {
+  type AcceptorRequest,
+  type LogEnvelope,
+  type LogMessage,
+  type LogRejection,
+  rowBytes,
+} from "./messages.ts";
+import { LogRecovery, type RowRefill } from "./recovery.ts";
+import { Voters } from "./voters.ts";
+
+/** An envelope is sent when it reaches this size, so that it cannot delay other traffic. */
+const ENVELOPE_BYTES_MAX = 128 * 1024;
+/** The first holder completes a log after this silence, and each further one a step later. */
+const ABANDONED_MS = { first: 1_000, step: 500, check: 250 };
+/** How long a node passes requests on to other replicas after its disk was full. */
+const FULL_MS = 1_000;
+
+export interface CommitLogsDeps {
+  readonly self: NodeId;
+  readonly actor: ActorId;
+  readonly rows: RowReader;
+  readonly replica: ChosenRows;
+  readonly effects: Pick<Effects<LogEnvelope>, "send" | "persist">;
+  readonly deadlines: DeadlineWheel;
+  readonly random: Random;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly gcEpoch: () => number;
+  readonly refill: RowRefill;
+  /** Reports the epoch in a peer's message, which may reveal a later layout. */
+  readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+  readonly storeHint: LogEnv["storeHint"];
+  /** Reports a row that has entered a log, so that its tombstone must not be collected. */
+  readonly onLogged: (partition: number, key: Key) => void;
+}
+
+export class CommitLogs implements LocalLogs, DeadlineTarget {
+  readonly recovery: LogRecovery;
+  readonly #deps: CommitLogsDeps;
+  readonly #env: LogEnv;
+  readonly #leaders: Map<number, Leader> = new Map();
+  readonly #currentKeys = { count: 0 };
+  /** The partitions whose logs may have rows. */
+  readonly #unsettled: Set<number> = new Set();
+  readonly #deadline: Deadline = new Deadline(this);
+  readonly #deferred: ((now: Instant) => void)[] = [];
+  readonly #outbox: Map<NodeId, { readonly messages: LogMessage[]; bytes: number }> = new Map();
+  #fullUntil: Instant = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: CommitLogsDeps) {
+    const { self, random, layout } = deps;
+    const store = new LogStore(deps.rows, deps.effects, deps.actor, layout().partitionCount);
+    const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
+    this.#deps = deps;
+    this.#env = {
+      self,
+      proposer: random.integer(PROPOSER_ID_LIMIT),
+      store,
+      acceptor: new LogAcceptor(store, deps.replica, (now, partition, rows) => {
+        this.#onLogged(now, partition, rows);
+      }),
+      deadlines: deps.deadlines,
+      random,
+      layout,
+      isUp: (node) => node === self || deps.isUp(node),
+      gcEpoch: deps.gcEpoch,
+      canVote: (partition) => this.#canVote(partition),
+      send: (to, message) => this.#send(to, message),
+      askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
+      defer: (task) => this.#deferred.push(task),
+      storeHint: deps.storeHint,
+      onFull: (now) => (this.#fullUntil = now + FULL_MS),
+    };
+    this.recovery = new LogRecovery(this.#env, deps.refill, {
+      lead: (now, partition, until, done) => {
+        if (this.termOf(partition) === undefined) this.awaitTerm(now, partition, until, done);
+        else done(now);
+      },
+      onRestored: (now, partition) => this.#watch(now, partition),
+    });
+  }
+
+  get hasLogs(): boolean {
+    return this.#env.store.hasLogs;
+  }
+
+  start(now: Instant): void {
+    const { layout, self } = this.#env;
+    for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
+      if (layout().isHolder(self, partition)) this.#watch(now, partition);
+    }
+    this.recovery.start(now);
+  }
+
+  termOf(partition: number): LogTerm | undefined {
+    return this.#leaders.get(partition)?.term;
+  }
+
+  awaitTerm(now: Instant, partition: number, until: Instant, resume: (now: Instant) => void): void {
+    let leader = this.#leaders.get(partition);
+    if (leader === undefined) {
+      this.#leaders.set(partition, (leader = new Leader(this.#env, partition, this.#currentKeys)));
+    }
+    leader.awaitTerm(now, until, resume);
+  }
+
+  shouldLead(now: Instant, partition: number): boolean {
+    return now >= this.#fullUntil && this.#canVote(partition);
+  }
+
+  isFull(now: Instant, partition: number): boolean {
+    return now < Math.max(this.#fullUntil, this.#leaders.get(partition)?.quorumFullUntil ?? 0);
+  }
+
+  /** Whether this node's log has a delta of the row. */
+  holds(partition: number, key: Key): boolean {
+    return this.#unsettled.has(partition) && this.#env.acceptor.holds(partition, key);
+  }
+
+  /**
+   * Returns the sequence of an entry that may be acknowledged, but is not in this node's rows yet.
+   * A scan of the rows should wait until the result changes. Returns 0 if there is no such entry.
+   */
+  unmergedSequence(partition: number): number {
+    if (!this.#unsettled.has(partition)) return 0;
+    const { tail, isMerged } = this.#env.store.log(partition);
+    return tail === undefined || isMerged || tail.entry.rows.length === 0 ? 0 : tail.sequence;
+  }
+
+  /** The repair of a damaged row may lack the last entry, which a new term merges again. */
+  onRowRepaired(now: Instant, partition: number): void {
+    this.#leaders.get(partition)?.term?.end(now);
+  }
+
+  receive(now: Instant, from: NodeId, { messages }: LogEnvelope): void {
+    const { partitionCount } = this.#env.layout();
+    for (const message of messages) {
+      if (message.partition < partitionCount) this.#handle(now, from, message);
+    }
+  }
+
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    this.#env.store.completed(now, token, result);
+  }
+
+  /** Call this at the end of every input. It starts the due rounds, and sends the messages. */
+  flush(now: Instant): void {
+    if (this.#deferred.length > 0) {
+      for (const task of this.#deferred) task(now);
+      this.#deferred.length = 0;
+    }
+    if (this.#outbox.size > 0) for (const peer of this.#outbox.keys()) this.#sendEnvelope(peer);
+  }
+
+  onLayout(now: Instant, before: Layout): void {
+    const { layout, self, store } = this.#env;
+    for (const leader of this.#leaders.values()) leader.onLayout(now);
+    for (let partition = 0; this.hasLogs && partition < before.partitionCount; partition++) {
+      if (layout().isHolder(self, partition) || !before.isHolder(self, partition)) continue;
+      store.erase(partition);
+      this.#unsettled.delete(partition);
+    }
+    this.recovery.onLayout(now);
+  }
+
+  abortBefore(now: Instant, gcEpoch: number): void {
+    for (const leader of this.#leaders.values()) leader.abortBefore(now, gcEpoch);
+    this.recovery.abortBefore(gcEpoch);
+  }
+
+  /** Call this when the connection to a peer closes, or is replaced. */
+  onPeerLost(peer: NodeId): void {
+    for (const leader of this.#leaders.values()) leader.onPeerLost(peer);
+  }
+
+  /** Takes the ballot of each abandoned log. The new term then empties it. */
+  onDeadline(now: Instant): void {
+    const { layout, self, store, isUp, deadlines } = this.#env;
+    for (const partition of this.#unsettled) {
+      const { tail, writtenAt } = store.log(partition);
+      if (tail === undefined || tail.entry.rows.length + tail.previous.rows.length === 0) {
+        this.#unsettled.delete(partition);
+        continue;
+      }
+      const rank = layout().holders(partition).all.indexOf(self);
+      if (now < writtenAt + ABANDONED_MS.first + rank * ABANDONED_MS.step) continue;
+      if (!this.#canVote(partition) || this.#leaders.get(partition)?.isIdle === false) continue;
+      const voters = new Voters(layout(), partition);
+      if (!voters.isQuorum(voters.maskOf(isUp))) continue;
+      this.awaitTerm(now, partition, now + ABANDONED_MS.first, () => {});
+    }
+    if (this.#unsettled.size > 0) deadlines.set(this.#deadline, now + ABANDONED_MS.check);
+  }
+
+  #canVote(partition: number): boolean {
+    const { owners, all } = this.#env.layout().holders(partition);
+    const { self } = this.#env;
+    return owners.includes(self) ? this.recovery.isIntact(partition) : all.includes(self);
+  }
+
+  #watch(now: Instant, partition: number): void {
+    const log = this.#env.store.log(partition);
+    log.writtenAt = now;
+    if (log.tail === undefined) return;
+    this.#onLogged(now, partition, [...log.tail.previous.rows, ...log.tail.entry.rows]);
+  }
+
+  #onLogged(now: Instant, partition: number, rows: readonly RowDelta[]): void {
+    if (rows.length === 0) return;
+    for (const { key } of rows) this.#deps.onLogged(partition, key);
+    this.#unsettled.add(partition);
+    if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + ABANDONED_MS.check);
+  }
+
+  #handle(now: Instant, from: NodeId, message: LogMessage): void {
+    const { partition } = message;
+    const epoch = this.#env.layout().epochOf(partition);
+    if ("epoch" in message && message.epoch > epoch) {
+      this.#deps.onPeerEpoch(now, from, message.epoch);
+    }
+    switch (message.kind) {
+      case "log-prepare":
+      case "log-accept":
+      case "log-confirm": {
+        const reason = message.epoch === epoch ? this.#vote(now, from, message) : "other-epoch";
+        if (reason === undefined) return;
+        const { promised } = this.#env.store.log(partition);
+        const { ballot } = message;
+        return this.#send(from, {
+          kind: "log-rejected",
+          partition,
+          ballot,
+          epoch,
+          reason,
+          promised,
+        });
+      }
+      case "log-state-request":
+        if (message.epoch === epoch) this.#send(from, this.recovery.stateOf(message));
+        return;
+      case "log-state-response":
+        return this.recovery.onState(now, from, message);
+      default:
+        return this.#leaders.get(partition)?.onResponse(now, from, message);
+    }
+  }
+
+  #vote(now: Instant, from: NodeId, request: AcceptorRequest): LogRejection | undefined {
+    const { partition, ballot } = request;
+    if (!this.#canVote(partition)) return "not-voting";
+    // A term must end before the log that it relies on changes.
+    this.#leaders.get(partition)?.onPromised(now, ballot);
+    return this.#env.acceptor.handle(now, request, (_, response) => this.#send(from, response));
+  }
+
+  #send(to: NodeId, message: LogMessage): void {
+    const entries = message.kind === "log-accept" ? message : "tail" in message && message.tail;
+    const bytes = entries
+      ? 64 + rowBytes(entries.entry.rows) + rowBytes(entries.previous?.rows ?? [])
+      : 32;
+    if ((this.#outbox.get(to)?.bytes ?? 0) + bytes > ENVELOPE_BYTES_MAX) this.#sendEnvelope(to);
+    const batch = this.#outbox.get(to);
+    if (batch === undefined) return void this.#outbox.set(to, { messages: [message], bytes });
+    batch.messages.push(message);
+    batch.bytes += bytes;
+  }
+
+  #sendEnvelope(to: NodeId): void {
+    const messages = this.#outbox.get(to)?.messages;
+    if (messages === undefined) return;
+    this.#outbox.delete(to);
+    this.#deps.effects.send(to, { kind: "commit-log", gcEpoch: this.#env.gcEpoch(), messages });
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Gets this node a term as the leader of one log, whenever a request needs one.
+ *
+ *     idle ──a request──▶ preparing ──a quorum has promised──▶ term (`term.ts`)
+ *                            ▲  └─ preempted ─▶ backoff ─┐      │
+ *                            └───────────────────────────┴──────┘ requests are still waiting
+ *
+ * Any holder can take the ballot at any time. There is no lease and no election timeout, and the
+ * routing of requests normally leaves one contender.
+ *
+ * If a term ends with an entry in flight, the tail that the next term inherits usually shows
+ * whether that entry was chosen, so its requests still get a definite outcome.
+ */
+import { copyTransient } from "../../base/bytes.ts";
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import {
+  type Ballot,
+  higherBallot,
+  isHigherBallot,
+  isSameBallot,
+  NO_BALLOT,
+} from "../../protocol/ballot.ts";
+import type { ProposalFate } from "../../protocol/log-term.ts";
+import type { LogEnv } from "./env.ts";
+import {
+  type AcceptorResponse,
+  laterTail,
+  type LogEntry,
+  type LogPrepare,
+  type LogTail,
+  NO_ENTRY,
+} from "./messages.ts";
+import { RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
+import { Voters } from "./voters.ts";
+
+const BACKOFF_MS = { min: 8, max: 256 };
+/** The backoff starts from zero again after this time without a failure. */
+const CONTENTION_MS = 1_000;
+/** How long a leader refuses to add data after a quorum had no space for an entry. */
+const QUORUM_FULL_MS = 5_000;
+
+interface Election {
+  readonly request: LogPrepare;
+  readonly voters: Voters;
+  readonly gcEpoch: number;
+  promised: number;
+  tail: LogTail | undefined;
+}
+
+interface Waiter {
+  readonly until: Instant;
+  readonly resume: (now: Instant) => void;
+}
+
+export class Leader implements TermOwner, DeadlineTarget {
+  readonly partition: number;
+  readonly currentKeys: { count: number };
+  quorumFullUntil: Instant = Number.NEGATIVE_INFINITY;
+  readonly #env: LogEnv;
+  readonly #deadline: Deadline = new Deadline(this);
+  #election: Election | undefined = undefined;
+  #term: Term | undefined = undefined;
+  /** The tail that the term has inherited, until it is chosen. */
+  #inherited: Omit<LogTail, "ballot"> | undefined = undefined;
+  #waiters: Waiter[] = [];
+  #unresolved: SentEntry | undefined = undefined;
+  #highestSeen: Ballot = NO_BALLOT;
+  #failures = 0;
+  #failedAt: Instant = Number.NEGATIVE_INFINITY;
+
+  constructor(env: LogEnv, partition: number, currentKeys: { count: number }) {
+    this.#env = env;
+    this.partition = partition;
+    this.currentKeys = currentKeys;
+  }
+
+  /** The term, if requests can use it. */
+  get term(): Term | undefined {
+    return this.#term?.isLeading ? this.#term : undefined;
+  }
+
+  get isIdle(): boolean {
+    return this.#term === undefined && !this.#deadline.isSet;
+  }
+
+  /** Calls `resume` when this node leads, unless that is later than `until`. */
+  awaitTerm(now: Instant, until: Instant, resume: (now: Instant) => void): void {
+    if (this.#waiters[0] !== undefined && this.#waiters[0].until < now) this.#dropExpired(now);
+    this.#waiters.push({ until, resume });
+    if (this.isIdle) this.#elect(now);
+  }
+
+  onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
+    const election = this.#election;
+    const ballot = election?.request.ballot ?? this.#term?.ballot;
+    if (ballot === undefined || !isSameBallot(ballot, response.ballot)) return;
+    if (response.kind === "log-rejected" && response.reason === "preempted") {
+      return this.onPromised(now, response.promised);
+    }
+    if (election === undefined) return this.#term!.onResponse(now, from, response);
+    if (response.kind !== "log-promised") return;
+    election.promised |= election.voters.bitOf(from);
+    if (laterTail(election.tail, response.tail) !== election.tail) {
+      election.tail = copyTail(response.tail!);
+    }
+    if (election.voters.isQuorum(election.promised)) this.#startTerm(now, election);
+  }
+
+  /** Handles a ballot that some acceptor has promised. A higher one ends this node's attempt. */
+  onPromised(now: Instant, promised: Ballot): void {
+    const own = this.#election?.request.ballot ?? this.#term?.ballot;
+    if (own === undefined || !isHigherBallot(promised, own)) return;
+    this.#highestSeen = higherBallot(this.#highestSeen, promised);
+    this.resign(now);
+  }
+
+  /** Ends the election or the term. A new one starts if requests are waiting. */
+  resign(now: Instant): void {
+    if (this.#term !== undefined) return this.#term.end(now);
+    if (this.#election === undefined) return;
+    this.#election = undefined;
+    this.#backOff(now);
+  }
+
+  onLayout(now: Instant): void {
+    const voters = this.#election?.voters ?? this.#term?.voters;
+    if (voters?.epoch === this.#env.layout().epochOf(this.partition)) return;
+    // A new epoch is no sign of a contender.
+    this.#failedAt = Number.NEGATIVE_INFINITY;
+    this.resign(now);
+  }
+
+  /** An election from an old GC epoch may hold deltas whose tombstones are collected. */
+  abortBefore(now: Instant, gcEpoch: number): void {
+    if (this.#election !== undefined && this.#election.gcEpoch < gcEpoch) this.resign(now);
+  }
+
+  onPeerLost(peer: NodeId): void {
+    this.#term?.onPeerLost(peer);
+  }
+
+  onDeadline(now: Instant): void {
+    this.#dropExpired(now);
+    if (this.#waiters.length === 0) this.#election = undefined;
+    else if (this.#election === undefined) this.#elect(now);
+    else this.#sendPrepare(now, this.#election);
+  }
+
+  onLeading(now: Instant): void {
+    const [sent, inherited] = [this.#unresolved, this.#inherited!];
+    this.#unresolved = this.#inherited = undefined;
+    if (sent !== undefined) this.#resolve(now, sent, fateOf(sent, inherited));
+    for (const { resume } of this.#waiters.splice(0)) resume(now);
+  }
+
+  onEnded(now: Instant, sent: SentEntry | undefined): void {
+    this.#term = this.#inherited = undefined;
+    if (sent !== undefined && sent.proposals.length > 0) {
+      this.#unresolved = sent;
+      const until = sent.proposals.reduce((at, { deadlineAt }) => Math.max(at, deadlineAt), now);
+      this.#waiters.push({ until, resume: () => {} });
+    }
+    this.#backOff(now);
+  }
+
+  onQuorumFull(now: Instant): void {
+    this.quorumFullUntil = now + QUORUM_FULL_MS;
+  }
+
+  #resolve(now: Instant, { proposals, sequence }: SentEntry, fate: ProposalFate): void {
+    const accepted = this.#term?.responders ?? 0;
+    for (const proposal of proposals) proposal.done(now, fate, sequence, accepted);
+  }
+
+  #dropExpired(now: Instant): void {
+    this.#waiters = this.#waiters.filter(({ until }) => until >= now);
+    const sent = this.#unresolved;
+    if (sent === undefined || sent.proposals.some(({ deadlineAt }) => deadlineAt >= now)) return;
+    this.#unresolved = undefined;
+    this.#resolve(now, sent, "unknown");
+  }
+
+  #backOff(now: Instant): void {
+    const { random, deadlines } = this.#env;
+    this.#failures = now - this.#failedAt > CONTENTION_MS ? 0 : this.#failures + 1;
+    this.#failedAt = now;
+    const delayMs = Math.min(BACKOFF_MS.min << Math.min(this.#failures, 16), BACKOFF_MS.max);
+    const retryAt = this.#failures === 0 ? now : now + delayMs / 2 + random.integer(delayMs);
+    deadlines.set(this.#deadline, retryAt);
+  }
+
+  #elect(now: Instant): void {
+    const env = this.#env;
+    const { partition } = this;
+    if (!env.canVote(partition)) return env.deadlines.set(this.#deadline, now + BACKOFF_MS.min);
+    const voters = new Voters(env.layout(), partition);
+    const { counter } = higherBallot(this.#highestSeen, env.store.log(partition).promised);
+    const ballot = { counter: counter + 1, proposer: env.proposer };
+    const request = { kind: "log-prepare", partition, ballot, epoch: voters.epoch } as const;
+    // The own acceptor promises first. A holder that lost its vote learns the ballot from there.
+    if (env.askSelf(now, request) !== undefined) {
+      env.onFull(now);
+      return this.#backOff(now);
+    }
+    const { tail } = env.store.log(partition);
+    this.#election = { request, voters, gcEpoch: env.gcEpoch(), promised: 0, tail };
+    this.#sendPrepare(now, this.#election);
+  }
+
+  #sendPrepare(now: Instant, { request, voters, promised }: Election): void {
+    const env = this.#env;
+    for (const [at, node] of voters.nodes.entries()) {
+      const isMissing = node !== env.self && (promised & (1 << at)) === 0;
+      if (isMissing && env.isUp(node)) env.send(node, request);
+    }
+    env.deadlines.set(this.#deadline, now + RESEND_MS.min);
+  }
+
+  #startTerm(now: Instant, { request, voters, tail }: Election): void {
+    this.#election = undefined;
+    this.#env.deadlines.cancel(this.#deadline);
+    this.#inherited = tail ?? { sequence: 1, entry: NO_ENTRY, previous: NO_ENTRY };
+    this.#term = new Term(this.#env, this, request.ballot, voters);
+    this.#term.complete(now, this.#inherited);
+  }
+}
+
+/** Tells what became of an entry, given a tail that is chosen under a later ballot. */
+function fateOf(sent: SentEntry, tail: Omit<LogTail, "ballot">): ProposalFate {
+  const distance = tail.sequence - sent.sequence;
+  if (distance > 1) return "unknown";
+  if (distance < 0) return "dropped";
+  const { origin } = distance === 0 ? tail.entry : tail.previous;
+  return isSameBallot(origin, sent.entry.origin) ? "chosen" : "dropped";
+}
+
+/** Copies a tail whose deltas are views of a receive buffer. */
+export function copyTail(tail: LogTail): LogTail {
+  const copy = ({ origin, rows }: LogEntry): LogEntry => {
+    return { origin, rows: rows.map(({ key, delta }) => ({ key, delta: copyTransient(delta) })) };
+  };
+  return { ...tail, entry: copy(tail.entry), previous: copy(tail.previous) };
+}

@@ -1,0 +1,268 @@
+/**
+ * Stores this node's commit logs, in a reserved partition that replication never reads.
+ *
+ *     log/12                 │ promised ballot │                            of partition 12
+ *     log/12-0, log/12-1     │ ballot │ sequence │ origin │ count │ key, delta … │
+ *     log/intact             │ actor │ a bitmap of partitions │
+ *     log/used               present once any log has a row
+ *
+ * An entry is stored under the parity of its sequence. It thus replaces the entry before the
+ * previous one, and is written only once. The ballot of the tail counts as promised too.
+ *
+ * An empty, restored or copied disk has no `intact` row of this actor, so the node knows that it
+ * may have forgotten votes.
+ */
+import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { IdTable } from "../../base/id-table.ts";
+import type { Instant } from "../../base/instant.ts";
+import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
+import {
+  type Ballot,
+  higherBallot,
+  NO_BALLOT,
+  readBallot,
+  writeBallot,
+} from "../../protocol/ballot.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+import {
+  DAMAGED,
+  type DiskWriteResult,
+  type RowReader,
+  type RowWrite,
+} from "../../storage/engine.ts";
+import { type LogEntry, type LogTail, rowBytes } from "./messages.ts";
+
+export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
+/** The first write token of this module. Layout rows use the range below it. */
+export const LOG_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50 + 2 ** 49;
+
+const INTACT_KEY = "log/intact" as Key;
+const USED_KEY = "log/used" as Key;
+/** The most bytes that an entry's row needs beside its keys and deltas. */
+const ENTRY_HEAD_BYTES_MAX = 48;
+
+/** The acceptor state of one partition. */
+export class PartitionLog {
+  promised: Ballot = NO_BALLOT;
+  tail: LogTail | undefined = undefined;
+  /** Whether the tail's last entry is known to be chosen, and has been merged into the rows. */
+  isMerged = false;
+  /** Whether a row of the log is unreadable, so that votes may be lost. */
+  isDamaged = false;
+  /** When a leader last stored something in the log. */
+  writtenAt: Instant = 0;
+  readonly promiseKey: Key;
+  /** By the parity of the sequence. */
+  readonly entryKeys: readonly Key[];
+
+  constructor(partition: number) {
+    this.promiseKey = `log/${partition}` as Key;
+    this.entryKeys = [0, 1].map((parity) => `log/${partition}-${parity}` as Key);
+  }
+}
+
+type Done = (now: Instant) => void;
+
+export class LogStore {
+  readonly #rows: RowReader;
+  readonly #effects: Pick<Effects, "persist">;
+  readonly #actor: ActorId;
+  readonly #logs: (PartitionLog | undefined)[] = [];
+  readonly #pending: IdTable<Done> = new IdTable(LOG_TOKENS_MIN);
+  readonly #intact: Uint8Array;
+  #hasLogs: boolean;
+
+  constructor(
+    rows: RowReader,
+    effects: Pick<Effects, "persist">,
+    actor: ActorId,
+    partitionCount: number,
+  ) {
+    this.#rows = rows;
+    this.#effects = effects;
+    this.#actor = actor;
+    this.#hasLogs = rows.get(LOG_PARTITION, USED_KEY) !== undefined;
+    this.#intact = new Uint8Array(Math.ceil(partitionCount / 8));
+    const row = rows.get(LOG_PARTITION, INTACT_KEY);
+    if (typeof row !== "object") return;
+    const reader = new ByteReader(row);
+    const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, actor);
+    if (isOwn && reader.remaining === this.#intact.length) {
+      this.#intact.set(reader.raw(reader.remaining));
+    }
+  }
+
+  /** False until this node first stores a promise or an entry. */
+  get hasLogs(): boolean {
+    return this.#hasLogs;
+  }
+
+  log(partition: number): PartitionLog {
+    return (this.#logs[partition] ??= this.#load(partition));
+  }
+
+  /** Whether this disk has had all of the node's votes since it was last recovered. */
+  isIntact(partition: number): boolean {
+    return (this.#intact[partition >> 3]! & (1 << (partition & 7))) !== 0;
+  }
+
+  /** The row is durable before any later vote. If it is lost, the node only recovers again. */
+  markIntact(partitions: readonly number[]): void {
+    if (partitions.every((partition) => this.isIntact(partition))) return;
+    for (const partition of partitions) this.#intact[partition >> 3]! |= 1 << (partition & 7);
+    const writer = new ByteWriter();
+    writer.u32(this.#actor.high);
+    writer.u32(this.#actor.low);
+    writer.raw(this.#intact);
+    const row = writer.finish();
+    this.#write([{ partition: LOG_PARTITION, key: INTACT_KEY, row, canUseReserve: true }]);
+  }
+
+  /** Returns false if the disk has no space. `done` is called once the promise is durable. */
+  promise(partition: number, ballot: Ballot, done: Done): boolean {
+    if (!this.#writeLog([promiseWrite(this.log(partition), ballot)], done)) return false;
+    this.log(partition).promised = ballot;
+    return true;
+  }
+
+  /** Like `promise`. The log keeps copies of the entries. */
+  accept(partition: number, tail: LogTail, canUseReserve: boolean, done: Done): boolean {
+    return this.#storeTail(partition, tail, canUseReserve, [], done);
+  }
+
+  /** Replaces every row of the log, including unreadable ones. */
+  restore(partition: number, promised: Ballot, tail: LogTail | undefined): boolean {
+    const writes = [promiseWrite(this.log(partition), promised)];
+    const isStored =
+      tail === undefined
+        ? this.#writeLog([...writes, ...removals(this.log(partition).entryKeys)])
+        : this.#storeTail(partition, tail, true, writes);
+    if (isStored) Object.assign(this.log(partition), { promised, isDamaged: false });
+    return isStored;
+  }
+
+  /** Removes the log of a partition that this node no longer holds. */
+  erase(partition: number): void {
+    const { promised, isDamaged, promiseKey, entryKeys } = this.log(partition);
+    if (promised.counter === 0 && !isDamaged) return;
+    this.#write(removals([promiseKey, ...entryKeys]));
+    this.#logs[partition] = new PartitionLog(partition);
+  }
+
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    const done = this.#pending.take(token);
+    if (result === "durable") done?.(now);
+  }
+
+  #storeTail(
+    partition: number,
+    { ballot, sequence, entry, previous }: LogTail,
+    canUseReserve: boolean,
+    writes: RowWrite[],
+    done?: Done,
+  ): boolean {
+    const log = this.log(partition);
+    const copy = (at: number, source: LogEntry): LogEntry => {
+      const { row, stored } = encodeEntry(ballot, at, source);
+      const key = log.entryKeys[at % 2]!;
+      writes.push({ partition: LOG_PARTITION, key, row, canUseReserve });
+      return stored;
+    };
+    const isStored = previous === log.tail?.entry && sequence === log.tail.sequence + 1;
+    const tail = {
+      ballot,
+      sequence,
+      entry: copy(sequence, entry),
+      previous: isStored ? previous : copy(sequence - 1, previous),
+    };
+    if (!this.#writeLog(writes, done)) return false;
+    log.tail = tail;
+    log.isMerged = false;
+    log.promised = higherBallot(log.promised, ballot);
+    return true;
+  }
+
+  #writeLog(writes: RowWrite[], done?: Done): boolean {
+    if (!this.#hasLogs) {
+      const row = new Uint8Array(1);
+      writes.push({ partition: LOG_PARTITION, key: USED_KEY, row, canUseReserve: true });
+    }
+    const isStored = this.#write(writes, done);
+    this.#hasLogs ||= isStored;
+    return isStored;
+  }
+
+  #write(writes: readonly RowWrite[], done?: Done): boolean {
+    const token = this.#pending.nextId();
+    if (done !== undefined) this.#pending.set(token, done);
+    return this.#effects.persist(writes, token);
+  }
+
+  #load(partition: number): PartitionLog {
+    const log = new PartitionLog(partition);
+    if (!this.#hasLogs) return log;
+    const read = <T>(key: Key, decode: (reader: ByteReader) => T): T | undefined => {
+      const row = this.#rows.get(LOG_PARTITION, key);
+      if (row === undefined) return undefined;
+      const reader = row === DAMAGED ? undefined : new ByteReader(Uint8Array.from(row));
+      const value = reader && decode(reader);
+      log.isDamaged ||= reader?.finished !== true;
+      return reader?.finished ? value : undefined;
+    };
+    log.promised = read(log.promiseKey, readBallot) ?? NO_BALLOT;
+    const [even, odd] = log.entryKeys.map((key) => read(key, decodeEntry));
+    if (even === undefined && odd === undefined) return log;
+    if (even === undefined || odd === undefined || Math.abs(even.sequence - odd.sequence) !== 1) {
+      log.isDamaged = true;
+      return log;
+    }
+    const [last, before] = even.sequence > odd.sequence ? [even, odd] : [odd, even];
+    log.tail = { ...last, previous: before.entry };
+    log.promised = higherBallot(log.promised, last.ballot);
+    return log;
+  }
+}
+
+function promiseWrite({ promiseKey }: PartitionLog, ballot: Ballot): RowWrite {
+  const writer = new ByteWriter(16);
+  writeBallot(writer, ballot);
+  const row = writer.finish();
+  return { partition: LOG_PARTITION, key: promiseKey, row, canUseReserve: true };
+}
+
+function removals(keys: readonly Key[]): RowWrite[] {
+  return keys.map((key) => ({ partition: LOG_PARTITION, key, row: undefined }));
+}
+
+/** Returns the row of an entry, and the same entry with deltas that are views of that row. */
+function encodeEntry(
+  ballot: Ballot,
+  sequence: number,
+  { origin, rows }: LogEntry,
+): { readonly row: Uint8Array; readonly stored: LogEntry } {
+  const writer = new ByteWriter(allocTransient(ENTRY_HEAD_BYTES_MAX + rowBytes(rows)));
+  writeBallot(writer, ballot);
+  writer.varint(sequence);
+  writeBallot(writer, origin);
+  writer.varint(rows.length);
+  const views = rows.map(({ key, delta }) => {
+    writer.binary(key);
+    writer.varint(delta.length);
+    const start = writer.length;
+    writer.raw(delta);
+    return { key, delta: writer.bytes.subarray(start, writer.length) };
+  });
+  return { row: writer.view(), stored: { origin, rows: views } };
+}
+
+function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
+  const [ballot, sequence, origin] = [readBallot(reader), reader.varint(), readBallot(reader)];
+  const rows: RowDelta[] = [];
+  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
+    rows.push({ key: reader.binary() as Key, delta: reader.blob() });
+  }
+  return { ballot, sequence, entry: { origin, rows } };
+}

@@ -1,0 +1,147 @@
+/**
+ * The messages of the commit logs. See docs/internals/commit-log.md.
+ *
+ *     leader                                  every holder of the partition
+ *        │── log-prepare (ballot) ───────────────▶│  promises to refuse lower ballots
+ *        │◀────────────────── log-promised (tail) │
+ *        │── log-accept (sequence, entry) ───────▶│  merges the previous entry into its rows, and
+ *        │◀───────────────────────── log-accepted │  stores this one in its log
+ *        │── log-confirm ────────────────────────▶│  has it promised a higher ballot?
+ *        │◀──────────────────────── log-confirmed │
+ *        │◀───────────────────────── log-rejected │
+ *
+ *     a holder that has lost its log, or a new owner
+ *        │── log-state-request ──────────────────▶│  changes nothing
+ *        │◀─────────────────── log-state-response │
+ *
+ * Every request is repeated until it has enough responses.
+ */
+import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+
+/** The deltas of the transactions that are committed together. Their keys are distinct. */
+export interface LogEntry {
+  /** The ballot under which the entry was first proposed. With the sequence, it identifies it. */
+  readonly origin: Ballot;
+  readonly rows: readonly RowDelta[];
+}
+
+/** The entry before the first one. */
+export const NO_ENTRY: LogEntry = { origin: NO_BALLOT, rows: [] };
+
+/** The end of a log. All earlier entries are in the rows of a majority. */
+export interface LogTail {
+  /** The ballot under which the tail was accepted. */
+  readonly ballot: Ballot;
+  /** The position of `entry` in the log. */
+  readonly sequence: number;
+  /** The last entry, which may not be chosen. */
+  readonly entry: LogEntry;
+  /** The entry before it, which is chosen. */
+  readonly previous: LogEntry;
+}
+
+export function laterTail(one?: LogTail, other?: LogTail): LogTail | undefined {
+  if (one === undefined || other === undefined) return one ?? other;
+  if (isSameBallot(one.ballot, other.ballot)) return one.sequence >= other.sequence ? one : other;
+  return isHigherBallot(one.ballot, other.ballot) ? one : other;
+}
+
+interface OfBallot {
+  readonly partition: number;
+  readonly ballot: Ballot;
+}
+
+interface LeaderRequest extends OfBallot {
+  /** The partition's epoch. A holder votes only in its own. */
+  readonly epoch: number;
+}
+
+export interface LogPrepare extends LeaderRequest {
+  readonly kind: "log-prepare";
+}
+
+export interface LogPromised extends OfBallot {
+  readonly kind: "log-promised";
+  readonly tail: LogTail | undefined;
+}
+
+export interface LogAccept extends LeaderRequest {
+  readonly kind: "log-accept";
+  readonly sequence: number;
+  /** Set for an entry that a full disk must not block: one that only deletes, or is inherited. */
+  readonly canUseReserve: boolean;
+  readonly entry: LogEntry;
+  /** It is left out if the leader has sent it to this holder before. */
+  readonly previous: LogEntry | undefined;
+}
+
+export interface LogAccepted extends OfBallot {
+  readonly kind: "log-accepted";
+  readonly sequence: number;
+}
+
+export interface LogConfirm extends LeaderRequest {
+  readonly kind: "log-confirm";
+  readonly round: number;
+}
+
+export interface LogConfirmed extends OfBallot {
+  readonly kind: "log-confirmed";
+  readonly round: number;
+}
+
+/**
+ *     preempted     the holder has promised the higher ballot `promised`
+ *     gap           it lacks the previous entry
+ *     full          it cannot store the entry or the rows
+ *     not-voting    it may have lost votes, and has not recovered them
+ *     other-epoch   the partition has the epoch `epoch` in its layout
+ */
+export const LOG_REJECTIONS = ["preempted", "gap", "full", "not-voting", "other-epoch"] as const;
+
+export type LogRejection = (typeof LOG_REJECTIONS)[number];
+
+export interface LogRejected extends LeaderRequest {
+  readonly kind: "log-rejected";
+  readonly reason: LogRejection;
+  readonly promised: Ballot;
+}
+
+export interface LogStateRequest {
+  readonly kind: "log-state-request";
+  readonly partition: number;
+  readonly epoch: number;
+  readonly id: number;
+}
+
+export interface LogStateResponse {
+  readonly kind: "log-state-response";
+  readonly partition: number;
+  readonly id: number;
+  /** Whether the sender remembers all its votes on the partition. */
+  readonly isIntact: boolean;
+  /** Whether the sender has the log of any partition. */
+  readonly hasLogs: boolean;
+  readonly promised: Ballot;
+  readonly tail: LogTail | undefined;
+}
+
+export type AcceptorRequest = LogPrepare | LogAccept | LogConfirm;
+export type AcceptorResponse = LogPromised | LogAccepted | LogConfirmed | LogRejected;
+export type LogMessage = AcceptorRequest | AcceptorResponse | LogStateRequest | LogStateResponse;
+
+/** The messages that one input has produced for one peer. */
+export interface LogEnvelope {
+  readonly kind: "commit-log";
+  /** An old entry could resurrect a value whose tombstone has been collected. */
+  readonly gcEpoch: number;
+  readonly messages: readonly LogMessage[];
+}
+
+/** Returns about the number of bytes that the rows take in a message. */
+export function rowBytes(rows: readonly RowDelta[]): number {
+  let bytes = 0;
+  for (const { key, delta } of rows) bytes += key.length + delta.length + 8;
+  return bytes;
+}

@@ -1,0 +1,328 @@
+/**
+ * Gives a node its vote on a partition: after it starts with a new disk, after a log turns out to
+ * be damaged, and when it becomes an owner.
+ *
+ *     refilled ──no other node has any log──────────────────────────────▶ intact
+ *        └──▶ read the logs of all other holders ──adopt the latest tail─┘
+ *
+ * A leader stores its ballot and each entry in its own log before it sends them. Whatever a lost
+ * disk has voted for is therefore in the log of another holder, unless that holder is no longer
+ * counting the vote. This is why recovery reads all of them. Enough of them must be intact to
+ * overlap every majority, or else an operator must accept the loss.
+ *
+ * Most entries are no longer in any log, so the rows count as part of the vote. If the refill has
+ * skipped a replica that was down, the partition is refilled again first.
+ *
+ * A new owner leads the log once while old and new owners vote together. The tail is then on a
+ * majority of the new owners. Until it is an owner it votes without recovery, because every quorum
+ * also has a majority of the old owners.
+ */
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { higherBallot } from "../../protocol/ballot.ts";
+import type { LogRecoveryCommand, LogRecoveryReport, LogRecoveryWait } from "./admin.ts";
+import type { LogEnv } from "./env.ts";
+import { copyTail } from "./leader.ts";
+import {
+  laterTail,
+  type LogStateRequest,
+  type LogStateResponse,
+  type LogTail,
+} from "./messages.ts";
+
+const POLL_MS = 250;
+
+/** The refill of a node's rows, as implemented by `ClusterLayout`. */
+export interface RowRefill {
+  isRefilling(partition: number): boolean;
+  refillAgain(now: Instant, partition: number): void;
+  /** Whether other nodes may have a later layout. */
+  mayBeBehind(now: Instant): boolean;
+}
+
+/** What a refill has learned about the other replicas of its partitions. */
+export interface RefillResult {
+  /** The replicas that were not read, because they are down. */
+  readonly without: readonly NodeId[];
+  /** Whether those have never started, so that they can have no data. */
+  readonly isNewCluster: boolean;
+  /** Whether any node that has responded has a commit log. */
+  readonly hasLogs: boolean;
+}
+
+export interface RecoveryOwner {
+  /** Calls `done` once this node leads the log in the partition's current epoch. */
+  lead(now: Instant, partition: number, until: Instant, done: (now: Instant) => void): void;
+  onRestored(now: Instant, partition: number): void;
+}
+
+/** The states that the holders of a partition have reported in one epoch. */
+class Survey {
+  readonly request: LogStateRequest;
+  readonly gcEpoch: number;
+  readonly states: Map<NodeId, Omit<LogStateResponse, "tail">> = new Map();
+  tail: LogTail | undefined = undefined;
+
+  constructor(request: LogStateRequest, gcEpoch: number) {
+    this.request = request;
+    this.gcEpoch = gcEpoch;
+  }
+}
+
+interface Move {
+  readonly survey: Survey;
+  readonly done: (now: Instant) => void;
+}
+
+export class LogRecovery implements DeadlineTarget {
+  readonly #env: LogEnv;
+  readonly #refill: RowRefill;
+  readonly #owner: RecoveryOwner;
+  readonly #deadline: Deadline = new Deadline(this);
+  readonly #surveys: Map<number, Survey> = new Map();
+  readonly #moves: Map<number, Move> = new Map();
+  /** The partitions whose refill has missed no data in this boot, and the nodes that it skipped. */
+  readonly #refilled: Map<number, readonly NodeId[]> = new Map();
+  readonly #forced: Set<number> = new Set();
+  #lastId: number;
+  #peersHaveLogs = false;
+  #isStarted = false;
+
+  constructor(env: LogEnv, refill: RowRefill, owner: RecoveryOwner) {
+    this.#env = env;
+    this.#refill = refill;
+    this.#owner = owner;
+    this.#lastId = env.random.integer(2 ** 48);
+  }
+
+  /** Whether linearizable buckets are in use, and this node lacks its vote on some partition. */
+  get isRecovering(): boolean {
+    return (this.#peersHaveLogs || this.#env.store.hasLogs) && !this.hasAllVotes;
+  }
+
+  get hasAllVotes(): boolean {
+    return this.#lost().length === 0;
+  }
+
+  /** Whether this node remembers all its votes on the partition. A sole owner has no recovery. */
+  isIntact(partition: number): boolean {
+    const { store, layout, self } = this.#env;
+    if (store.isIntact(partition) && !store.log(partition).isDamaged) return true;
+    const owners = layout().owners(partition);
+    return owners.length === 1 && owners[0] === self;
+  }
+
+  execute(now: Instant, command: LogRecoveryCommand): LogRecoveryReport {
+    const lost = this.isRecovering ? this.#lost() : [];
+    if (command === "force") {
+      for (const partition of lost) this.#forced.add(partition);
+      this.schedule(now);
+    }
+    const waits = new Map<string, LogRecoveryWait>();
+    for (const partition of lost) {
+      for (const node of this.#awaited(partition)) {
+        const state = this.#surveys.get(partition)?.states.get(node);
+        const reason = this.#env.isUp(node) ? state?.isIntact === false && "no-state" : "down";
+        if (reason === false) continue;
+        const name = `${node} ${reason}`;
+        waits.set(name, { node, reason, partitions: (waits.get(name)?.partitions ?? 0) + 1 });
+      }
+    }
+    return {
+      partitions: lost.length,
+      forced: lost.filter((partition) => this.#forced.has(partition)).length,
+      waits: [...waits.keys()].toSorted().map((name) => waits.get(name)!),
+    };
+  }
+
+  /** The refill must have started. */
+  start(now: Instant): void {
+    this.#isStarted = true;
+    this.onLayout(now);
+  }
+
+  onLayout(now: Instant): void {
+    const { layout, self, store } = this.#env;
+    const soleCopies: number[] = [];
+    for (let partition = 0; partition < layout().partitionCount; partition++) {
+      const { owners, coOwners } = layout().holders(partition);
+      if (coOwners.length > 0 && owners.length === 1 && owners[0] === self) {
+        soleCopies.push(partition);
+      }
+    }
+    store.markIntact(soleCopies);
+    this.schedule(now);
+  }
+
+  onRefilled(now: Instant, partitions: readonly number[], result: RefillResult): void {
+    const { without, isNewCluster, hasLogs } = result;
+    this.#peersHaveLogs ||= hasLogs;
+    if (without.length === 0 || isNewCluster) {
+      if (!hasLogs && !this.#env.store.hasLogs) return this.#env.store.markIntact(partitions);
+      for (const partition of partitions) this.#refilled.set(partition, without);
+    }
+    this.#env.defer((at) => partitions.forEach((partition) => this.#recover(at, partition)));
+    if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
+  }
+
+  /** Calls `done` once the new owners of a moving partition have its log, in this epoch. */
+  move(now: Instant, partition: number, done: (now: Instant) => void): void {
+    const survey = this.#newSurvey(partition);
+    this.#moves.set(partition, { survey, done });
+    this.#advanceMove(now, partition, true);
+    if (this.#moves.has(partition)) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
+  }
+
+  stateOf({ partition, id }: LogStateRequest): LogStateResponse {
+    const { store } = this.#env;
+    const { promised, tail } = store.log(partition);
+    const known = { isIntact: this.isIntact(partition), hasLogs: store.hasLogs, promised, tail };
+    return { kind: "log-state-response", partition, id, ...known };
+  }
+
+  onState(now: Instant, from: NodeId, { tail, ...state }: LogStateResponse): void {
+    const { partition, id } = state;
+    const surveys = [this.#surveys.get(partition), this.#moves.get(partition)?.survey];
+    const survey = surveys.find((each) => each?.request.id === id);
+    if (survey === undefined) return;
+    this.#peersHaveLogs ||= state.hasLogs;
+    survey.states.set(from, state);
+    if (laterTail(survey.tail, tail) !== survey.tail) survey.tail = copyTail(tail!);
+    if (survey === surveys[0]) this.#finishRecovery(now, survey);
+    else this.#advanceMove(now, partition, false);
+  }
+
+  /** A survey from an old GC epoch may hold deltas whose tombstones are collected. */
+  abortBefore(gcEpoch: number): void {
+    for (const [partition, survey] of this.#surveys) {
+      if (survey.gcEpoch < gcEpoch) this.#surveys.delete(partition);
+    }
+  }
+
+  /** Call this whenever recovery may be able to go on. */
+  schedule(now: Instant): void {
+    if (!this.#isStarted) return;
+    const isDue = this.#moves.size > 0 || this.#lost().some((each) => this.#isRefilled(each));
+    if (isDue) this.#env.deadlines.set(this.#deadline, now);
+  }
+
+  onDeadline(now: Instant): void {
+    const lost = this.#lost().filter((partition) => this.#isRefilled(partition));
+    for (const partition of this.#surveys.keys()) {
+      if (!lost.includes(partition)) this.#surveys.delete(partition);
+    }
+    for (const partition of lost) this.#recover(now, partition);
+    for (const partition of this.#moves.keys()) this.#advanceMove(now, partition, true);
+    if (lost.length + this.#moves.size > 0) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
+  }
+
+  #isRefilled(partition: number): boolean {
+    return !this.#refill.isRefilling(partition);
+  }
+
+  #lost(): number[] {
+    const { layout, self } = this.#env;
+    const lost: number[] = [];
+    for (let partition = 0; partition < layout().partitionCount; partition++) {
+      if (!this.isIntact(partition) && layout().isOwner(self, partition)) lost.push(partition);
+    }
+    return lost;
+  }
+
+  #awaited(partition: number): readonly NodeId[] {
+    const { layout, self } = this.#env;
+    const skipped = this.#refilled.get(partition) ?? [];
+    const isAwaited = (node: NodeId): boolean => this.#env.isUp(node) || !skipped.includes(node);
+    return layout()
+      .holders(partition)
+      .all.filter((node) => node !== self && isAwaited(node));
+  }
+
+  #newSurvey(partition: number): Survey {
+    const epoch = this.#env.layout().epochOf(partition);
+    const request = { kind: "log-state-request", partition, epoch, id: ++this.#lastId } as const;
+    return new Survey(request, this.#env.gcEpoch());
+  }
+
+  #isOutdated({ request }: Survey): boolean {
+    return request.epoch !== this.#env.layout().epochOf(request.partition);
+  }
+
+  /** Asks the nodes that have not responded, or that may have recovered since. */
+  #ask({ request, states }: Survey, nodes: readonly NodeId[]): void {
+    const env = this.#env;
+    for (const node of nodes) {
+      if (node === env.self || states.get(node)?.isIntact === true) continue;
+      if (env.isUp(node)) env.send(node, request);
+    }
+  }
+
+  #recover(now: Instant, partition: number): void {
+    if (this.isIntact(partition) || !this.#isRefilled(partition)) return;
+    const awaited = this.#awaited(partition);
+    let survey = this.#surveys.get(partition);
+    if (survey === undefined || this.#isOutdated(survey)) {
+      if (!awaited.every((node) => this.#env.isUp(node))) return;
+      this.#surveys.set(partition, (survey = this.#newSurvey(partition)));
+    }
+    this.#ask(survey, awaited);
+    this.#finishRecovery(now, survey);
+  }
+
+  #finishRecovery(now: Instant, survey: Survey): void {
+    const { store, layout, acceptor } = this.#env;
+    const { states, request } = survey;
+    const { partition } = request;
+    if (this.#isOutdated(survey) || this.#refill.mayBeBehind(now)) return;
+    if (!this.#awaited(partition).every((node) => states.has(node))) return;
+    const log = store.log(partition);
+    const tail = laterTail(log.tail, survey.tail);
+    if (tail !== undefined) {
+      if (!store.isIntact(partition) && !this.#refilled.has(partition)) {
+        this.#surveys.delete(partition);
+        return this.#refill.refillAgain(now, partition);
+      }
+      const owners = layout().owners(partition);
+      const intact = owners.filter((owner) => states.get(owner)?.isIntact).length;
+      if (2 * intact < owners.length && !this.#forced.has(partition)) return;
+      if (!acceptor.mergePrevious(partition, tail.previous.rows, true)) return;
+    }
+    let { promised } = log;
+    for (const state of states.values()) promised = higherBallot(promised, state.promised);
+    const isEmpty = promised.counter === 0 && !log.isDamaged;
+    if (!isEmpty && !store.restore(partition, promised, tail)) return;
+    store.markIntact([partition]);
+    for (const set of [this.#surveys, this.#refilled, this.#forced]) set.delete(partition);
+    this.#owner.onRestored(now, partition);
+  }
+
+  /**
+   * There is nothing to move if half of the old owners have no tail in this epoch, because every
+   * later entry needs the new owners too. Owners that may have lost theirs count only as long as
+   * none of them knows of any log, so that they do not block a cluster that has no use for logs.
+   */
+  #advanceMove(now: Instant, partition: number, shouldAsk: boolean): void {
+    const { layout, self, store } = this.#env;
+    const move = this.#moves.get(partition)!;
+    const { survey } = move;
+    if (this.#isOutdated(survey)) return void this.#moves.delete(partition);
+    const owners = layout().owners(partition);
+    const finish = (at: Instant): void => {
+      if (this.#moves.get(partition) !== move || this.#isOutdated(survey)) return;
+      this.#moves.delete(partition);
+      if (!owners.includes(self)) store.markIntact([partition]);
+      move.done(at);
+    };
+    const own = this.stateOf(survey.request);
+    if (owners.includes(self)) survey.states.set(self, own);
+    if (survey.tail !== undefined || own.tail !== undefined || store.log(partition).isDamaged) {
+      return this.#owner.lead(now, partition, now + POLL_MS, finish);
+    }
+    const states = [...survey.states.values()];
+    const hasLogs = states.some((state) => state.hasLogs);
+    const counted = states.filter(({ isIntact }) => isIntact || !hasLogs);
+    if (2 * counted.length >= owners.length) finish(now);
+    else if (shouldAsk) this.#ask(survey, owners);
+  }
+}

@@ -1,0 +1,388 @@
+/**
+ * This node's time as the leader of one log, under one ballot and in one epoch.
+ *
+ *     completing ──the inherited tail is chosen──▶ leading ──preempted, or a new epoch──▶ over
+ *
+ * One entry is in flight at a time. The next one holds all commits that have arrived meanwhile, and
+ * tells the acceptors that its predecessor is chosen. The leader merges each entry into its own
+ * rows at once, so these and the rows of a read quorum always have every chosen entry.
+ *
+ * An idle leader proposes empty entries. The first one gets the last commit into the rows of the
+ * other holders, and the second one out of their logs, where it would block tombstone GC.
+ */
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import { type Key, plainOrOwnKey } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Ballot } from "../../protocol/ballot.ts";
+import type { LogProposal, LogTerm } from "../../protocol/log-term.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import type { LogEnv } from "./env.ts";
+import {
+  type AcceptorResponse,
+  type LogAccept,
+  type LogEntry,
+  type LogTail,
+  rowBytes,
+} from "./messages.ts";
+import type { Voters } from "./voters.ts";
+
+/** An entry takes no further commits beyond this size. */
+const ENTRY_BYTES = 512 * 1024;
+export const RESEND_MS = { min: 100, max: 400 } as const;
+/** A low estimate of the rate at which a healthy acceptor receives and stores an entry. */
+const TRANSFER_BYTES_PER_MS = 16 * 1024;
+/** How long a leader is idle before its first and its second empty entry. */
+const IDLE_MS = { merge: 100, forget: 500 };
+/** The number of keys that all terms of a node remember as current. */
+const CURRENT_KEYS_MAX = 262_144;
+
+/** An entry that has been sent, and the commits in it. */
+export interface SentEntry {
+  readonly sequence: number;
+  readonly entry: LogEntry;
+  readonly proposals: readonly LogProposal[];
+}
+
+/** In the bitmasks, bit i stands for voter i. */
+interface Round extends SentEntry {
+  readonly previous: LogEntry;
+  readonly canUseReserve: boolean;
+  accepted: number;
+  full: number;
+}
+
+type Callback = (now: Instant) => void;
+
+export interface TermOwner {
+  readonly partition: number;
+  /** The keys that all terms of the node remember. */
+  readonly currentKeys: { count: number };
+  onLeading(now: Instant): void;
+  /** `sent` is the entry that was in flight. It may still be chosen. */
+  onEnded(now: Instant, sent: SentEntry | undefined): void;
+  /** Reports that too many holders have no space for an entry. */
+  onQuorumFull(now: Instant): void;
+}
+
+export class Term implements LogTerm, DeadlineTarget {
+  readonly ballot: Ballot;
+  readonly voters: Voters;
+  sequence = 0;
+  responders = 0;
+  isLeading = false;
+  isOver = false;
+  readonly #env: LogEnv;
+  readonly #owner: TermOwner;
+  readonly #self: number;
+  readonly #deadline: Deadline = new Deadline(this);
+  readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startNext(now) });
+  #resendMs: number = RESEND_MS.min;
+  #round: Round | undefined = undefined;
+  /** The voters to which the last entry was sent. */
+  #sentTo = 0;
+  #queue: LogProposal[] = [];
+  /** The keys of the commits that are queued or in flight. */
+  readonly #pending: Set<Key> = new Set();
+  #waiters: Callback[] = [];
+  /** Whether a waiter needs a range without pending commits, so that later commits wait too. */
+  #isDraining = false;
+  readonly #current: Set<Key> = new Set();
+  /** The reads that wait for each round of confirmation, oldest first. */
+  readonly #reads: { readonly round: number; readonly callbacks: Callback[] }[] = [];
+  #sentRound = 0;
+  readonly #confirmedRounds: number[];
+  #isDeferred = false;
+
+  constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters) {
+    this.#env = env;
+    this.#owner = owner;
+    this.ballot = ballot;
+    this.voters = voters;
+    this.#self = voters.bitOf(env.self);
+    this.#confirmedRounds = voters.nodes.map((node) => (node === env.self ? Infinity : 0));
+  }
+
+  get ownersNeeded(): number {
+    return this.voters.ownersNeeded;
+  }
+
+  /** Proposes the latest tail of a quorum again, because it may have been chosen. */
+  complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
+    const inherited = { sequence, entry, previous, proposals: [], canUseReserve: true };
+    this.#start(now, { ...inherited, accepted: 0, full: 0 });
+  }
+
+  isCurrent(key: Key): boolean {
+    return this.#current.has(key);
+  }
+
+  markCurrent(key: Key): void {
+    if (this.isOver || this.#current.has(key)) return;
+    if (this.#owner.currentKeys.count >= CURRENT_KEYS_MAX) this.#forgetCurrent();
+    this.#current.add(key);
+    this.#owner.currentKeys.count++;
+  }
+
+  awaitPending(keys: readonly Key[], prefixes: readonly Key[], resume: Callback): boolean {
+    const pending = this.#pending;
+    if (pending.size === 0) return false;
+    const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
+    this.#isDraining ||= prefixes.length > 0 && [...pending].some(isInRange);
+    if (!this.#isDraining && !keys.some((key) => pending.has(key))) return false;
+    this.#waiters.push(resume);
+    return true;
+  }
+
+  propose(proposal: LogProposal): void {
+    for (const { key } of proposal.rows) this.#pending.add(plainOrOwnKey(key));
+    this.#queue.push(proposal);
+    if (this.#round === undefined) this.#defer();
+  }
+
+  confirm(done: Callback): void {
+    const last = this.#reads.at(-1);
+    if (last !== undefined && last.round > this.#sentRound) last.callbacks.push(done);
+    else this.#reads.push({ round: this.#sentRound + 1, callbacks: [done] });
+    this.#defer();
+  }
+
+  onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
+    const bit = this.voters.bitOf(from);
+    if (bit === 0 || response.kind === "log-promised") return;
+    if (response.kind === "log-rejected") {
+      if (response.reason === "not-voting") this.responders &= ~bit;
+      else if (response.reason === "gap") this.#sendRound(bit, 0);
+      else if (response.reason === "full") this.#onFull(now, bit);
+      return;
+    }
+    this.responders |= bit;
+    if (response.kind === "log-confirmed") {
+      const at = 31 - Math.clz32(bit);
+      this.#confirmedRounds[at] = Math.max(this.#confirmedRounds[at]!, response.round);
+      return this.#finishReads(now);
+    }
+    const round = this.#round;
+    if (round?.sequence !== response.sequence) return;
+    round.accepted |= bit;
+    if (this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
+  }
+
+  /** The peer may return with an empty disk. */
+  onPeerLost(peer: NodeId): void {
+    this.responders &= ~this.voters.bitOf(peer);
+    this.#sentTo &= ~this.voters.bitOf(peer);
+  }
+
+  onDeadline(now: Instant): void {
+    if (this.#round === undefined && this.#reads.length === 0) return;
+    if (this.#round !== undefined) this.#sendRound(~this.#round.accepted, 0);
+    if (this.#reads.length > 0) this.#sendConfirm();
+    this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
+    this.#setResend(now);
+  }
+
+  /** Every waiting request is resumed, and finds that the term is over. */
+  end(now: Instant): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.#env.deadlines.cancel(this.#deadline);
+    this.#env.deadlines.cancel(this.#idle);
+    this.#forgetCurrent();
+    const sent = this.#round;
+    this.#round = undefined;
+    this.#owner.onEnded(now, sent);
+    this.#env.defer((at) => {
+      for (const proposal of this.#queue.splice(0)) proposal.done(at, "dropped", 0, 0);
+      for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
+      this.#resumeWaiters(at);
+    });
+  }
+
+  #defer(): void {
+    if (this.#isDeferred) return;
+    this.#isDeferred = true;
+    this.#env.defer((now) => {
+      this.#isDeferred = false;
+      if (this.isOver) return;
+      if (this.#round === undefined && this.#queue.length > 0) this.#startNext(now);
+      if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
+      this.#sentRound++;
+      this.#sendConfirm();
+      if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
+      this.#finishReads(now);
+    });
+  }
+
+  #startNext(now: Instant): void {
+    const proposals: LogProposal[] = [];
+    const rows: RowDelta[] = [];
+    let [taken, bytes, canUseReserve] = [0, 0, true];
+    for (const proposal of this.#queue) {
+      if (proposals.length > 0 && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES) break;
+      taken++;
+      if (!proposal.onSend()) {
+        this.#release(proposal);
+        continue;
+      }
+      if (proposals.push(proposal) === 1) bytes = rowBytes(proposal.rows);
+      for (const row of proposal.rows) rows.push(row);
+      canUseReserve &&= proposal.onlyDeletes;
+    }
+    this.#queue = this.#queue.slice(taken);
+    const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
+    const entry = { origin: this.ballot, rows };
+    const sequence = this.sequence + 1;
+    this.#start(now, { sequence, entry, proposals, previous, canUseReserve, accepted: 0, full: 0 });
+  }
+
+  /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
+  #start(now: Instant, round: Round): void {
+    this.#env.deadlines.cancel(this.#idle);
+    const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
+    if (rejection !== undefined) {
+      if (rejection === "full") this.#env.onFull(now);
+      this.#queue.unshift(...round.proposals);
+      return this.end(now);
+    }
+    // The log has copied the entries, which may have been views of a receive buffer.
+    const { entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
+    const { sequence, proposals, canUseReserve } = round;
+    this.#round = { sequence, entry, proposals, previous, canUseReserve, accepted: 0, full: 0 };
+    const sentBefore = this.#sentTo;
+    this.#sentTo = 0;
+    this.#sendRound(-1, sentBefore);
+    this.#resendMs = RESEND_MS.min;
+    this.#setResend(now);
+  }
+
+  #sendRound(targets: number, havePrevious: number): void {
+    const round = this.#round;
+    if (round === undefined) return;
+    const { nodes } = this.voters;
+    for (let at = 0; at < nodes.length; at++) {
+      const bit = (1 << at) & targets & ~this.#self;
+      if (bit === 0 || !this.#env.isUp(nodes[at]!)) continue;
+      this.#sentTo |= bit;
+      const previous = (havePrevious & bit) === 0 ? round.previous : undefined;
+      this.#env.send(nodes[at]!, this.#acceptOf(round, previous));
+    }
+  }
+
+  #acceptOf({ sequence, canUseReserve, entry }: Round, previous: LogEntry | undefined): LogAccept {
+    return {
+      kind: "log-accept",
+      partition: this.#owner.partition,
+      ballot: this.ballot,
+      epoch: this.voters.epoch,
+      sequence,
+      canUseReserve,
+      entry,
+      previous,
+    };
+  }
+
+  #sendConfirm(): void {
+    const { ballot, voters } = this;
+    const request = {
+      kind: "log-confirm",
+      partition: this.#owner.partition,
+      ballot,
+      epoch: voters.epoch,
+      round: this.#sentRound,
+    } as const;
+    for (const node of voters.nodes) {
+      if (node !== this.#env.self && this.#env.isUp(node)) this.#env.send(node, request);
+    }
+  }
+
+  #finishReads(now: Instant): void {
+    for (let first = this.#reads[0]; first !== undefined; first = this.#reads[0]) {
+      if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
+      this.#reads.shift();
+      this.#resendMs = RESEND_MS.min;
+      for (const done of first.callbacks) done(now);
+    }
+  }
+
+  /** Whether a quorum had promised no higher ballot when this round, or a later one, arrived. */
+  isConfirmed(round: number): boolean {
+    let mask = 0;
+    for (let at = 0; at < this.#confirmedRounds.length; at++) {
+      if (this.#confirmedRounds[at]! >= round) mask |= 1 << at;
+    }
+    return this.voters.isQuorum(mask);
+  }
+
+  /** The next term inherits the entry, and may use the reserve of the disks for it. */
+  #onFull(now: Instant, bit: number): void {
+    const round = this.#round;
+    if (round === undefined || round.canUseReserve) return;
+    round.full |= bit;
+    const up = this.voters.maskOf((node) => this.#env.isUp(node));
+    if (this.voters.isQuorum(up & ~round.full)) return;
+    this.#owner.onQuorumFull(now);
+    this.end(now);
+  }
+
+  #onChosen(now: Instant, { sequence, entry, proposals, accepted }: Round): void {
+    const env = this.#env;
+    this.#round = undefined;
+    this.sequence = sequence;
+    const changes: RowChange[] = [];
+    for (const proposal of proposals) {
+      for (const change of proposal.changes) changes.push(change);
+      this.#release(proposal);
+    }
+    const isMerged = env.acceptor.onChosen(
+      this.#owner.partition,
+      this.isLeading ? changes : undefined,
+    );
+    for (const node of entry.rows.length === 0 ? [] : this.voters.nodes) {
+      if (!env.isUp(node)) env.storeHint(now, entry.rows, node);
+    }
+    if (!isMerged) {
+      env.onFull(now);
+      this.end(now);
+    }
+    for (const proposal of proposals) proposal.done(now, "chosen", sequence, accepted);
+    if (this.isOver) return;
+    if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
+    if (this.#queue.length > 0) this.#defer();
+    else this.#setIdle(now);
+    if (this.isLeading) return this.#resumeWaiters(now);
+    this.isLeading = true;
+    this.responders |= this.#self;
+    this.#owner.onLeading(now);
+  }
+
+  #release({ rows }: LogProposal): void {
+    for (const { key } of rows) this.#pending.delete(plainOrOwnKey(key));
+  }
+
+  #resumeWaiters(now: Instant): void {
+    const waiters = this.#waiters;
+    if (waiters.length === 0) return;
+    this.#waiters = [];
+    this.#isDraining = false;
+    for (const resume of waiters) resume(now);
+  }
+
+  #setResend(now: Instant): void {
+    const bytes = this.#round === undefined ? 0 : rowBytes(this.#round.entry.rows);
+    this.#env.deadlines.set(this.#deadline, now + this.#resendMs + bytes / TRANSFER_BYTES_PER_MS);
+  }
+
+  #setIdle(now: Instant): void {
+    const { deadlines, store } = this.#env;
+    const { entry, previous } = store.log(this.#owner.partition).tail!;
+    if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
+    else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
+  }
+
+  #forgetCurrent(): void {
+    this.#owner.currentKeys.count -= this.#current.size;
+    this.#current.clear();
+  }
+}

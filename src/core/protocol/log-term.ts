@@ -1,0 +1,66 @@
+/**
+ * The interface between the coordinator of a linearizable request and the commit log of its
+ * partition, which `consensus/commit-log/` implements.
+ */
+import type { Instant } from "../base/instant.ts";
+import type { Key } from "../model/ring/key.ts";
+import type { RowDelta } from "./messages.ts";
+import type { RowChange } from "./row-change.ts";
+
+/** A dropped commit has had no effect and never will. */
+export type ProposalFate = "chosen" | "dropped" | "unknown";
+
+/** The commit of one request. */
+export interface LogProposal {
+  readonly changes: readonly RowChange[];
+  /** The encoded changes. */
+  readonly rows: readonly RowDelta[];
+  readonly onlyDeletes: boolean;
+  /** The time after which nobody waits for the fate. */
+  readonly deadlineAt: Instant;
+  /** Called just before the commit is sent. If it returns false, `done` is never called. */
+  onSend(): boolean;
+  /** `accepted` is a bitmask of the holders that have stored the entry with this sequence. */
+  done(now: Instant, fate: ProposalFate, sequence: number, accepted: number): void;
+}
+
+/**
+ * A period in which this node leads a log. The callbacks are never called at once. They are also
+ * called when the term ends, so they must check `isOver`.
+ */
+export interface LogTerm {
+  readonly isOver: boolean;
+  /** The position of the last chosen entry. */
+  readonly sequence: number;
+  /** A bitmask of the holders that vote in this term. Only their rows count in a read. */
+  readonly responders: number;
+  /** The number of owners whose rows together have every chosen entry. */
+  readonly ownersNeeded: number;
+  /** Whether the local row has every chosen entry, so that the key needs no quorum read. */
+  isCurrent(key: Key): boolean;
+  /** Records that a quorum read has shown this. Every later entry is merged here first. */
+  markCurrent(key: Key): void;
+  /**
+   * Returns true if a commit that is not in the rows yet changes one of the keys, or a key with one
+   * of the prefixes. `resume` is then called after the next entry is chosen.
+   */
+  awaitPending(
+    keys: readonly Key[],
+    prefixes: readonly Key[],
+    resume: (now: Instant) => void,
+  ): boolean;
+  propose(proposal: LogProposal): void;
+  /** Calls `done` once a quorum has confirmed that no other node led at the time of this call. */
+  confirm(done: (now: Instant) => void): void;
+}
+
+export interface LocalLogs {
+  /** Returns the term if this node leads the partition's log. */
+  termOf(partition: number): LogTerm | undefined;
+  /** Takes the ballot, and calls `resume` when this node leads, unless that is after `until`. */
+  awaitTerm(now: Instant, partition: number, until: Instant, resume: (now: Instant) => void): void;
+  /** False if another replica is a better leader, because this node has no vote or no space. */
+  shouldLead(now: Instant, partition: number): boolean;
+  /** Whether this node, or too many other holders, have just had no space for an entry. */
+  isFull(now: Instant, partition: number): boolean;
+}

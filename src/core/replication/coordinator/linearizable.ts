@@ -1,0 +1,386 @@
+/**
+ * Coordinates every request to a linearizable bucket. It runs the same plans as `write.ts`, on the
+ * leader of the partition's commit log. See docs/internals/commit-log.md.
+ *
+ *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
+ *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
+ *       └── the term has ended, and nothing was written
+ *
+ * A plan runs only when no earlier commit of its keys is still on its way into the rows. It thus
+ * sees every commit before it in the log, and the log is the serial order. A read need not wait,
+ * because it comes before those commits.
+ *
+ * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
+ * it would return under a leader whose clock is behind.
+ */
+import type { Instant } from "../../base/instant.ts";
+import { encodeRecord } from "../../model/causality/record-codec.ts";
+import { isDead } from "../../model/causality/register.ts";
+import { routeChanges } from "../../model/crdt/row-router.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { LogProposal, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
+import { PreparedKeys, type Reads } from "./prepare.ts";
+import type { QueuedProgram } from "./program-queues.ts";
+import { bitCount } from "./quorum.ts";
+import { QuorumWrite } from "./quorum-write.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+
+export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
+  readonly plan: Plan;
+  /** These two are set once this node leads. */
+  keys!: PreparedKeys;
+  #term: LogTerm | undefined = undefined;
+  /** The replicas that the reads of the prepare may count. */
+  #readable = 0;
+  /** The place of a write in the queues of its keys. A program keeps its own. */
+  #queued: QueuedProgram | undefined = undefined;
+  #phase: "preparing" | "waiting" | "proposed" | "sent" = "preparing";
+  /** Whether a commit of the plan itself is in flight, or has been chosen. */
+  #mayHaveWritten = false;
+  #hasCommitted = false;
+  /** The commit that is proposed, and whose dots are reserved. */
+  #changes: readonly RowChange[] = [];
+  readonly #expiredInRanges: Key[] = [];
+  readonly #resume = (now: Instant): void => {
+    this.#phase = "preparing";
+    this.proceed(now);
+  };
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, plan: Plan) {
+    super(env, admitted);
+    this.plan = plan;
+  }
+
+  start(now: Instant): void {
+    const { env, admitted } = this;
+    const { deadlineAt, rowId, writeNeeded: needed } = admitted;
+    const got = QuorumWrite.reachable(env, admitted);
+    if (got < needed) {
+      const detail = "fewer than a majority of the replicas are reachable; nothing was written";
+      return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
+    }
+    env.deadlines.set(this.deadline, deadlineAt);
+    const lead = (at: Instant): void => {
+      if (this.hasResponded) return;
+      const term = env.logs.termOf(rowId.partition);
+      if (term === undefined) env.logs.awaitTerm(at, rowId.partition, deadlineAt, lead);
+      else this.#begin(at, term);
+    };
+    lead(now);
+  }
+
+  proceed(now: Instant): void {
+    if (this.hasResponded || this.#phase !== "preparing") return;
+    // After a pause, a response can arrive before the timer. The client may have moved on by then.
+    if (now >= this.admitted.deadlineAt) return this.expire(now);
+    const { plan, keys } = this;
+    const term = this.#term!;
+    if (term.isOver) return this.#startOver(now);
+    let reads!: Reads;
+    const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
+    if (!isPrepared) return;
+    if (term.isOver) return this.#startOver(now);
+    if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
+    const expired = this.expiredKeys(reads.keys);
+    const writes = expired.length > 0 || plan.writes(this).length > 0;
+    if (writes && this.#mustWait(term, reads)) return;
+    const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
+    if ("kind" in removal) return this.#finish(now, removal);
+    if (removal.length > 0) return this.#propose(now, removal, undefined);
+    const result = plan.run(now, this);
+    if (result === undefined) return;
+    if (result.kind === "commit") this.#propose(now, result.changes, result);
+    else this.#confirm(now, result);
+  }
+
+  /** A commit that is in the log gets its fate from the next term. */
+  override get isOutdated(): boolean {
+    return !this.#mayHaveWritten;
+  }
+
+  override retire(now: Instant): void {
+    super.retire(now);
+    this.#leave(now, undefined);
+  }
+
+  onLost(): void {}
+
+  onDeadline(now: Instant): void {
+    this.expire(now);
+  }
+
+  expire(now: Instant): void {
+    const { writeNeeded: needed } = this.admitted;
+    if (this.#mayHaveWritten) {
+      const detail = "the write was sent, but no majority of the replicas confirmed it in time";
+      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
+    }
+    const detail =
+      "fewer than a majority of the replicas voted before the timeout; nothing was written. If " +
+      "they are up, see gramme status for nodes that are recovering or have a full disk";
+    this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed }));
+  }
+
+  protected override abandonPending(now: Instant): void {
+    if (this.#term !== undefined) this.keys.close(now);
+    if (this.#phase === "proposed") this.env.localReplica.releaseDots(this.#changes);
+  }
+
+  #begin(now: Instant, term: LogTerm): void {
+    const { env, admitted } = this;
+    if (this.hasResponded) return;
+    if (term.isOver) return this.#startOver(now);
+    const all = (1 << admitted.replicas.length) - 1;
+    const mask = (this.#readable = term.responders & all);
+    const needed = term.ownersNeeded;
+    if (bitCount(mask) < needed) return term.confirm((at) => this.#begin(at, term));
+    const readSets = [{ mask, needed, primaries: needed }];
+    const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
+    const reading =
+      mask === all && needed === admitted.readNeeded
+        ? admitted
+        : { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
+    const onReady = (at: Instant, failure: Failed | undefined): void => {
+      if (failure === undefined) this.proceed(at);
+      else this.#onReadFailed(at, failure);
+    };
+    this.#term = term;
+    this.keys = new PreparedKeys(env, reading, onReady, term);
+    this.proceed(now);
+  }
+
+  /** The read is repeated if other replicas vote by now. */
+  #onReadFailed(now: Instant, failure: Failed): void {
+    const term = this.#term!;
+    const all = (1 << this.admitted.replicas.length) - 1;
+    if (this.hasResponded) return;
+    if (this.#readable === all || now >= this.keys.deadlineAt) return this.#finish(now, failure);
+    this.#phase = "waiting";
+    term.confirm((at) => {
+      if (this.hasResponded) return;
+      if (term.isOver || (term.responders & all & ~this.#readable) !== 0) this.#startOver(at);
+      else this.#finish(at, failure);
+    });
+  }
+
+  /** The queues make the writes of a key take turns. The term decides whether one may run. */
+  #mustWait(term: LogTerm, { keys, ranges = [] }: Reads): boolean {
+    const { programs } = this.env;
+    if (this.admitted.request.operation !== "transaction") {
+      const queued = (this.#queued ??= programs.arrive(this.#resume));
+      for (const key of keys) programs.join(queued, key);
+      queued.isWaiting = queued.blockers > 0;
+    }
+    const prefixes = ranges.map(({ key }) => key);
+    const mustWait =
+      this.#queued?.isWaiting === true || term.awaitPending(keys, prefixes, this.#resume);
+    if (mustWait) this.#phase = "waiting";
+    return mustWait;
+  }
+
+  /** A key that is written is read too, so that its delta covers all earlier ones. */
+  #readsOf(now: Instant): Reads {
+    const reads = this.plan.reads(now, this);
+    const written = this.plan.writes(this);
+    if (written.length + this.#expiredInRanges.length === 0) return reads;
+    const isOneKey = written.length === 1 && reads.keys.length + this.#expiredInRanges.length === 0;
+    const keys = isOneKey
+      ? written
+      : [...new Set([...reads.keys, ...written, ...this.#expiredInRanges])];
+    return { keys, ranges: reads.ranges ?? [], needsQuorum: true };
+  }
+
+  /** Returns true if the ranges have expired keys that are not prepared yet. */
+  #findsExpiredInRanges({ keys, ranges = [] }: Reads): boolean {
+    const before = this.#expiredInRanges.length;
+    for (const range of ranges) {
+      const records = this.keys.range(range);
+      const [prepared, wallMs] = [new Set(keys), this.#expiryTime];
+      for (const [key, record] of "kind" in records ? [] : records) {
+        if (isExpired(record, wallMs) && !prepared.has(key)) this.#expiredInRanges.push(key);
+      }
+    }
+    return this.#expiredInRanges.length > before;
+  }
+
+  expiredKeys(keys: readonly Key[]): readonly Key[] {
+    const wallMs = this.#expiryTime;
+    return keys.filter((key) => {
+      const row = this.keys.row(key);
+      return row !== DAMAGED && isExpired(row.record, wallMs);
+    });
+  }
+
+  /** No plan sees a later time than this. */
+  get #expiryTime(): number {
+    return Math.max(this.env.wall.lastReadingMs, planTimeOf(this.env, this.admitted));
+  }
+
+  /** A collection that is too large for one commit is left to its marker check. */
+  #removalOf(now: Instant, expired: readonly Key[]): RowChange[] | Failed {
+    const draft = new Draft(this, this.#expiryTime);
+    const removal: RowChange[] = [];
+    for (const key of expired) {
+      const opened = draft.open(now, key);
+      if (opened === undefined) continue;
+      if ("kind" in opened) return opened;
+      if (removal.length + opened.view.stored.chunkCount > COMMIT_ROWS_MAX) continue;
+      opened.view.clear();
+      const changes = draft.changes(opened, routeChanges(opened.view));
+      if ("kind" in changes) return changes;
+      for (const change of changes) removal.push(change);
+    }
+    return removal;
+  }
+
+  /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
+  #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
+    const { env, admitted } = this;
+    const rows = changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
+    const onlyDeletes = changes.every(({ isMinted }) => !isMinted);
+    const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
+    const problem =
+      checkSize(env, bytes) ??
+      (!onlyDeletes && env.logs.isFull(now, admitted.rowId.partition) ? noSpace(env) : undefined);
+    if (problem !== undefined) return this.#finish(now, problem);
+    this.#phase = "proposed";
+    env.localReplica.reserveDots((this.#changes = changes));
+    const proposal: LogProposal = {
+      changes,
+      rows,
+      onlyDeletes,
+      deadlineAt: admitted.deadlineAt,
+      onSend: () => {
+        if (this.hasResponded) return false;
+        this.#phase = "sent";
+        this.#mayHaveWritten ||= commit !== undefined;
+        return true;
+      },
+      done: (at, fate, sequence, accepted) => {
+        if (this.#phase === "sent" || !this.hasResponded) env.localReplica.releaseDots(changes);
+        this.#phase = "preparing";
+        if (this.hasResponded) return;
+        this.#onFate(at, commit, fate, this.#receiptOf(sequence, accepted, 1));
+      },
+    };
+    this.#term!.propose(proposal);
+  }
+
+  #onFate(
+    now: Instant,
+    commit: Commit | undefined,
+    fate: ProposalFate,
+    receipt: CoreReceipt,
+  ): void {
+    if (commit === undefined) return this.proceed(now);
+    if (fate === "unknown") {
+      const detail = "another node took over the key's log before the write was confirmed";
+      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed: receipt.needed }));
+    }
+    if (fate === "dropped") return this.#startOver(now);
+    const { admitted } = this;
+    this.#hasCommitted = true;
+    if (commit.keys !== undefined) {
+      this.env.effects.emit({ kind: "batch-written", keys: commit.keys });
+    }
+    // The log makes the commit visible to every later request, as if all replicas had stored it.
+    const acks = { admitted, failed: 0, hasConflict: false };
+    const result = commit.onQuorum({ ...receipt, stored: -1 }, acks)!;
+    if (result === "again") this.proceed(now);
+    else this.#finish(now, withReceipt(result, receipt));
+  }
+
+  /** An outcome without a commit holds only if no other node has led the log in the meantime. */
+  #confirm(now: Instant, outcome: Outcome): void {
+    const term = this.#term!;
+    if (this.#hasCommitted) return this.#finish(now, outcome);
+    const receipt = this.#receiptOf(term.sequence, term.responders, 0);
+    this.#phase = "waiting";
+    this.#leave(now, outcome);
+    term.confirm((at) => {
+      if (this.hasResponded) return;
+      if (term.isOver) this.#startOver(at);
+      else this.#finish(at, withReceipt(outcome, receipt));
+    });
+  }
+
+  #receiptOf(sequence: number, voters: number, siblings: number): CoreReceipt {
+    const { epoch, writeNeeded: needed, replicas } = this.admitted;
+    const stored = voters & ((1 << replicas.length) - 1);
+    const coordinator = this.env.self;
+    return { coordinator, epoch, needed, answered: stored, stored, hinted: 0, siblings, sequence };
+  }
+
+  /** Routes the request again, which may lead to another node. */
+  #startOver(now: Instant): void {
+    if (!this.#hasCommitted) return this.env.restart(now, this.admitted.id);
+    this.#finish(now, failed("QUORUM_NOT_MET", "another node took over the key's log"));
+  }
+
+  #finish(now: Instant, outcome: Outcome): void {
+    const isPartial = outcome.kind === "failed" && this.#hasCommitted;
+    const detail = isPartial && `the write was stored in part, so repeat it: ${outcome.detail}`;
+    const result = detail ? failed("OUTCOME_UNKNOWN", detail) : outcome;
+    this.respond(now, result);
+    this.close(now);
+    this.#leave(now, result);
+  }
+
+  #leave(now: Instant, outcome: Outcome | undefined): void {
+    const queued = this.#queued;
+    this.#queued = undefined;
+    this.plan.end?.(now, outcome);
+    if (queued !== undefined) this.env.programs.leave(now, queued);
+  }
+}
+
+/** Fails a request with options that have no meaning in a linearizable bucket. */
+export function checkLinearizable(request: ClientRequest): Failed | undefined {
+  const { operation, r, w, pr, pw, session, context } = request;
+  if (r !== "default" || w !== "default" || pr !== "default" || pw !== "default" || session) {
+    const detail =
+      "a linearizable bucket always uses a majority of the replicas; remove consistency, r, w, " +
+      "pr, pw and session";
+    return failed("INVALID_REQUEST", detail);
+  }
+  if (operation !== "put" || context.length === 0) return undefined;
+  const detail = "a linearizable bucket has no siblings, so a put takes no context; use ifVersion";
+  return failed("INVALID_REQUEST", detail);
+}
+
+function isExpired(record: CausalRecord, wallMs: number): boolean {
+  return !record.isTombstone && isDead(record, wallMs);
+}
+
+/** The number of siblings in the plan's receipt is that of a read. */
+function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
+  if (outcome.kind === "failed") return outcome;
+  const { siblings } = outcome.receipt;
+  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
+  return { ...outcome, receipt: exact };
+}
+
+/** A message must have room for two entries. */
+function checkSize({ config }: CoordinatorEnv, bytes: number): Failed | undefined {
+  const needed = config.recordBytesMax >> 1;
+  if (bytes <= needed) return undefined;
+  const detail =
+    `the write has ${bytes} bytes, but a linearizable bucket allows half of ` +
+    `request.recordBytesMax, which is ${config.recordBytesMax}; nothing was written, so split it`;
+  return failed("VALUE_TOO_LARGE", detail, { needed, got: bytes });
+}
+
+function noSpace({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} or too many other replicas have a full disk or memory; nothing was written, ` +
+    "so free up space, for example by deleting keys";
+  return failed("OVERLOADED", detail, { retryAfterMs: 200 });
+}

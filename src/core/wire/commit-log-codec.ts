@@ -1,0 +1,84 @@
+/** The wire format of the messages of the commit logs. */
+import {
+  LOG_REJECTIONS,
+  type LogEntry,
+  type LogEnvelope,
+  type LogMessage,
+  type LogTail,
+} from "../consensus/commit-log/messages.ts";
+import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
+import type { RowDelta } from "../protocol/messages.ts";
+import {
+  blob,
+  bool,
+  firstFlag,
+  inRange,
+  key,
+  list,
+  MessageTable,
+  nextFlag,
+  oneOf,
+  partitionIndex as partition,
+  struct,
+  u64,
+  varint,
+  where,
+  type WireField,
+} from "./schema.ts";
+
+const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
+const ballot = where(anyBallot, ({ counter }) => counter > 0);
+const sequence = inRange(varint, 1, 2 ** 52);
+const entry = struct<LogEntry>({
+  origin: anyBallot,
+  rows: list(varint, struct<RowDelta>({ key, delta: blob })),
+});
+const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
+const request = { partition, ballot, epoch: varint };
+
+const MESSAGES = new MessageTable<LogMessage>({
+  "log-prepare": { code: 1, fields: request },
+  "log-promised": { code: 2, fields: { partition, ballot, tail } },
+  "log-accept": {
+    code: 3,
+    fields: { ...request, sequence, canUseReserve: bool, entry, previous: optional(entry) },
+  },
+  "log-accepted": { code: 4, fields: { partition, ballot, sequence } },
+  "log-confirm": { code: 5, fields: { ...request, round: varint } },
+  "log-confirmed": { code: 6, fields: { partition, ballot, round: varint } },
+  "log-rejected": {
+    code: 7,
+    fields: { ...request, reason: oneOf(LOG_REJECTIONS), promised: anyBallot },
+  },
+  "log-state-request": { code: 8, fields: { partition, epoch: varint, id: u64 } },
+  "log-state-response": {
+    code: 9,
+    fields: {
+      partition,
+      id: u64,
+      isIntact: firstFlag(2),
+      hasLogs: nextFlag(1),
+      promised: anyBallot,
+      tail,
+    },
+  },
+});
+
+export const LOG_ENVELOPE: WireField<Omit<LogEnvelope, "kind">> = struct({
+  gcEpoch: varint,
+  messages: list(varint, {
+    write: (writer, message) => MESSAGES.write(writer, message),
+    read: (reader) => MESSAGES.readNext(reader)!,
+  }),
+});
+
+/** A flag, followed by the value if there is one. */
+function optional<T>(field: WireField<T>): WireField<T | undefined> {
+  return {
+    write(writer, value) {
+      bool.write(writer, value !== undefined);
+      if (value !== undefined) field.write(writer, value);
+    },
+    read: (reader) => (bool.read(reader) ? field.read(reader) : undefined),
+  };
+}

@@ -1,0 +1,143 @@
+/** Injected bugs in linearizable buckets: in the commit log, its recovery, and its coordinator. */
+import { LogAcceptor } from "../../core/consensus/commit-log/acceptor.ts";
+import { LogStore } from "../../core/consensus/commit-log/log-store.ts";
+import { LogRecovery } from "../../core/consensus/commit-log/recovery.ts";
+import { Term } from "../../core/consensus/commit-log/term.ts";
+import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
+import { withLinearizable } from "../runner/linearizable-run.ts";
+import type { RunOptions } from "../runner/swarm.ts";
+import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
+import { patchMethod, type Undo } from "./patch.ts";
+import { frequentRebalances } from "./rebalance-bugs.ts";
+
+function staleBallotAccepted(): Undo {
+  return patchMethod(LogAcceptor.prototype, "isPreempted", () => () => false);
+}
+
+function rowsWrittenBeforeChosen(): Undo {
+  return patchMethod(
+    LogAcceptor.prototype,
+    "handle",
+    (original) =>
+      function (this: LogAcceptor, now, request, respond) {
+        const rejection = original.call(this, now, request, respond);
+        if (rejection === undefined && request.kind === "log-accept") {
+          this.mergePrevious(request.partition, request.entry.rows, true);
+        }
+        return rejection;
+      },
+  );
+}
+
+/** The log keeps only the last entry, although the one before may be in the rows of one node. */
+function logEntryDroppedEarly(): Undo {
+  return patchMethod(LogAcceptor.prototype, "mergePrevious", () => () => true);
+}
+
+function readNotConfirmed(): Undo {
+  return patchMethod(Term.prototype, "isConfirmed", () => () => true);
+}
+
+function leaderTrustsOwnRows(): Undo {
+  return patchMethod(Term.prototype, "isCurrent", () => () => true);
+}
+
+function planIgnoresPendingCommits(): Undo {
+  return patchMethod(Term.prototype, "awaitPending", () => () => false);
+}
+
+function expiryNotAgreed(): Undo {
+  return patchMethod(LinearizableOperation.prototype, "expiredKeys", () => () => []);
+}
+
+function logNotMoved(): Undo {
+  return patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now));
+}
+
+function logRecoverySkipped(): Undo {
+  return patchMethod(LogStore.prototype, "isIntact", () => () => true);
+}
+
+/** Three replicas, of which one after another is cut off, while the clients are busy. */
+function onChangingLeaders(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis, ...others } = withLinearizable(base);
+  const network = { ...simulation.network, lossRate: 0.02, delayMsMean: 2 };
+  return {
+    ...others,
+    simulation: { ...simulation, nodes: 3, replicas: 3, network },
+    workload: { ...workload, clients: 6, thinkMsMean: 100, operationsMax: 600, replicaRate: 1 },
+    nemesis: { ...nemesis, dataLossNodes: 0, partitions: ISOLATION },
+  };
+}
+
+function onExpiringValues(base: RunOptions): RunOptions {
+  const { simulation, workload, ...others } = onChangingLeaders(base);
+  return {
+    ...others,
+    simulation: { ...simulation, wall: { offsetMsMax: 10_000, driftPpmMax: 0 } },
+    workload: { ...workload, expiryRate: 1, ttlMsMax: 100 },
+  };
+}
+
+function onMovingLogs(base: RunOptions): RunOptions {
+  const { workload, ...others } = withLinearizable(frequentRebalances(base));
+  return { ...others, workload: { ...workload, clients: 4, thinkMsMean: 300 } };
+}
+
+/** Disks are lost about as fast as they are recovered, while messages are lost too. */
+function onLostDisks(base: RunOptions): RunOptions {
+  const { simulation, nemesis, ...others } = onChangingLeaders(base);
+  const crashes = { intervalMsMean: 500, durationMsMax: 50, silentRate: 0, stopRate: 0 };
+  return {
+    ...others,
+    simulation: { ...simulation, network: { ...simulation.network, lossRate: 0.1 } },
+    nemesis: {
+      ...nemesis,
+      dataLossNodes: 3,
+      fullDisks: undefined,
+      pauses: undefined,
+      crashes: { ...crashes, dataLossRate: 1 },
+    },
+  };
+}
+
+function bug(description: string, apply: () => Undo, provoke = onChangingLeaders): InjectedBug {
+  return { description, checker: "S59", apply, provoke };
+}
+
+export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
+  [
+    "stale-ballot-accepted",
+    bug("an acceptor votes for a ballot below its promise", staleBallotAccepted),
+  ],
+  [
+    "rows-written-before-chosen",
+    bug("an acceptor merges an entry into its rows when it accepts it", rowsWrittenBeforeChosen),
+  ],
+  [
+    "log-entry-dropped-early",
+    bug("an entry leaves the logs before a majority has it in its rows", logEntryDroppedEarly),
+  ],
+  ["read-not-confirmed", bug("a leader answers reads without a quorum", readNotConfirmed)],
+  [
+    "leader-trusts-own-rows",
+    bug("a new leader plans from its own rows without a quorum read", leaderTrustsOwnRows),
+  ],
+  [
+    "plan-ignores-pending-commits",
+    bug("a plan runs while an earlier commit of its keys is in flight", planIgnoresPendingCommits),
+  ],
+  [
+    "expiry-not-agreed",
+    bug(
+      "a value reads as expired before the log has deleted it",
+      expiryNotAgreed,
+      onExpiringValues,
+    ),
+  ],
+  ["log-not-moved", bug("new owners start without the log", logNotMoved, onMovingLogs)],
+  [
+    "log-recovery-skipped",
+    bug("a node with a new disk votes at once", logRecoverySkipped, onLostDisks),
+  ],
+];
