@@ -175,6 +175,12 @@ export class RepairSchedule {
     pair.cleanCount = 0;
     if (result === "repaired") {
       pair.failedCount = 0;
+      // The other replicas may have been verified while they lacked the same keys.
+      const dueAt = now + this.#config.retryMs;
+      for (const byPartition of this.#pairs.values()) {
+        const other = byPartition.get(partition);
+        if (other?.result === "in-sync" && other.dueAt > dueAt) this.#setDue(other, dueAt);
+      }
       return this.#setDue(pair, now);
     }
     const { retryMs, intervalMs } = this.#config;
