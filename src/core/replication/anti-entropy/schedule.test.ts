@@ -54,8 +54,8 @@ test("schedule: a repaired pair is verified immediately, and a failing pair back
   const schedule = createSchedule(1);
   const pair = schedule.take(0)!;
   const other = schedule.take(0)!;
-  schedule.onInSync(0, other, 0);
   schedule.onResult(0, pair, "repaired");
+  schedule.onInSync(0, other, 0);
   assert.equal(schedule.nextDue, 0);
   const waits: number[] = [];
   for (let now = schedule.nextDue; now < 700; now = schedule.nextDue) {
@@ -72,6 +72,15 @@ test("schedule: a repaired pair is verified immediately, and a failing pair back
     else schedule.onInSync(now, taken, now);
     assert.ok(schedule.nextDue - now <= 10);
   }
+});
+
+test("schedule: a repair makes the partition's verified pairs due again", () => {
+  const schedule = createSchedule(1);
+  const [pair, other] = [schedule.take(0)!, schedule.take(0)!];
+  schedule.onInSync(0, other, 0);
+  schedule.onResult(0, pair, "repaired");
+  schedule.onInSync(0, schedule.take(0)!, 0);
+  assert.equal(schedule.take(10), other);
 });
 
 test("schedule: pairs of a down peer are skipped, and are due immediately when it returns", () => {
