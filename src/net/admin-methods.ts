@@ -64,6 +64,14 @@ export interface BucketProbe {
   readonly hasRows: boolean;
 }
 
+export interface ClientsResult {
+  /** The number of connections that were closed or unblocked. */
+  readonly count: number;
+  readonly lines: readonly string[];
+  /** The `after` of the next page, or 0 if this is the last one. */
+  readonly next: number;
+}
+
 interface AdminApi {
   "work.status": (params: NoParams) => WorkReport;
   "events.list": (params: { readonly limit?: number | undefined }) => {
@@ -108,6 +116,14 @@ interface AdminApi {
     readonly sequence: number;
     readonly counts: readonly (readonly [name: string, count: number])[];
   }) => { readonly isApplied: boolean };
+  /** Runs `CLIENT LIST`, `KILL` or `UNBLOCK` on the node's standalone Redis listener. */
+  "clients.command": (params: {
+    readonly args: readonly string[];
+    /** The ID of the calling connection. */
+    readonly caller: number;
+    /** A listing starts after the connection with this ID. */
+    readonly after: number;
+  }) => ClientsResult;
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
 }
 
@@ -370,6 +386,11 @@ const METHODS: {
       counts: list(v.tuple([v.pipe(v.string(), v.regex(/^[cps]/), v.maxLength(1_025)), COUNT])),
     }),
     result: v.object({ isApplied: v.boolean() }),
+  },
+  "clients.command": {
+    permission: "admin",
+    params: v.strictObject({ args: list(v.string()), caller: COUNT, after: COUNT }),
+    result: v.object({ count: COUNT, lines: list(v.string()), next: COUNT }),
   },
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
 };

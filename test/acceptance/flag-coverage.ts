@@ -432,6 +432,12 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["locate --json"],
   ],
   [
+    "test/end-to-end/cli-redis",
+    "cli: a setting maps a database to a bucket",
+    ["start --redis-databases", "tokens create --bucket"],
+  ],
+  ["test/end-to-end/cli-redis", "cli: dev passes --redis-databases", ["dev --redis-databases"]],
+  [
     "test/end-to-end/cli-tokens",
     "tokens: a secret is printed once and is not stored in the token file",
     ["tokens create --allow --ttl", "tokens list|create|revoke --file --json"],

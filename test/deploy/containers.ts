@@ -8,7 +8,7 @@ type PublishedAddress = (port: number) => Promise<string>;
 
 const HEALTHY_WITHIN_MS = 120_000;
 const NODES = ["gramme-0", "gramme-1", "gramme-2"];
-const CLIENTS = ["cli", "curl", "redis-cli"];
+const CLIENTS = ["cli", "curl"];
 
 export async function testDocker(name: string, image: string): Promise<void> {
   const docker = (...args: string[]): Promise<string> => run("docker", args);
@@ -120,14 +120,17 @@ async function writeKeys(address: PublishedAddress, prefix: string): Promise<voi
   assert.equal(await redis("set", `${prefix}-redis-cli`, "redis-cli"), "OK");
 }
 
-/** Reads each of those keys with every client. */
+/** Reads each of those keys with two clients. */
 async function checkKeys(address: PublishedAddress, prefix: string): Promise<void> {
   const { cli, curl, redis } = await clientsOf(address);
   for (const value of CLIENTS) {
     const key = `${prefix}-${value}`;
-    const results = [await cli("get", key), await curl(key), await redis("get", key)];
-    assert.deepEqual(results, [value, value, value], key);
+    const results = [await cli("get", key), await curl(key)];
+    assert.deepEqual(results, [value, value], key);
   }
+  const key = `${prefix}-redis-cli`;
+  assert.equal(await redis("get", key), "redis-cli");
+  assert.equal(await cli("get", key, "--bucket=db0"), "redis-cli");
   const scanned = await cli("scan", "--keys", `--prefix=${prefix}-`);
   assert.deepEqual(
     scanned.split("\n").sort(),

@@ -103,7 +103,7 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   // The gateway lists keys over its node's own connections to the other member.
   using redis = new RawRedisClient(redisPort);
   await all.put("motto", "hello");
-  assert.match(await redis.send(`AUTH ${root}`, "KEYS *"), /motto/);
+  assert.match(await redis.send(`AUTH ${root}`, "GRAMME.BUCKET default", "KEYS *"), /motto/);
 });
 
 test("auth: a monitor token reads status, but no data, and changes nothing", async () => {
@@ -137,6 +137,9 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         change,
         settings,
         { flags: "" },
+        { bucket: "b", sharded: false },
+        { bucket: "b", epoch: 0 },
+        { args: [], caller: 0, after: 0 },
         { node, listener: "a", sequence: 0, counts: [] },
       ]
         .map((params) => checkAdminParams(method, params))

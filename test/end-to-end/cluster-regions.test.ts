@@ -51,6 +51,9 @@ test("two regions: local requests survive a cut link, and the regions catch up",
       members.push(name);
       const replies = await client.send(`SET ${name} v`, `INCR ${counter}`, `SADD all ${name}`);
       if (!/^\+OK\r\n:\d+\r\n:1\r\n$/.test(replies)) failures.push(replies);
+      // Database 0 has one coordinator in each region, but a sharded bucket has them on all nodes.
+      const spread = await client.send("GRAMME.BUCKET default", `SET ${name} v`, "SELECT 0");
+      if (spread !== "+OK\r\n".repeat(3)) failures.push(spread);
       await sleep(PAUSE_MS);
     }
   });

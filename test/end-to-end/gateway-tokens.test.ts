@@ -235,6 +235,7 @@ test("gateways: they serve TLS with the node's certificate and accept public add
     }
     await assert.rejects(fetch(`http://127.0.0.1:${http}/readyz`));
     const client = new Redis(redis, "127.0.0.1", { tls: { ca }, password: secrets.root });
+    await client.call("GRAMME.BUCKET", "default");
     assert.equal(await client.get("a").finally(() => client.disconnect()), "1");
   } finally {
     assert.equal(await node.stop(), 0);
@@ -245,7 +246,7 @@ test("gateways: a token's rate limit and channel grants are enforced", async () 
   const file = join(certificates.dir, "limited");
   const allowed = ["--allow", "read default/*", "read channels/shop.*", "--rate", "5"];
   const { stdout } = await gramme(["tokens", "create", "shop", ...allowed, "--file", file]);
-  await using node = await redisNode({ tokens: file });
+  await using node = await redisNode({ tokens: file, databases: ["0=default"] });
   using redisClient = new RawRedisClient(node.port);
   await redisClient.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
   assert.match(await redisClient.send("PSUBSCRIBE shop.*"), /^>3/);
@@ -274,7 +275,7 @@ test("gateways: a keyspace event reaches only the tokens that may read its key",
   const asReader = await create("reader", "read default/open*", "read channels/*");
   const asOutsider = await create("outsider", "read default/*");
   const asWriter = await create("writer", "admin", "read *", "write default/*");
-  await using node = await redisNode({ tokens: file });
+  await using node = await redisNode({ tokens: file, databases: ["0=default"] });
   using reader = new RawRedisClient(node.port);
   using writer = new RawRedisClient(node.port);
   await reader.send(asReader, "PSUBSCRIBE *");

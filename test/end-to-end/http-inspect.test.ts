@@ -7,6 +7,7 @@ import { Dev, gramme } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
+import { SHARDED } from "../support/redis-cluster.ts";
 
 test("http: inspecting data", async (t) => {
   const port = await freeBasePort(3);
@@ -17,6 +18,7 @@ test("http: inspecting data", async (t) => {
     `${port}`,
     "--redis-port",
     `${redisPort}`,
+    ...SHARDED,
   ]);
   t.after(() => dev.stop());
   await using db = await connect(dev.addresses);

@@ -449,6 +449,15 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     "bucket.probe": (values) => {
       return { bucket: values.textNamed("bucket"), epoch: values.bounded(1) };
     },
+    "clients.command": (values) => ({
+      args: [
+        "client",
+        values.pick(["list", "unblock", "kill"]),
+        ...values.list(() => values.text()),
+      ],
+      caller: values.unsigned(),
+      after: values.unsigned(),
+    }),
     "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
     "subscribers.report": (values) => ({
       node: values.textNamed("node"),

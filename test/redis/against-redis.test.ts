@@ -40,6 +40,8 @@ const READ_ALL: Readonly<Record<string, string>> = {
 };
 /** These leave different data in the two servers. */
 const NOT_IN_TRANSACTIONS = /^(SPOP|PF)/;
+/** Gramme refuses these in a script or a block, because it could not isolate them. */
+const NOT_ISOLABLE = /^(MOVE|COPY,.*,DB|KEYS|SCAN|DBSIZE|RANDOMKEY|FLUSH)/i;
 /** These can abort a `WATCH` in only one of the servers, although they change nothing. */
 const NOT_WATCHED = /^(LTRIM|B?LMOVE|B?RPOPLPUSH|BITFIELD.*FAIL)/;
 
@@ -146,19 +148,25 @@ function direct(args: Args): Call {
 }
 
 /** Sends every third command through a script, if its keys share a slot. */
-function drawCall(random: Random, args: Args): Call {
+function canIsolate(args: Args, isSharded: boolean): boolean {
+  if (NOT_ISOLABLE.test(args.join())) return false;
+  return !isSharded || keysOf(args).every((key) => key.startsWith(TAG));
+}
+
+function drawCall(random: Random, args: Args, isSharded: boolean): Call {
   const keys = keysOf(args);
-  const isInSlot = keys.length > 0 && keys.every((key) => key.startsWith(TAG));
-  if (!isInSlot || random.integer(3) > 0 || !isComparable(args, true)) return direct(args);
+  const mayCall = keys.length > 0 && canIsolate(args, isSharded);
+  if (!mayCall || random.integer(3) > 0 || !isComparable(args, true)) return direct(args);
   const script = `"redis.setresp(${random.between(2, 3)}) return redis.pcall(unpack(ARGV))"`;
   return { args, line: ["EVAL", script, keys.length, ...keys, ...args].join(" ") };
 }
 
 /** Draws one command, or a transaction that watches the keys of an earlier command. */
-function drawStep(random: Random, draw: () => Call): Step {
+function drawStep(random: Random, draw: () => Call, isSharded: boolean): Step {
   if (random.integer(5) > 0) return [draw()];
   const [first, ...queued] = [draw(), draw(), draw()];
   if ([first, ...queued].some(({ args }) => NOT_IN_TRANSACTIONS.test(args[0]!))) return [first];
+  if (![first, ...queued].every(({ args }) => canIsolate(args, isSharded))) return [first];
   // Most writes change nothing when they are repeated. For a TTL, that depends on the clock.
   const before = random.pick([[], /^P?EXPIRE$/.test(first.args[0]!) ? [] : [first]]);
   const watch = direct(
@@ -179,7 +187,11 @@ function withClearErrno(call: Call): Step {
 async function fuzz(
   t: TestContext,
   port: number,
-  { protocol, rounds }: { readonly protocol: number; readonly rounds: number },
+  {
+    protocol,
+    rounds,
+    isSharded = false,
+  }: { protocol: number; rounds: number; isSharded?: boolean },
   beforeStep?: (comparison: Comparison) => Promise<void>,
 ): Promise<void> {
   using theirs = new RawRedisClient(await startRedis(t));
@@ -199,12 +211,13 @@ async function fuzz(
       return drawCall(
         random,
         args.map((arg) => arg.replace(/^(?=[a-z]{3,4}[\d*])/, tag)),
+        isSharded,
       );
     };
     let history: Step[] = [];
     for (let count = 1; count <= length; count++) {
       await beforeStep?.(comparison);
-      history.push(drawStep(random, draw).flatMap(withClearErrno));
+      history.push(drawStep(random, draw, isSharded).flatMap(withClearErrno));
       const difference = await comparison.run(history.at(-1)!);
       if (difference !== undefined && !examples.has(difference.kind)) {
         // A difference that a fault has caused does not recur when the steps are repeated.
@@ -221,15 +234,16 @@ async function fuzz(
   assert.ok(examples.size === 0, [...examples.values()].join("\n"));
 }
 
-for (const protocol of [2, 3]) {
-  test(
-    `redis: replies to random commands in RESP${protocol} as Redis does`,
-    { skip },
-    async (t) => {
-      await using node = await redisNode();
-      await fuzz(t, node.port, { protocol, rounds: SEEDS / 20 });
-    },
-  );
+for (const [protocol, isSharded] of [
+  [2, false],
+  [3, false],
+  [2, true],
+] as const) {
+  const where = isSharded ? "sharded buckets" : `RESP${protocol}`;
+  test(`redis: replies to random commands in ${where} as Redis does`, { skip }, async (t) => {
+    await using node = await redisNode({ databases: isSharded ? ["0=default", "1=other"] : [] });
+    await fuzz(t, node.port, { protocol, rounds: SEEDS / 20, isSharded });
+  });
 }
 
 test("redis: three nodes reply to random commands as Redis does", { skip }, async (t) => {

@@ -136,8 +136,8 @@ test("blocking: the limit on keys applies to one client, and only if it must wai
   assert.equal(await raw.send("RPUSH k0 a", pop), ":1\r\n*2\r\n$2\r\nk0\r\n$1\r\na\r\n");
 });
 
-test("blocking: BLMOVE does not repeat a push whose outcome is unknown", async (t) => {
-  await using node = await redisNode();
+test("blocking: a BLMOVE across slots does not repeat a push whose outcome is unknown", async (t) => {
+  await using node = await redisNode({ databases: ["0=default"] });
   using raw = new RawRedisClient(node.port);
   await raw.send("RPUSH source a");
   const send = Reflect.get(SessionKeyspace.prototype, "request");

@@ -51,11 +51,11 @@ test("redis: an embedding application and its Redis clients see the same keys", 
   await using db = await open({ node, redis: { listen: `127.0.0.1:${port}` } });
   const redis = new Redis(port);
   try {
-    const raw = db.bucket("default", bytes);
+    const raw = db.bucket("db0", bytes);
     await raw.put("né", Uint8Array.of(0, 255));
     assert.deepEqual(await redis.getBuffer("né"), Buffer.of(0, 255));
     await redis.set("back", '{"a":1}');
-    assert.deepEqual(await db.get("back"), { a: 1 });
+    assert.deepEqual(await db.bucket("db0").get("back"), { a: 1 });
     await redis.set("cart", "1");
     assert.equal(await redis.del("cart"), 1);
     assert.equal(await raw.get("cart"), undefined);

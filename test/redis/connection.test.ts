@@ -39,7 +39,10 @@ test("redis connection: handles PING, SELECT, HELLO, CLIENT and RESET", async ()
   );
   assert.match(hello, /^%7\r\n\$6\r\nserver\r\n.*proto\r\n:3\r\n.*%?\$2\r\nme\r\n\+OK\r\n$/s);
   const line = await client.send("CLIENT LIST", "HELLO 4", "AUTH x");
-  assert.match(line, /^=\d+\r\ntxt:id=1 addr=127\.0\.0\.1:\d+ .* name=me .* lib-name=x lib-ver=\n/);
+  assert.match(
+    line,
+    /^=\d+\r\ntxt:id=\d+ addr=127\.0\.0\.1:\d+ .* name=me .* lib-name=x lib-ver=\n/,
+  );
   assert.match(line, /-NOPROTO .*-ERR AUTH <password> called without any password/s);
   assert.equal(await client.send("RESET", "CLIENT GETNAME"), "+RESET\r\n$-1\r\n");
 });
@@ -62,10 +65,10 @@ test("redis connection: CLIENT REPLY suppresses replies, and CLIENT KILL closes 
   assert.equal(await client.send("CLIENT REPLY SKIP", "PING a", "PING b"), "$1\r\nb\r\n");
   assert.equal(await client.send("CLIENT REPLY OFF", "PING a", "CLIENT REPLY ON"), "+OK\r\n");
   using other = new RawRedisClient(node.port);
-  assert.equal(await other.send("CLIENT ID"), ":2\r\n");
+  const id = (await other.send("CLIENT ID")).slice(1, -2);
   const ended = other.readUntilClose();
   assert.equal(
-    await client.send("CLIENT KILL ID 2", "CLIENT KILL 1:1"),
+    await client.send(`CLIENT KILL ID ${id}`, "CLIENT KILL 1:1"),
     ":1\r\n-ERR No such client\r\n",
   );
   assert.equal(await ended, "");
@@ -78,7 +81,7 @@ test("redis connection: requires authentication and enforces grants when tokens 
     const secret = generateToken("shop");
     const grants = [
       { permission: "read", prefix: "" },
-      { permission: "write", prefix: "default/cart:" },
+      { permission: "write", prefix: "db0/cart:" },
     ] as const;
     writeTokens(tokens, [{ name: "shop", hash: hashToken(secret), grants, expiresMs: undefined }]);
     await using node = await redisNode({ tokens });
@@ -156,4 +159,41 @@ test("redis connection: CLIENT LIST counts subscriptions", async () => {
   await subscriber.send("HELLO 3", "SUBSCRIBE a b", "PSUBSCRIBE c*");
   assert.match(await client.send("CLIENT LIST TYPE pubsub"), /flags=P db=0 sub=2 psub=1 ssub=0/);
   assert.doesNotMatch(await client.send("CLIENT LIST TYPE normal"), /flags=P/);
+});
+
+test("redis connection: a block with a refused command is discarded", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const [tokens, secret] = [join(dir, "tokens"), generateToken("shop")];
+  const grants = [
+    { permission: "read", prefix: "db0/cart" },
+    { permission: "write", prefix: "db0/cart" },
+    { permission: "write", prefix: "db0/log" },
+  ] as const;
+  writeTokens(tokens, [{ name: "shop", hash: hashToken(secret), grants, expiresMs: undefined }]);
+  await using node = await redisNode({ tokens });
+  using client = new RawRedisClient(node.port);
+  await client.send(`AUTH ${secret}`);
+  for (const refused of [
+    "SET user 1",
+    "GET log",
+    "INCR log",
+    "MSET cart2 1 user 1",
+    "PUBLISH news 1",
+    "CONFIG GET *",
+    `EVAL "return redis.pcall('GET', 'user')" 0`,
+  ]) {
+    const replies = await client.send("MULTI", "SET cart 1", refused, "EXEC", "DBSIZE", "GET cart");
+    assert.match(replies, /NOPERM/, refused);
+    assert.match(replies, /-EXECABORT [^]*\$-1\r\n$/, refused);
+  }
+  assert.match(await client.send("MULTI", "SET cart 1", "SET log 1", "EXEC"), /\*2\r\n\+OK/);
+});
+
+test("redis connection: CONFIG SET remembers the encoding thresholds", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  assert.equal(await client.send("CONFIG SET list-max-ziplist-size 5"), "+OK\r\n");
+  assert.match(await client.send("CONFIG GET list-max-listpack-size"), /\$1\r\n5\r\n$/);
+  assert.match(await client.send("CONFIG SET set-max-intset-entries many"), /^-ERR .*integer/);
 });

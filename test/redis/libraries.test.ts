@@ -18,7 +18,7 @@ import { RateLimiterRedis } from "rate-limiter-flexible";
 import { createStorage } from "unstorage";
 import redisDriver from "unstorage/drivers/redis";
 import { pythonWith, redisProgram } from "../support/programs.ts";
-import { RedisCluster } from "../support/redis-cluster.ts";
+import { RedisCluster, SHARDED } from "../support/redis-cluster.ts";
 import { eventually } from "../support/eventually.ts";
 
 interface Lock {
@@ -38,7 +38,7 @@ const python = pythonWith("redis", "python3-redis");
 const tools = redisProgram("redis-benchmark");
 const KEYS = Array.from({ length: 12 }, (_, index) => `k${index}`);
 
-const cluster = await RedisCluster.start();
+const cluster = await RedisCluster.start(SHARDED);
 after(() => cluster[Symbol.asyncDispose]());
 const [port = 0] = cluster.ports;
 const [slotPort = 0] = cluster.slotPorts;

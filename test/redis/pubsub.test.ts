@@ -103,7 +103,7 @@ test("notifications: one CONFIG SET enables them on all nodes and databases", as
   await second.sadd("large", ...Array.from({ length: 2_000 }, (_, at) => at));
   await second.pexpire("large", 50);
   await expect("3__:expired large", "3__:expired short", "3__:set short");
-  const aborted = "redis.call('SET', KEYS[1], 1) redis.call('GET', 'other slot')";
+  const aborted = "redis.call('SET', KEYS[1], 1) redis.call('MOVE', KEYS[1], 1)";
   await assert.rejects(second.eval(aborted, 1, "aborted"), /CROSSSLOT/);
   await second.set("victim", "x".repeat(2_000));
   await expect("3__:set victim");

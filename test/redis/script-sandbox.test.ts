@@ -35,7 +35,7 @@ test("scripts: each command needs the grants of the caller", async (t) => {
   };
   writeTokens(tokens, [
     token("owner", { permission: "read", prefix: "" }, { permission: "write", prefix: "" }),
-    token("guest", { permission: "read", prefix: "default/{s}open" }),
+    token("guest", { permission: "read", prefix: "db0/{s}open" }),
   ]);
   await using node = await redisNode({ tokens });
   using owner = new RawRedisClient(node.port);
@@ -103,7 +103,8 @@ test("scripts: other work runs between the compilations of a pipeline or a block
 });
 
 test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
-  await using node = await redisNode();
+  // Only in a sharded bucket does a plain command run alongside a script.
+  await using node = await redisNode({ databases: ["0=default"] });
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;

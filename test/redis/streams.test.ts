@@ -67,8 +67,6 @@ test("streams: a wait ends at its timeout or with its group, and never starts in
   const multi = redis.multi().xread("BLOCK", 0, "STREAMS", "idle", "$");
   multi.xreadgroup("GROUP", "g", "c", "BLOCK", 0, "STREAMS", "idle", ">");
   assert.deepEqual((await multi.exec())!.flat(), [null, null, null, null]);
-  const slots = redis.multi().xreadgroup("GROUP", "g", "c", "STREAMS", "idle", "news", ">", ">");
-  assert.match(String(await slots.exec()), /CROSSSLOT/);
   const line = "XREADGROUP GROUP g c BLOCK 0 STREAMS idle >";
   const waiting = [await blocked(line), await blocked(line)];
   await call("XGROUP DESTROY idle g");

@@ -4,10 +4,10 @@ import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { until } from "../support/local-cluster.ts";
-import { RedisCluster } from "../support/redis-cluster.ts";
+import { RedisCluster, SHARDED } from "../support/redis-cluster.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
-const cluster = await RedisCluster.start();
+const cluster = await RedisCluster.start(SHARDED);
 after(() => cluster[Symbol.asyncDispose]());
 const { clients } = cluster;
 const [first, second] = clients;

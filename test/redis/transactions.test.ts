@@ -4,10 +4,16 @@ import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
-const cluster = await RedisCluster.start();
+const cluster = await RedisCluster.start(["--redis-databases", "1=sharded"]);
 after(() => cluster[Symbol.asyncDispose]());
 const { clients } = cluster;
 const [first, second] = clients;
+
+async function connectSharded(node: number): Promise<Redis> {
+  const client = cluster.connect(node);
+  await client.select(1);
+  return client;
+}
 
 function repeat<T>(count: number, run: (client: Redis, at: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: count }, (_, at) => run(clients[at % 3]!, at)));
@@ -19,14 +25,14 @@ test("scripts: transfers through all nodes keep the sum, for every reader", asyn
     redis.call("RPUSH", KEYS[2], from)
     return from`;
   const sum = `return redis.call("GET", KEYS[1]) + redis.call("LLEN", KEYS[2])`;
-  await first.set("{bank}:left", 300);
-  const keys = ["{bank}:left", "{bank}:moved"];
+  await first.set("left", 300);
+  const keys = ["left", "moved"];
   const replies = await repeat(400, (client, at) =>
     client.eval(at % 4 ? transfer : sum, 2, ...keys),
   );
   assert.deepEqual(new Set(replies.filter((_, at) => at % 4 === 0)), new Set([300]));
   const expected = Array.from({ length: 300 }, (_, at) => `${300 - at}`);
-  assert.deepEqual(await second.lrange("{bank}:moved", 0, -1), expected);
+  assert.deepEqual(await second.lrange("moved", 0, -1), expected);
 });
 
 test("scripts: see their own writes to a collection as it grows and is deleted", async () => {
@@ -42,28 +48,29 @@ test("scripts: see their own writes to a collection as it grows and is deleted",
 });
 
 test("scripts: an error keeps earlier writes, while a limit or another slot discards them", async () => {
-  await first.sadd(
+  const [one, other] = [await connectSharded(0), await connectSharded(1)];
+  await one.sadd(
     "{e}:big",
     Array.from({ length: 100 }, (_, at) => at),
   );
   const write = `redis.call("INCR", KEYS[1]) redis.call("SPOP", "{e}:big", 40)`;
-  const run = (rest: string): Promise<unknown> => first.eval(`${write} ${rest}`, 1, "{e}:n");
+  const run = (rest: string): Promise<unknown> => one.eval(`${write} ${rest}`, 1, "{e}:n");
   await assert.rejects(run(`redis.call("HGET", KEYS[1], "f")`), /WRONGTYPE/);
   await assert.rejects(run(`redis.pcall("GET", "elsewhere")`), /CROSSSLOT/);
   const settled = await Promise.allSettled([
     run("while true do end"),
-    first.eval("return 7", 1, "{e}"),
+    one.eval("return 7", 1, "{e}"),
   ]);
   assert.deepEqual(
     settled.map(({ status }) => status),
     ["rejected", "fulfilled"],
   );
-  assert.deepEqual([await second.get("{e}:n"), await second.scard("{e}:big")], ["1", 60]);
-  await assert.rejects(first.eval("return 1", 2, "a", "b"), /CROSSSLOT/);
-  await assert.rejects(first.call("EVAL_RO", write, 1, "{e}:n"), /read-only scripts/);
+  assert.deepEqual([await other.get("{e}:n"), await other.scard("{e}:big")], ["1", 60]);
+  await assert.rejects(one.eval("return 1", 2, "a", "b"), /CROSSSLOT/);
+  await assert.rejects(one.call("EVAL_RO", write, 1, "{e}:n"), /read-only scripts/);
 });
 
-test("scripts: one without declared keys uses the slot of its first key", async () => {
+test("scripts: one without declared keys moves to the coordinator of its first key", async () => {
   assert.equal(await first.eval(`return redis.call("INCRBY", "undeclared", ARGV[1])`, 0, 5), 5);
   assert.equal(await second.get("undeclared"), "5");
 });
@@ -93,27 +100,26 @@ test("scripts: in a cas bucket, run on one register", async () => {
   await assert.rejects(strict[0]!.eval(two, 1, "{cas}:n"), /only one key/);
 });
 
-test("WATCH: of conflicting blocks in one slot, only one runs, whatever their nodes", async () => {
+test("WATCH: of conflicting blocks, only one runs, whatever their nodes", async () => {
   await repeat(6, async (_, at) => {
     const client = cluster.connect(at % 3);
     for (let done = 0; done < 5;) {
-      await client.watch("{w}:n");
-      const next = Number(await client.get("{w}:n")) + 1;
-      if (await client.multi().set("{w}:n", next).rpush("{w}:log", next).exec()) done++;
+      await client.watch("w:n");
+      const next = Number(await client.get("w:n")) + 1;
+      if (await client.multi().set("w:n", next).rpush("w:log", next).exec()) done++;
     }
   });
   assert.deepEqual(
-    await first.lrange("{w}:log", 0, -1),
+    await first.lrange("w:log", 0, -1),
     Array.from({ length: 30 }, (_, at) => `${at + 1}`),
   );
 });
 
 for (const [kind, tag] of [
   ["multi", ""],
-  ["multi", "{t}"],
   ["pipeline", "{p}"],
 ] as const) {
-  const where = tag === "" ? "across slots" : "in one slot";
+  const where = tag === "" ? "on any keys" : "in one slot";
   test(`order: a reader never sees the later write of a ${kind} ${where} alone`, async () => {
     for (let round = 0; round < 30; round++) {
       const [data, pointer] = [`${tag}data${round}`, `${tag}pointer${round}`];
@@ -127,20 +133,113 @@ for (const [kind, tag] of [
   });
 }
 
-test("WATCH: a block in one slot and a block across slots of the same node exclude each other", async () => {
-  await repeat(4, async (_, at) => {
-    const client = cluster.connect(0);
-    for (let done = 0; done < 10;) {
-      await client.watch("mixed");
-      const next = Number(await client.get("mixed")) + 1;
-      const block = at % 2 ? client.multi().set("elsewhere", at) : client.multi().get("mixed");
-      if (await block.set("mixed", next).exec()) done++;
-    }
-  });
-  assert.equal(await second.get("mixed"), "40");
+test("MULTI: a block that drains a list loses none of the concurrent pushes", async () => {
+  const arrived: string[] = [];
+  const items = Array.from({ length: 60 }, (_, at) => `${at}`);
+  const pushed = (async () => {
+    for (const item of items) await first.rpush("buffer", item);
+  })();
+  for (let isLast = false, isPushed = false; !isLast;) {
+    isLast = isPushed;
+    void pushed.then(() => (isPushed = true));
+    const replies = await second
+      .multi()
+      .lrange("buffer", 0, -1)
+      .del("buffer")
+      .incr("flushes")
+      .exec();
+    arrived.push(...(replies![0]![1] as string[]));
+  }
+  assert.deepEqual(arrived, items);
 });
 
-test("MULTI: a block whose command reads other slots runs in order", async () => {
+test("WATCH: forty transfers between two keys through two nodes keep the total", async () => {
+  await first.mset("alice", 1_000, "bob", 0);
+  await repeat(4, async (_, at) => {
+    const client = cluster.connect(at % 2);
+    for (let done = 0; done < 10;) {
+      await client.watch("alice", "bob");
+      const [alice, bob] = (await client.mget("alice", "bob")).map(Number);
+      if (
+        await client
+          .multi()
+          .set("alice", alice! - 1)
+          .set("bob", bob! + 1)
+          .exec()
+      ) {
+        done++;
+      }
+    }
+  });
+  assert.deepEqual(await second.mget("alice", "bob"), ["960", "40"]);
+});
+
+test("isolation: a plain SET through any node is ordered with the blocks on its key", async () => {
+  const taken: unknown[] = [];
+  const script = `local old = redis.call("GET", "cell") redis.call("SET", "cell", "") return old`;
+  await repeat(9, async (client, at) => {
+    for (let round = 0; round < 40; round++) {
+      const value = `${at}.${round}`;
+      // Each round has one SET, and a script that runs at the same time or afterward takes it.
+      const own = script.replaceAll("cell", `cell${at}`);
+      const [, early] = await Promise.all([
+        client.set(`cell${at}`, value),
+        clients[round % 3]!.eval(own, 0),
+      ]);
+      const late = await client.eval(own, 0);
+      taken.push([early, late].filter((each) => each === value).length);
+    }
+  });
+  assert.deepEqual(new Set(taken), new Set([1]));
+});
+
+test("isolation: commands with several keys are atomic", async () => {
+  const keys = ["left", "middle", "right"];
+  await first.del(keys);
+  await repeat(6, async (_, at) => {
+    const client = cluster.connect(at % 3);
+    for (let round = 0; round < 30; round++) {
+      if (round % 5 === 4) assert.equal((await client.del(keys)) % 3, 0);
+      else await client.mset(keys.flatMap((key) => [key, `${at}.${round}`]));
+      assert.equal(new Set(await client.mget(keys)).size, 1);
+    }
+  });
+});
+
+test("order: a pipelined command sees the undeclared keys of an earlier script", async () => {
+  const script = `redis.call("INCR", "hidden")`;
+  for (let round = 1; round <= 20; round++) {
+    const replies = await second.pipeline().eval(script, 1, `a${round}`).get("hidden").exec();
+    assert.equal(replies![1]![1], `${round}`);
+  }
+});
+
+test("MULTI: a block that cannot be isolated is refused, and writes nothing", async () => {
+  const sharded = await connectSharded(0);
+  await assert.rejects(sharded.multi().set("a", 1).set("b", 1).exec(), /CROSSSLOT.*hash tag/);
+  await sharded.watch("b");
+  await assert.rejects(sharded.multi().set("a", 1).exec(), /CROSSSLOT/);
+  await assert.rejects(sharded.multi().set("a", 1).select(2).set("a", 1).exec(), /one database/);
+  await assert.rejects(sharded.multi().set("a", 1).keys("*").exec(), /EXECABORT/);
+  assert.equal(await sharded.exists("a", "b"), 0);
+  assert.ok(await sharded.multi().set("{t}a", 1).set("{t}b", 1).exec());
+  assert.ok(await sharded.multi().select(2).set("a", 2).set("b", 2).exec());
+  assert.deepEqual(await sharded.mget("a", "b"), ["2", "2"]);
+});
+
+test("CLIENT: LIST, UNBLOCK and KILL cover the connections of all nodes", async () => {
+  const others = Array.from({ length: 300 }, () => cluster.connect(2));
+  const ids = await Promise.all(others.map((client) => client.client("ID")));
+  const listed = String(await first.client("LIST"));
+  for (const id of ids) assert.ok(listed.includes(`id=${id} `));
+  const popped = others[0]!.blpop("nothing", 0);
+  while ((await first.client("UNBLOCK", ids[0]!)) === 0) continue;
+  assert.equal(await popped, null);
+  assert.equal(await first.client("KILL", "ID", ids[1]!), 1);
+  for (const client of others) client.disconnect();
+});
+
+test("MULTI: a command of a block may read keys that are not among its arguments", async () => {
   await first.mset("weight1", 9, "weight2", 3);
   const replies = await first.multi().rpush("ids", 1, 2).sort("ids", "BY", "weight*").exec();
   assert.deepEqual(replies, [

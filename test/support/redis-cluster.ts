@@ -5,6 +5,9 @@ import { Redis } from "ioredis";
 import { RunningProcess, SMALL_RING } from "./cli.ts";
 import { at, freePorts } from "./ports.ts";
 
+/** Makes database 0 a sharded bucket, which the cluster listener serves too. */
+export const SHARDED: readonly string[] = ["--redis-databases", "0=default"];
+
 export class RedisCluster implements AsyncDisposable {
   readonly ports: readonly number[];
   /** The ports of the Redis Cluster listeners. */
@@ -14,13 +17,13 @@ export class RedisCluster implements AsyncDisposable {
   readonly nodes: readonly RunningProcess[];
   readonly #opened: Redis[] = [];
 
-  static async start(): Promise<RedisCluster> {
+  static async start(flags: readonly string[] = []): Promise<RedisCluster> {
     const free = await freePorts(9);
     const peers = [0, 1, 2].map((index) => `n${index}=${at(free[index]!)}`).join();
     const nodes = [0, 1, 2].map((index) => {
       const member = ["--id", `n${index}`, "--listen", at(free[index]!), "--peers", peers];
       const listeners = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
-      return RunningProcess.start(["start", ...member, ...listeners, ...SMALL_RING]);
+      return RunningProcess.start(["start", ...member, ...listeners, ...SMALL_RING, ...flags]);
     });
     return new RedisCluster(await Promise.all(nodes), free.slice(3, 6), free.slice(6));
   }

@@ -102,7 +102,9 @@ export function defineDev(command: Command): void {
     const configured = await readSettings(command, SHARED_SETTINGS);
     // Report an invalid setting once, before any node starts.
     const { id, address: listen } = members[0]!;
-    checkSettings(configured, { id, listen, peers: members, ...(dataDir && { dataDir }) });
+    // The nodes get their Redis addresses later, and then check the databases.
+    const early = new Map([...configured].filter(([name]) => name !== "redis.databases"));
+    checkSettings(early, { id, listen, peers: members, ...(dataDir && { dataDir }) });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
     // The nodes share this machine's memory.
@@ -231,8 +233,8 @@ function printReady(
     print(`  curl http://127.0.0.1:${httpPorts[0]!}/v1/kv/default/greeting`);
   }
   if (redisPorts.length > 0) {
-    print(`Read it with a Redis client (ports ${redisPorts.join(" ")}):`);
-    print(`  redis-cli -p ${redisPorts[0]!} get greeting`);
+    print(`Use a Redis client (ports ${redisPorts.join(" ")}):`);
+    print(`  redis-cli -p ${redisPorts[0]!} incr visits`);
   }
   const data = flags.memory ? "its data is discarded" : `its data stays in ${flags.dataDir}`;
   print(`Stop the cluster with ${flags.detach ? "" : "Ctrl-C or "}this command; ${data}:`);

@@ -192,7 +192,8 @@ export function toProcessSettings(configured: ConfiguredSettings): ProcessSettin
 
 /** Converts settings with scalar values back to command-line arguments. */
 export function toArgs(configured: ConfiguredSettings): readonly string[] {
-  return [...configured].flatMap(([name, { value }]) => {
+  return [...configured].flatMap(([name, { value: given }]) => {
+    const value = Array.isArray(given) ? given.join() : given;
     if (typeof value !== "string" && typeof value !== "number" && typeof value !== "boolean") {
       return [];
     }

@@ -1,5 +1,6 @@
 /** `gramme tokens`: manages the token file that gateways read. It needs no running node. */
 import { InvalidArgumentError, Option, type Command } from "commander";
+import { checkKey } from "../../core/model/ring/key.ts";
 import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
 import { generateToken, hashToken, isTokenName, type Token } from "../../net/auth/token.ts";
 import { TokenFileError, readTokensIfPresent, writeTokens } from "../../net/auth/token-file.ts";
@@ -18,6 +19,7 @@ interface CreateFlags extends TokensFlags {
   readonly allow: readonly Grant[];
   readonly ttl?: number;
   readonly rate?: number;
+  readonly bucket?: string;
 }
 
 const EXTRA_HELP = `
@@ -52,7 +54,8 @@ function defineCreate(command: Command): void {
       "--rate <count>",
       "maximum requests per second at each gateway (default: no limit)",
       integerIn(1, 1_000_000),
-    );
+    )
+    .option("--bucket <name>", "bucket that Redis clients get as their only database", parseBucket);
   addExamples(command, [
     ['gramme tokens create shop --allow "read carts/*" --allow "write carts/*"', ""],
     ['gramme tokens create report --allow "read *" --ttl 90d', ""],
@@ -83,25 +86,33 @@ function withFileErrors(run: () => void): void {
 
 function list({ file, json }: TokensFlags): void {
   const tokens = [...readTokensIfPresent(file).values()].map(
-    ({ name, grants: allowed, expiresMs, rate }) => {
+    ({ name, grants: allowed, expiresMs, rate, bucket }) => {
       const expires = expiresMs === undefined ? null : new Date(expiresMs).toISOString();
-      return { name, grants: allowed.map(formatGrant), expires, rate: rate ?? null };
+      return {
+        name,
+        grants: allowed.map(formatGrant),
+        expires,
+        rate: rate ?? null,
+        bucket: bucket ?? null,
+      };
     },
   );
   if (json) return printJson({ tokens });
   if (tokens.length === 0) return printStderr(`${file} has no tokens`);
-  const rows = tokens.map(({ name, grants: allowed, expires, rate }) => {
+  const rows = tokens.map(({ name, grants: allowed, expires, rate, bucket }) => {
     return [
       name,
       allowed.join(", "),
       expires ?? "never",
       rate === null ? "unlimited" : `${rate}/s`,
+      bucket ?? "-",
     ];
   });
-  print(formatTable({ head: ["NAME", "GRANTS", "EXPIRES", "RATE"], rows }));
+  print(formatTable({ head: ["NAME", "GRANTS", "EXPIRES", "RATE", "BUCKET"], rows }));
 }
 
-function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFlags): void {
+function create(name: string, flags: CreateFlags): void {
+  const { file, allow, ttl: ttlMs, rate, bucket, json } = flags;
   const tokens = new Map(readTokensIfPresent(file));
   if (tokens.has(name)) {
     throw new CommandError(
@@ -118,6 +129,7 @@ function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFla
     grants: allow,
     expiresMs,
     ...(rate && { rate }),
+    ...(bucket && { bucket }),
   };
   writeTokens(file, [...tokens.values(), token]);
   if (json) return printJson({ name, token: secret });
@@ -142,6 +154,11 @@ function revoke(name: string, { file, json }: TokensFlags): void {
 function parseName(name: string): string {
   if (isTokenName(name)) return name;
   throw new InvalidArgumentError("Use 1 to 64 letters, digits, dots and hyphens.");
+}
+
+function parseBucket(name: string): string {
+  if (checkKey(name, "any") === undefined) return name;
+  throw new InvalidArgumentError("Use 1 to 64 letters, digits, dots, underscores and hyphens.");
 }
 
 function grants(line: string, before: readonly Grant[] = []): readonly Grant[] {

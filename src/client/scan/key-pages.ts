@@ -28,8 +28,6 @@ import { ScanFailure } from "./scan-failure.ts";
 
 export interface KeyQuery {
   readonly bucket: string;
-  /** Selects all buckets whose names start with `bucket`, and all of their keys. */
-  readonly isBucketPrefix?: boolean;
   /** The key prefix, as a binary string. */
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
@@ -109,32 +107,42 @@ export class KeyPages {
     const { cursor, after, count, withTypes = false, withTuples = false } = query;
     const listing = `${withTypes} ${withTuples} ${query.isCas === true} ${keyPrefixOf(query)}`;
     const list = this.#listing(query);
+    const only = this.#onlyPartitionOf(query);
+    const position = Math.max(Math.floor(cursor / CURSOR_NONCES), (only ?? 0) * HASH_END);
+    const end = only === undefined ? this.#end : (only + 1) * HASH_END;
     let buffer =
       this.#readAhead.take(nameOf(listing, cursor, after)) ??
-      emptyBufferAt(Math.floor(cursor / CURSOR_NONCES), after, withTypes);
+      emptyBufferAt(position, after, withTypes);
     let concurrency = 1;
-    while (buffer.keys.length - buffer.returned < count && buffer.next < this.#end) {
+    while (buffer.keys.length - buffer.returned < count && buffer.next < end) {
       buffer = await this.#readMore(
         buffer,
         list,
-        Math.min(concurrency, PARTITION_CONCURRENCY_MAX),
+        only === undefined ? Math.min(concurrency, PARTITION_CONCURRENCY_MAX) : 1,
         withTuples,
       );
       // While a partition is unfinished, the keys of later ones would be discarded.
       concurrency = buffer.after === undefined ? 2 * concurrency : 1;
     }
-    return this.#takePage(buffer, listing, count);
+    return this.#takePage(
+      buffer.next < end ? buffer : { ...buffer, next: this.#end },
+      listing,
+      count,
+    );
   }
 
   /** Counts keys, exactly for small buckets or if `mustBeExact` is set. Rejects like `page`. */
   async count(query: KeyQuery, mustBeExact = false): Promise<KeyCount> {
     let count = 0;
     const endsAt = performance.now() + SAMPLE_MS_MAX;
-    const share = await this.#sample(
-      this.#listing(query),
-      () => !mustBeExact && (count >= SAMPLE_KEYS_MIN || performance.now() > endsAt),
-      (union) => (count += union.present(query.withTuples === true).length),
-    );
+    const isEnough = (): boolean =>
+      !mustBeExact && (count >= SAMPLE_KEYS_MIN || performance.now() > endsAt);
+    const visit = (union: KeyUnion): number =>
+      (count += union.present(query.withTuples === true).length);
+    const [list, only] = [this.#listing(query), this.#onlyPartitionOf(query)];
+    const share = await (only === undefined
+      ? this.#sample(list, isEnough, visit)
+      : samplePartition(list, only, isEnough, visit));
     return { count: Math.round(count / share), isExact: share === 1 };
   }
 
@@ -214,11 +222,16 @@ export class KeyPages {
     return read / partitionCount;
   }
 
+  /** Returns the partition of an unsharded bucket. */
+  #onlyPartitionOf({ bucket }: KeyQuery): number | undefined {
+    return this.#backend.layout().partitioner.unshardedPartitionOf(`${bucket}/`);
+  }
+
   #listing(query: KeyQuery): ListKeys {
     const { isCoordinator, isCas = false, withTuples = false } = query;
     const keyPrefix = keyPrefixOf(query);
     const layout = this.#backend.layout();
-    const declared = query.isBucketPrefix ? undefined : layout.catalogue.get(query.bucket)?.r;
+    const declared = layout.catalogue.get(query.bucket)?.r;
     const isLocalBucket = layout.regions.length > 1 && isLocalLevel(declared);
     const isDefault = (query.r ?? "default") === "default";
     const r = isDefault ? (isLocalBucket ? "local-quorum" : "default") : query.r!;
@@ -279,8 +292,24 @@ export class KeyPages {
   }
 }
 
-function keyPrefixOf({ bucket, isBucketPrefix = false, prefix = "" }: KeyQuery): string {
-  return isBucketPrefix ? bucket : `${bucket}/${prefix}`;
+/** Reads a partition in the order of its hashes, and returns the share that it has read. */
+async function samplePartition(
+  list: ListKeys,
+  partition: number,
+  isEnough: () => boolean,
+  visit: (union: KeyUnion) => void,
+): Promise<number> {
+  let start: ListingStart = { from: 0 };
+  while (start.from < HASH_END && (start.from === 0 || !isEnough())) {
+    const union = await list(partition, start);
+    visit(union);
+    start = union.next;
+  }
+  return start.from / HASH_END;
+}
+
+function keyPrefixOf({ bucket, prefix = "" }: KeyQuery): string {
+  return `${bucket}/${prefix}`;
 }
 
 function emptyBufferAt(next: number, after: Key | undefined, withTypes: boolean): ReadAhead {

@@ -93,7 +93,12 @@ export type ReplicationEvent =
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
   /** The host must run the program of a transaction. See `transaction.ts`. */
-  | { readonly kind: "program-due"; readonly run: number; readonly program: Uint8Array }
+  | {
+      readonly kind: "program-due";
+      readonly run: number;
+      readonly key: Key;
+      readonly program: Uint8Array;
+    }
   /** An atomic batch or a transaction has finished, and has or may have changed these keys. */
   | { readonly kind: "batch-written"; readonly keys: readonly Key[] }
   | RequestFinished;

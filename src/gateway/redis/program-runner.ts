@@ -1,4 +1,4 @@
-/** Runs the scripts and `MULTI` blocks that gateways send to this node as a slot's coordinator. */
+/** Runs the scripts and `MULTI` blocks that gateways send to this node as their coordinator. */
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
 import { COMMANDS } from "./commands/groups.ts";

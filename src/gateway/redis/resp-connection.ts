@@ -21,11 +21,12 @@ import {
 import type { TickTask } from "../../net/tcp/tick.ts";
 import type { ServerLimits } from "../../server/config/server-limits.ts";
 import type { RedisCommand } from "./commands/command.ts";
+import { enqueue } from "./commands/transactions.ts";
 import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import { ARG_OVERHEAD_BYTES, type CommandLimits, CommandReader } from "./resp/command-reader.ts";
 import { writeReply } from "./resp/reply-writer.ts";
-import { ErrorReply, type PushReply, type RespReply, StatusReply } from "./resp/reply.ts";
+import { ErrorReply, type PushReply, type RespReply } from "./resp/reply.ts";
 import {
   type Invocation,
   commandKeys,
@@ -33,7 +34,6 @@ import {
   StoreCall,
 } from "./session/command-spec.ts";
 import { InFlightKeys } from "./session/in-flight-keys.ts";
-import { bucketOf } from "./session/keyspace.ts";
 import { redisKey } from "./session/redis-key.ts";
 import type { RedisSession } from "./session/session.ts";
 import type { BufferAccount, BufferBudget } from "../../server/runtime/buffer-budget.ts";
@@ -78,7 +78,6 @@ const DEFERRED_BYTES_MAX = 1_024;
 /** The approximate memory for one subscription with a long name. */
 const SUBSCRIPTION_BYTES = 512;
 const TOO_MANY_CLIENTS = new ErrorReply("ERR max number of clients reached");
-const QUEUED = new StatusReply("QUEUED");
 const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
   "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
@@ -302,7 +301,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (length === 0) return false;
     // One command of each connection may wait in the node's gate. The rest wait in their buffers.
     const { host, batches } = this.#session.server;
-    const isBusy = host.pipelineCapacity <= batches.activeSlots;
+    const isBusy = host.pipelineCapacity <= batches.activeLanes;
     return isBusy || length >= this.#deps.limits.clientInFlightMax;
   }
 
@@ -324,7 +323,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   #canStart(invocation: Invocation<RedisCommand>): boolean {
-    if (this.#replies.length > 0) return this.#inFlightKeys.tryAdd(invocation);
+    if (this.#replies.length > 0) {
+      return this.#inFlightKeys.tryAdd(invocation, this.#session.isSharded);
+    }
     this.#inFlightKeys.start(invocation);
     return true;
   }
@@ -370,20 +371,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const session = this.#session;
     const { name, flags, runBlocking } = invocation.command;
     if (session.user === undefined && !flags.includes("no_auth")) return NO_AUTH;
-    if (flags.includes("admin")) session.assertAllowed("admin", "");
     if (session.isSubscribeMode && !SUBSCRIBE_MODE_COMMANDS.test(name)) return SUBSCRIBE_MODE_ERROR;
     const { transaction } = session;
-    if (transaction === undefined || flags.includes("no_multi")) {
-      const moved = movedRedirect(session, invocation);
-      return (
-        moved ??
-        (runBlocking
-          ? session.events.run(session, invocation, runBlocking)
-          : session.run(invocation))
-      );
+    if (transaction !== undefined && !flags.includes("no_multi")) {
+      return enqueue(session, transaction, invocation);
     }
-    transaction.enqueue(invocation);
-    return QUEUED;
+    if (flags.includes("admin")) session.assertAllowed("admin", "");
+    return movedRedirect(session, invocation) ?? session.run(invocation, runBlocking);
   }
 
   /** Reserves the reply's slot in the queue. */
@@ -449,8 +443,8 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
     return undefined;
   }
   const [key] = commandKeys(invocation);
-  if (key === undefined) return undefined;
-  const slot = slotOf(redisKey(bucketOf(0), key));
+  if (key === undefined || !session.isSharded) return undefined;
+  const slot = slotOf(redisKey(session.bucket, key));
   const target = slots.redirectTarget(slot);
   if (target === undefined) return undefined;
   session.redirectedAt = performance.now();

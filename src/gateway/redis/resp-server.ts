@@ -3,6 +3,7 @@
  * holds the state that they share. `docs/reference/redis.md` lists the supported commands and
  * explains how their guarantees differ in a leaderless store.
  */
+import { randomInt } from "node:crypto";
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";
 import type { TokenFile } from "../../net/auth/token-file.ts";
@@ -19,6 +20,7 @@ import { announceListener, closeWithin, listenAt } from "../backend/listening.ts
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
+import { runForPeer } from "./commands/clients.ts";
 import { PubSub, type Subscriber } from "./session/pubsub.ts";
 import type { CommandLimits } from "./resp/command-reader.ts";
 import type { CommandTable } from "./commands/command-table.ts";
@@ -32,7 +34,7 @@ import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
 import { ScriptCache } from "./session/script-cache.ts";
-import { SlotBatches } from "./session/slot-batches.ts";
+import { ProgramBatches } from "./session/program-batches.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
@@ -48,9 +50,12 @@ export class RespServer implements RespServerState {
   readonly keyLocks: KeyQueue = new KeyQueue();
   readonly channels: PubSub;
   readonly scripts: ScriptCache = new ScriptCache();
-  readonly batches: SlotBatches;
+  readonly batches: ProgramBatches;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
+  readonly members: MemberRows;
+  readonly databases: readonly string[];
+  readonly thresholds: Map<string, string> = new Map();
   readonly catalogue: CatalogueClient;
   readonly commands: CommandTable = COMMANDS;
   readonly tokens: TokenFile | undefined;
@@ -65,13 +70,13 @@ export class RespServer implements RespServerState {
   /** The bound address, with the actual port. */
   address = "";
   readonly #node: RunningNode;
-  readonly #rows: MemberRows;
   readonly #changeFeed: ChangeFeedClient;
   readonly #limits: CommandLimits;
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
   readonly #admitted: FairSlots<Socket>;
-  #lastId = 0;
+  /** The random start keeps the IDs of different nodes apart. */
+  #lastId = randomInt(2 ** 20) * 2 ** 32;
 
   /**
    * Rejects with a `SettingsError` for invalid settings, or with the system error if the server
@@ -90,13 +95,14 @@ export class RespServer implements RespServerState {
 
   private constructor(
     node: RunningNode,
-    { authenticator, credentials, isCluster, published }: RespConfig,
+    { authenticator, credentials, isCluster, published, databases }: RespConfig,
   ) {
     this.#node = node;
     this.host = node.host;
     this.settings = node.settings;
-    this.#rows = new MemberRows(node);
-    this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
+    this.databases = databases;
+    this.members = new MemberRows(node);
+    this.slots = isCluster ? new SlotMap(node, this.members, published) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = {
       backend: {
@@ -109,17 +115,17 @@ export class RespServer implements RespServerState {
       retryBudget: retryBudget(),
       isClosed: false,
     };
-    this.batches = new SlotBatches(this.scope);
+    this.batches = new ProgramBatches(this.scope);
     const { clientConnectionsMax } = node.settings.limits;
     this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
-    this.#changeFeed = new ChangeFeedClient(this.#rows);
-    const reports = new SubscriberReports(this.#rows, node.host.id);
-    this.channels = new PubSub(node, this.#changeFeed, reports, (session, pushes) => {
+    this.#changeFeed = new ChangeFeedClient(this.members);
+    const reports = new SubscriberReports(this.members, node.host.id);
+    this.channels = new PubSub(node, this.#changeFeed, reports, databases, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
     this.blocked = new BlockedClients(node.host);
-    this.pages = new KeyPages(this.#rows);
-    this.catalogue = new CatalogueClient(this.#rows);
+    this.pages = new KeyPages(this.members);
+    this.catalogue = new CatalogueClient(this.members);
     this.tokens = authenticator.file;
     const { valueBytesMax } = node.settings.config;
     this.valueBytesMax = valueBytesMax;
@@ -163,7 +169,7 @@ export class RespServer implements RespServerState {
     await closeWithin(this.#server, this.#node.settings.limits.drainMs, () => {
       for (const connection of this.#connections.values()) connection.destroy("the node is closed");
     });
-    await this.#rows.close();
+    await this.members.close();
   }
 
   #serverFor(credentials: RespConfig["credentials"]): Server {
@@ -194,6 +200,7 @@ export class RespServer implements RespServerState {
     this.address = formatAddress(bound);
     const name = this.slots === undefined ? "redis" : CLUSTER_LISTENER;
     announceListener(this.#node, name, this.address);
+    if (this.slots === undefined) this.#node.host.redisClients = (call) => runForPeer(this, call);
   }
 
   #onConnection(socket: Socket): void {

@@ -14,6 +14,7 @@
  * access.
  */
 import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { checkKey } from "../../core/model/ring/key.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
 import { RateLimiter } from "./rate-limiter.ts";
@@ -95,9 +96,9 @@ export function readTokensIfPresent(path: string): ReadonlyMap<string, Token> {
 /** Replaces the file atomically. Only the file's owner can read it. */
 export function writeTokens(path: string, tokens: Iterable<Token>): void {
   const document = Object.fromEntries(
-    [...tokens].map(({ name, hash, grants, expiresMs, rate }) => {
+    [...tokens].map(({ name, hash, grants, expiresMs, rate, bucket }) => {
       const expires = expiresMs === undefined ? {} : { expires: new Date(expiresMs).toISOString() };
-      return [name, { hash, grants: grants.map(formatGrant), ...expires, rate }];
+      return [name, { hash, grants: grants.map(formatGrant), ...expires, rate, bucket }];
     }),
   );
   const next = `${path}.next`;
@@ -171,7 +172,9 @@ function parseToken(path: string, name: string, entry: unknown): Token {
     return fail("is not a valid token name: use 1 to 64 letters, digits, dots and hyphens");
   }
   if (typeof entry !== "object" || entry === null) return fail("must be an object");
-  const { hash, grants, expires, rate, ...others } = entry as { readonly [field: string]: unknown };
+  const { hash, grants, expires, rate, bucket, ...others } = entry as {
+    readonly [field: string]: unknown;
+  };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) return fail(`has an unknown field ${unknown}`);
   if (typeof hash !== "string" || !HASH.test(hash)) {
@@ -184,7 +187,9 @@ function parseToken(path: string, name: string, entry: unknown): Token {
   });
   const expiresMs = expires === undefined ? undefined : Date.parse(`${expires as string}`);
   if (Number.isNaN(expiresMs)) return fail("has an invalid date in the field expires");
-  const token = { name, hash, grants: read, expiresMs };
+  const isBucket = typeof bucket === "string" && checkKey(bucket, "any") === undefined;
+  if (bucket !== undefined && !isBucket) return fail("has an invalid name in the field bucket");
+  const token = { name, hash, grants: read, expiresMs, ...(isBucket && { bucket }) };
   if (rate === undefined) return token;
   return typeof rate === "number" && rate >= 1
     ? { ...token, rate }

@@ -22,6 +22,8 @@ export interface Token {
   readonly expiresMs: number | undefined;
   /** Requests per second, counted separately by each port of each node. Unlimited if absent. */
   readonly rate?: number;
+  /** The only database of a Redis connection with this token. The grants still apply. */
+  readonly bucket?: string;
 }
 
 export function isTokenName(name: string): boolean {

@@ -49,6 +49,7 @@ const CONTROL_RETRY_MS = 50;
 const ADOPTION_WAIT_MS = 800;
 const ADOPTION_POLL_MS = 2;
 const VOTERS_WAIT_MS = 1_500;
+const NO_CLIENTS = { count: 0, lines: [], next: 0 };
 
 export function createAdminHandlers(host: Host): AdminHandlers {
   /** Counts a command that has run. The layout commands need no count, as they change the epoch. */
@@ -91,6 +92,7 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
+    "clients.command": (params) => host.redisClients?.(params) ?? NO_CLIENTS,
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
 }
@@ -128,6 +130,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "bucket.probe": layout,
     "keyspace-events.change": layout,
     "subscribers.report": () => ({ isApplied: false }),
+    "clients.command": () => NO_CLIENTS,
     "upgrade.finalize": layout,
   };
 }

@@ -45,6 +45,7 @@ export interface ProcessSettings {
   readonly redis: ListenerSettings & {
     readonly cluster?: string;
     readonly clusterPublished?: string;
+    readonly databases?: readonly string[];
   };
   readonly log: { readonly level?: LogLevel; readonly slowMs: number };
 }
@@ -90,6 +91,16 @@ const REDIS = section<ProcessSettings["redis"]>({
     undefined,
     "The one address, such as a load balancer, that Redis Cluster clients use for all slots",
     { flag: "--redis-cluster-published <host:port>" },
+  ),
+  databases: setting(
+    listOf(text("a database and a bucket, like 0=cache", /^[0-9]+=.+$/), "0=cache, 1=jobs"),
+    undefined,
+    "Redis databases that use another bucket",
+    {
+      flag: "--redis-databases <number=bucket,...>",
+      defaultText: "the unsharded buckets db0 to db15",
+      isClusterWide: true,
+    },
   ),
   allowAnonymous: allowAnonymous("Redis"),
 });
@@ -167,7 +178,9 @@ export const SETTINGS: readonly Setting[] = [
 
 /** The settings that `gramme dev` passes on to each of its nodes. */
 export const SHARED_SETTINGS: readonly Setting[] = SETTINGS.filter(
-  (each) => (each.section || each.field) in SHARED_ENTRIES || each.name === "secretFile",
+  (each) =>
+    (each.section || each.field) in SHARED_ENTRIES ||
+    ["secretFile", "redis.databases"].includes(each.name),
 );
 
 /** Validates the value of one setting from a flag, a variable or a file. */
@@ -192,6 +205,7 @@ export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
     "http.allowAnonymous": http.listen === undefined && http.allowAnonymous,
     "http.shutdownDelayMs": http.listen === undefined && http.shutdownDelayMs,
     "grpc.allowAnonymous": grpc.listen === undefined && grpc.allowAnonymous,
+    "redis.databases": (redis.listen ?? redis.cluster) === undefined && redis.databases,
     "redis.allowAnonymous": (redis.listen ?? redis.cluster) === undefined && redis.allowAnonymous,
   };
   for (const [name, value] of Object.entries(orphans)) {

@@ -65,6 +65,7 @@ import {
   SMALL_ROW_BYTES,
 } from "../../core/storage/engine.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import { Drain } from "../../net/tcp/drain.ts";
@@ -182,6 +183,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
+  /** Runs `CLIENT` commands on the standalone Redis listener, if there is one. */
+  redisClients: AdminHandlers["clients.command"] | undefined = undefined;
   /** Grows with each admin command, so that cached reports can be discarded. */
   adminCommandCount = 0;
   /** The approximate total size of the stored rows that all requests so far have loaded. */
@@ -699,7 +702,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
   }
 
-  async #runProgram({ run, program }: { run: number; program: Uint8Array }): Promise<void> {
+  async #runProgram({
+    run,
+    key,
+    program,
+  }: {
+    run: number;
+    key: Key;
+    program: Uint8Array;
+  }): Promise<void> {
     if (this.#stopped !== undefined) return;
     const account = this.memory.buffers.open(() => {});
     const hold = (bytes: number): Failed | undefined => {
@@ -713,7 +724,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
     const step = (request: ClientRequest): Outcome => {
       const bytes = isReadOnly(request.operation) ? 0 : request.value.length;
-      writes.onWrite(run, request.key, (writtenBytes += bytes));
+      writes.onWrite(run, key, (writtenBytes += bytes));
       const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (

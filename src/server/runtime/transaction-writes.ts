@@ -4,11 +4,11 @@
  * not show that, so `RequestGate` cannot hold it back.
  */
 import type { Key } from "../../core/model/ring/key.ts";
-import { slotOf } from "../../core/model/ring/slot.ts";
 import { LARGE_BYTES_MIN, RUNNING_BYTES_MAX } from "./request-gate.ts";
 
 interface LargeRun {
-  readonly slot: number;
+  /** The key of the request. */
+  readonly key: Key;
   bytes: number;
   /** Releases the bytes of an abandoned transaction, whose end the node does not report. */
   readonly timer: NodeJS.Timeout;
@@ -37,15 +37,15 @@ export class TransactionWrites {
     let large = this.#runs.get(run);
     if (large === undefined) {
       const timer = setTimeout(() => this.release(run), this.#timeoutMs).unref();
-      this.#runs.set(run, (large = { slot: slotOf(key), bytes: 0, timer }));
+      this.#runs.set(run, (large = { key, bytes: 0, timer }));
     }
     this.#bytes += bytes - large.bytes;
     large.bytes = bytes;
   }
 
-  /** The transactions of a slot finish in about the order in which they ran. */
+  /** The transactions of a key finish in about the order in which they ran. */
   onFinished(key: Key): void {
-    for (const [run, { slot }] of this.#runs) if (slot === slotOf(key)) return this.release(run);
+    for (const [run, large] of this.#runs) if (large.key === key) return this.release(run);
   }
 
   release(run: number): void {

@@ -98,7 +98,12 @@ export class ProgramPlan implements Plan {
     }
     this.#run = new Run();
     const { id, request } = write.admitted;
-    write.env.effects.emit({ kind: "program-due", run: id, program: request.value });
+    write.env.effects.emit({
+      kind: "program-due",
+      run: id,
+      key: request.key,
+      program: request.value,
+    });
     return undefined;
   }
 

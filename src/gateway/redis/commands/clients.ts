@@ -1,12 +1,19 @@
 /** The `CLIENT` subcommands, which name, list, configure and close connections. */
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
+import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { AdminParams, ClientsResult } from "../../../net/admin-methods.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import { type RedisSession, type RespServerState } from "../session/session.ts";
 import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 import { clientName } from "./connection.ts";
+
+const NODE_TIMEOUT_MS = 1_000;
+/** A page of `CLIENT LIST` must fit in an admin response. */
+const PAGE_CHARACTERS = 64 * 1024;
 
 export const CLIENT_COMMANDS: readonly RedisCommand[] = [
   {
@@ -57,10 +64,11 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Lists the connections to this node, optionally filtered by ID or type.",
-    run: (session, args) => {
-      const sessions = listed(session, args);
-      return new VerbatimReply(sessions.map((each) => `${lineOf(each)}\n`).join(""));
+    summary: "Lists the connections to all nodes, optionally filtered by ID or type.",
+    isExclusive: true,
+    run: async (session, args) => {
+      const { lines } = await runOnAllNodes(session, args);
+      return new VerbatimReply(lines.map((line) => `${line}\n`).join(""));
     },
   },
   {
@@ -68,16 +76,23 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: -3,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Closes connections to this node by ID, ADDR or USER.",
-    run: kill,
+    summary: "Closes connections to any node by ID, ADDR or USER.",
+    isExclusive: true,
+    run: async (session, args) => {
+      const { count } = await runOnAllNodes(session, args);
+      if (args.length > 3) return count;
+      if (count === 0) throw new RedisError("ERR No such client");
+      return OK;
+    },
   },
   {
     name: "client|unblock",
     arity: -3,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Ends the blocking command of a connection to this node, with TIMEOUT or ERROR.",
-    run: unblock,
+    summary: "Ends the blocking command of a connection to any node, with TIMEOUT or ERROR.",
+    isExclusive: true,
+    run: async (session, args) => (await runOnAllNodes(session, args)).count,
   },
   {
     name: "client|reply",
@@ -135,7 +150,79 @@ function setInfo(session: RedisSession, args: CommandArgs): RespReply {
   return OK;
 }
 
-function listed({ server }: RedisSession, args: CommandArgs): readonly RedisSession[] {
+/**
+ * Runs `CLIENT LIST`, `KILL` or `UNBLOCK` here, and on the other nodes that respond. As in Redis
+ * Cluster, the cluster listener covers only its own connections.
+ */
+async function runOnAllNodes(
+  { id: caller, server }: RedisSession,
+  args: CommandArgs,
+): Promise<Omit<ClientsResult, "next">> {
+  const params = { args: args.map((arg) => bytesToBinary(arg)), caller };
+  const collect = async (node: NodeId): Promise<ClientsResult[]> => {
+    const pages: ClientsResult[] = [];
+    do {
+      const after = pages.at(-1)?.next ?? 0;
+      const page =
+        node === server.nodeId
+          ? runOnListener(server, args, caller, after)
+          : await server.members.admin(
+              node,
+              "clients.command",
+              { ...params, after },
+              NODE_TIMEOUT_MS,
+            );
+      if (!("lines" in page)) break;
+      pages.push(page);
+    } while (pages.at(-1)!.next !== 0);
+    return pages;
+  };
+  // This node comes first, because it checks the arguments.
+  const own = await collect(server.nodeId);
+  const members = server.slots === undefined ? server.layout().nodes.map(({ id }) => id) : [];
+  const others = await Promise.all(members.filter((id) => id !== server.nodeId).map(collect));
+  const pages = [own, ...others].flat();
+  const count = pages.reduce((sum, page) => sum + page.count, 0);
+  return { count, lines: pages.flatMap(({ lines }) => lines) };
+}
+
+/** Serves the admin method `clients.command`. Invalid arguments match no connection. */
+export function runForPeer(
+  server: RespServerState,
+  { args, caller, after }: AdminParams<"clients.command">,
+): ClientsResult {
+  try {
+    if (args.length >= 2) return runOnListener(server, args.map(binaryToBytes), caller, after);
+  } catch (error) {
+    if (!(error instanceof RedisError)) throw error;
+  }
+  return { count: 0, lines: [], next: 0 };
+}
+
+function runOnListener(
+  server: RespServerState,
+  args: CommandArgs,
+  caller: number,
+  after: number,
+): ClientsResult {
+  const name = parseOption(args[1]);
+  if (name !== "LIST") {
+    if (args.length < 3) throw new RedisError(SYNTAX_ERROR);
+    const count = name === "KILL" ? kill(server, args, caller) : unblock(server, args);
+    return { count, lines: [], next: 0 };
+  }
+  const lines: string[] = [];
+  let characters = 0;
+  for (const session of listed(server, args)) {
+    if (session.id <= after) continue;
+    lines.push(lineOf(session));
+    characters += lines.at(-1)!.length;
+    if (characters > PAGE_CHARACTERS) return { count: 0, lines, next: session.id };
+  }
+  return { count: 0, lines, next: 0 };
+}
+
+function listed(server: RespServerState, args: CommandArgs): readonly RedisSession[] {
   const sessions = [...server.sessions.values()];
   if (args.length === 2) return sessions;
   const option = parseOption(args[2]);
@@ -150,7 +237,7 @@ function listed({ server }: RedisSession, args: CommandArgs): readonly RedisSess
   return sessions.filter(({ id }) => ids.has(id));
 }
 
-function unblock({ server }: RedisSession, args: CommandArgs): RespReply {
+function unblock(server: RespServerState, args: CommandArgs): number {
   if (args.length > 4) throw new RedisError(SYNTAX_ERROR);
   const reason = args.length === 4 ? parseOption(args[3]) : "TIMEOUT";
   if (reason !== "TIMEOUT" && reason !== "ERROR") {
@@ -162,22 +249,20 @@ function unblock({ server }: RedisSession, args: CommandArgs): RespReply {
   return Number(other !== undefined && server.blocked.unblock(other, reply));
 }
 
-function kill(session: RedisSession, args: CommandArgs): RespReply {
+function kill(server: RespServerState, args: CommandArgs, caller: number): number {
   const isOldForm = args.length === 3;
   const [matches, skipsSelf] = isOldForm
     ? [(other: RedisSession): boolean => other.remote === textOf(args[2]!), false]
     : killFilter(args);
-  const killed = [...session.server.sessions.values()].filter(
-    (other) => matches(other) && !(skipsSelf && other === session),
+  const killed = [...server.sessions.values()].filter(
+    (other) => matches(other) && !(skipsSelf && other.id === caller),
   );
   for (const other of killed) {
     // A client that kills its own connection receives the reply first.
-    if (other === session) session.isClosing = true;
-    else session.server.disconnect(other);
+    if (other.id === caller) other.isClosing = true;
+    else server.disconnect(other);
   }
-  if (!isOldForm) return killed.length;
-  if (killed.length === 0) throw new RedisError("ERR No such client");
-  return OK;
+  return killed.length;
 }
 
 /** Parses the filters of `CLIENT KILL`. Returns a predicate and whether to skip the caller. */

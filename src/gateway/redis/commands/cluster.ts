@@ -3,6 +3,7 @@
  * a cluster-aware client find the preferred coordinator of each key and send commands directly to
  * it, which saves a forwarding hop.
  */
+import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { sha256 } from "../../../core/base/sha256.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
@@ -11,7 +12,6 @@ import { formatAddress } from "../../../net/tcp/address.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand, CommandRunner } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { bucketOf } from "../session/keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
@@ -34,7 +34,7 @@ export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
     idOf(server.nodeId),
   ),
   cluster("keyslot", 3, "Returns the hash slot of a key.", (_session, args) =>
-    slotOf(redisKey(bucketOf(0), args[2]!)),
+    slotOf(redisKey(BUCKET_DEFAULT, args[2]!)),
   ),
   ...["readonly", "readwrite", "asking"].map((name): RedisCommand => ({
     name,

@@ -1,8 +1,8 @@
 /**
  * `CONFIG GET` and `CONFIG SET`. `maxmemory` and `maxmemory-policy` are the size limit of the
- * selected database's bucket, and `notify-keyspace-events` applies to the cluster. Nodes are
- * configured at startup, so any other setting can only be set to the value that is already in
- * effect.
+ * selected database's bucket, and `notify-keyspace-events` applies to the cluster. Encoding
+ * thresholds have no effect. Nodes are configured at startup, so any other setting can only be set
+ * to the value that is already in effect.
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
 import { textOf } from "../resp/arguments.ts";
@@ -10,7 +10,6 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { Glob } from "../session/glob.ts";
-import { DATABASES } from "../session/keyspace.ts";
 import type { RedisSession } from "../session/session.ts";
 
 /** The Gramme equivalent of each Redis setting that has one. */
@@ -26,6 +25,24 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ["requirepass", "start the node with --tokens"],
   ["save", "use gramme backup for snapshots"],
   ["slowlog-log-slower-than", "start the node with --log-slow"],
+]);
+/**
+ * The sizes at which Redis changes the encoding of a value, with their defaults. Gramme has other
+ * encodings, so a listener only remembers them. `ziplist` is an old name for `listpack`.
+ */
+const THRESHOLDS: ReadonlyMap<string, string> = new Map([
+  ["hash-max-listpack-entries", "128"],
+  ["hash-max-listpack-value", "64"],
+  ["hll-sparse-max-bytes", "3000"],
+  ["list-compress-depth", "0"],
+  ["list-max-listpack-size", "-2"],
+  ["set-max-intset-entries", "512"],
+  ["set-max-listpack-entries", "128"],
+  ["set-max-listpack-value", "64"],
+  ["stream-node-max-bytes", "4096"],
+  ["stream-node-max-entries", "100"],
+  ["zset-max-listpack-entries", "128"],
+  ["zset-max-listpack-value", "64"],
 ]);
 /** The classes of keyspace events that the flag `A` stands for. */
 const ALL_CLASSES = "g$lshzxetd";
@@ -56,7 +73,7 @@ function effectiveSettings(session: RedisSession): ReadonlyMap<string, string> {
   return new Map([
     ["appendonly", storage === undefined ? "no" : "yes"],
     ["cluster-enabled", server.slots === undefined ? "no" : "yes"],
-    ["databases", String(server.slots === undefined ? DATABASES : 1)],
+    ["databases", String(session.databases.length)],
     ["maxclients", String(limits.clientConnectionsMax)],
     ["maxmemory", String(maxmemory.bytes)],
     ["maxmemory-policy", maxmemory.policy],
@@ -66,6 +83,10 @@ function effectiveSettings(session: RedisSession): ReadonlyMap<string, string> {
     ["replica-read-only", "no"],
     ["save", ""],
     ["timeout", "0"],
+    ...[...THRESHOLDS].flatMap(([name, initial]) => {
+      const value = server.thresholds.get(name) ?? initial;
+      return [name, name.replace("listpack", "ziplist")].map((each) => [each, value] as const);
+    }),
   ]);
 }
 
@@ -82,6 +103,7 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
   const settings = effectiveSettings(session);
   let change: BucketSettingsChange | undefined;
   let flags: string | undefined;
+  const thresholds = new Map<string, string>();
   for (let at = 2; at < args.length; at += 2) {
     const name = textOf(args[at]!.subarray(0, NAME_LENGTH_MAX)).toLowerCase();
     const value = textOf(args[at + 1]!).toLowerCase();
@@ -91,6 +113,11 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
     }
     if (name === "notify-keyspace-events") {
       flags = parseEventFlags(textOf(args[at + 1]!));
+      continue;
+    }
+    const threshold = name.replace("ziplist", "listpack");
+    if (THRESHOLDS.has(threshold)) {
+      thresholds.set(threshold, parseThreshold(name, value));
       continue;
     }
     if (settings.get(name) === value) continue;
@@ -106,7 +133,17 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
   // The mode does not change, so there is no need to look for keys that it would hide.
   if (change !== undefined) await catalogue.change(session.bucket, change, async () => false, {});
   if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags);
+  for (const [name, value] of thresholds) session.server.thresholds.set(name, value);
   return OK;
+}
+
+function parseThreshold(name: string, value: string): string {
+  if (/^-?\d{1,19}$/.test(value)) return value;
+  if (MEMORY_SIZE.test(value)) return String(parseMaxmemory(value) ?? 0);
+  const problem = "argument couldn't be parsed into an integer";
+  throw new RedisError(
+    `ERR CONFIG SET failed (possibly related to argument '${name}') - ${problem}`,
+  );
 }
 
 function parseEventFlags(text: string): string {

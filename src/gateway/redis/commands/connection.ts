@@ -1,8 +1,8 @@
 /** The connection commands: authentication, protocol negotiation and database selection. */
 import { NO_KEYS } from "../session/command-spec.ts";
+import { parseDatabase } from "../session/databases.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { bucketOf, parseDatabase } from "../session/keyspace.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
 import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
@@ -94,7 +94,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Selects a database: 0 is the default bucket, and N is the bucket `dbN`.",
+    summary: "Selects a database, which by default is the bucket `dbN`.",
     isExclusive: true,
     run: (session, args) => {
       const database = parseDatabase(args[1]);
@@ -102,8 +102,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
         // Redis's text. The listener emulates Redis Cluster, which has only database 0.
         throw new RedisError("ERR SELECT is not allowed in cluster mode");
       }
-      session.database = database;
-      session.bucket = bucketOf(database);
+      session.select(database);
       return OK;
     },
   },

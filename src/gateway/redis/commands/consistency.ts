@@ -125,6 +125,9 @@ function sessionOptions(session: RedisSession, args: CommandArgs): RespReply {
 function selectBucket(session: RedisSession, args: CommandArgs): RespReply {
   const bucket = textOf(args[1]!);
   toFullKey(bucket, "any");
+  if (bucket !== (session.boundBucket ?? bucket)) {
+    throw new RedisError(`NOPERM token ${session.user} is bound to bucket ${session.boundBucket}`);
+  }
   session.bucket = bucket;
   return OK;
 }

@@ -40,7 +40,6 @@ import {
   parseCount,
   parseInteger,
 } from "../resp/arguments.ts";
-import { slotOf } from "../../../core/model/ring/slot.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { type Task, waitFor } from "../session/task.ts";
 import { DECIDED, POP_OVERRIDES } from "./support/concurrency-notes.ts";
@@ -211,7 +210,7 @@ export function* move(
   const [out = "RIGHT", into = "LEFT"] = sides.map((arg) => parseChoice(arg, SIDES));
   const [from, to] = [redisKey(session.bucket, args[1]!), redisKey(session.bucket, args[2]!)];
   const pushOf = (value: Uint8Array): MutationStep => ({ kind: "push", end: ENDS[into], value });
-  if (slotOf(from) === slotOf(to)) {
+  if (session.areTogether(from, to)) {
     onPush?.();
     const select = elementAt(out === "LEFT" ? 0 : -1);
     return yield* waitFor(

@@ -3,14 +3,12 @@ import { redisKey, redisNameOf } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { bucketOf } from "../../../core/model/ring/key.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { KeyPage, KeyPageQuery } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import { type RedisCommand, sessionCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { Glob } from "../session/glob.ts";
-import { BUCKETS, BUCKETS_PREFIX } from "../session/keyspace.ts";
 import { parseCursor, nameReply, parseScanOptions } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
@@ -26,10 +24,7 @@ const PAGE = 1_000;
 /** Enough deletes in flight to fill the batches of the network and the disk. */
 const FLUSH_CONCURRENCY = 256;
 
-type Listing = Pick<
-  KeyPageQuery,
-  "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator" | "r"
->;
+type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCas" | "isCoordinator" | "r">;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
   concurrencyNote:
@@ -72,7 +67,7 @@ export const SCANNING_COMMANDS: readonly RedisCommand[] = [
     ...EXCLUSIVE,
     ...DELETED,
   }),
-  sessionCommand("write", "flushall", -1, "Deletes all keys in all 16 databases.", flushAll, {
+  sessionCommand("write", "flushall", -1, "Deletes all keys in all databases.", flushAll, {
     ...EXCLUSIVE,
     ...DELETED,
   }),
@@ -134,12 +129,8 @@ async function flush(session: RedisSession, args: CommandArgs): Promise<RespRepl
 
 async function flushAll(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   assertFlushMode(args);
-  for (const bucket of BUCKETS) {
-    if (bucket !== session.bucket) session.assertAllowed("read", `${bucket}/`);
-  }
-  // A listing queries every partition, so all databases share one.
-  const part = await listing(session, session.bucket);
-  await deleteAll(session, { ...part, bucket: BUCKETS_PREFIX, isBucketPrefix: true });
+  const parts = await Promise.all(session.databases.map((bucket) => listing(session, bucket)));
+  for (const part of parts) await deleteAll(session, part);
   return OK;
 }
 
@@ -149,14 +140,12 @@ function assertFlushMode(args: CommandArgs): void {
   if (!isKnown || args.length > 2) throw new RedisError(SYNTAX_ERROR);
 }
 
-/** Deletes the listed keys that belong to a Redis database. */
 async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
   const remove = (key: Key): Promise<unknown> => {
     return session.keyspace.request(clientRequest({ operation: "delete", key }));
   };
   for await (const page of allPages(session, part)) {
-    const own = page.filter((key) => BUCKETS.includes(bucketOf(key)));
-    await mapConcurrent(own, remove, FLUSH_CONCURRENCY);
+    await mapConcurrent(page, remove, FLUSH_CONCURRENCY);
   }
 }
 

@@ -16,7 +16,7 @@ import type { ProgramBatch } from "../session/program.ts";
 const RUN = {
   keys: { ...NO_KEYS, countAt: 2 },
   isScript: true,
-  concurrencyNote: "Isolated and atomic at the slot's coordinator. See Transactions and scripts.",
+  concurrencyNote: "Isolated and atomic at the keys' coordinator. See Transactions and scripts.",
 } as const;
 const EXCLUSIVE = { isExclusive: true } as const;
 

@@ -75,11 +75,13 @@ export const STRING_COMMANDS: readonly DataCommand[] = [
   writeCommand("getex", -2, "Returns the value and optionally changes its expiry.", getAndExpire),
   readCommand("mget", -2, "Returns the values of several keys.", getMany, {
     keys: ALL_KEYS,
-    concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
+    concurrencyNote:
+      "In a sharded bucket, keys are read separately, so the result is not a snapshot.",
   }),
   writeCommand("mset", -3, "Sets several values.", setMany, {
     keys: KEYS_AND_VALUES,
-    concurrencyNote: "Keys are written separately. If one write fails, others may still be stored.",
+    concurrencyNote:
+      "In a sharded bucket, keys are written separately. If one write fails, others may be stored.",
   }),
   withKeysLocked(
     writeCommand("msetnx", -3, "Sets several values if none of the keys exists.", setManyNew, {

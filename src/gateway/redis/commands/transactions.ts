@@ -1,44 +1,32 @@
 /**
- * The transaction commands: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`. A block whose keys
- * share a slot runs in isolation (`session/isolation.ts`). Any other block runs in order.
+ * The transaction commands: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`. A block runs in
+ * isolation (`session/isolation.ts`), or not at all.
  */
-import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { bytesEqual } from "../../../core/base/bytes.ts";
+import type { Permission } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply } from "../resp/redis-error.ts";
-import { ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
-import { ALL_KEYS, type Invocation, NO_KEYS, ONE_KEY } from "../session/command-spec.ts";
-import { runIsolated, canIsolate, keysOf } from "../session/isolation.ts";
+import { NullArray, OK, type RespReply, StatusReply } from "../resp/reply.ts";
+import { ALL_KEYS, type Invocation, NO_KEYS } from "../session/command-spec.ts";
+import { parseDatabase } from "../session/databases.ts";
+import { runIsolated, keysOf } from "../session/isolation.ts";
+import { CROSS_DATABASE, noPermission } from "../session/program-session.ts";
+import { CHANNELS, channelName } from "../session/pubsub.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { Program, ProgramBatch } from "../session/program.ts";
-import { CROSS_SLOT } from "../session/program-session.ts";
 import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
 import { watchVersions } from "../session/watch-version.ts";
 import type { RedisCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import { runTask, type Task, waitFor } from "../session/task.ts";
+import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
+import { type Task } from "../session/task.ts";
 
-type Queued = readonly Invocation<RedisCommand>[];
-type Watched = Program["watched"];
-/** Null if a watched key has changed. */
-type Replies = RespReply[] | null;
+type Queued = Invocation<RedisCommand>;
 
 const WATCHED_MAX = 4_096;
-/** These commands use no keys. In an isolated block, they run on this node after the commit. */
-const STATELESS = new Set(["ping", "echo", "time", "publish", "spublish", "unwatch"]);
-/** As in Redis, a block continues after these errors. After others, its order would be lost. */
-const COMMAND_ERRORS: ReadonlySet<string> = new Set([
-  "WRONG_TYPE",
-  "NOT_A_NUMBER",
-  "INVALID_ARGUMENT",
-  "INVALID_REQUEST",
-  "FORBIDDEN",
-]);
-const NOT_RUN = new ErrorReply(
-  "ERR the command was not run, because the store failed an earlier command of the transaction",
-);
+const QUEUED = new StatusReply("QUEUED");
+/** These commands would change the meaning of the rest of their block. */
+const CHANGES_REQUESTS = new Set(["gramme.bucket", "gramme.options"]);
 
 export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
   {
@@ -61,8 +49,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     flags: ["no_multi"],
     keys: NO_KEYS,
     summary: "Runs the queued commands.",
-    concurrencyNote:
-      "Isolated and atomic if all keys share a slot. Otherwise the commands run in order.",
+    concurrencyNote: "Isolated and atomic. In a sharded bucket, all keys must share a slot.",
     isExclusive: true,
     run: execute,
   },
@@ -85,9 +72,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     flags: ["fast", "no_multi"],
     keys: ALL_KEYS,
     summary: "Makes the next EXEC abort if any of the keys has changed.",
-    concurrencyNote:
-      "Of two conflicting transactions, only one runs if all their keys share a slot, or if they " +
-      "use the same node.",
+    concurrencyNote: "Of two conflicting blocks, only one runs.",
     isExclusive: true,
     run: watch,
   },
@@ -104,6 +89,65 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
   },
 ];
 
+/** Queues a command for `EXEC`. As in Redis, a command that is refused discards the block. */
+export function enqueue(
+  session: RedisSession,
+  transaction: Transaction<RedisSession>,
+  invocation: Queued,
+): RespReply {
+  try {
+    assertIsolable(invocation);
+    transaction.hasSelect ||= isSelect(invocation);
+    if (session.grants !== undefined) assertAllowed(session, invocation, !transaction.hasSelect);
+    transaction.enqueue(invocation);
+    return QUEUED;
+  } catch (error) {
+    transaction.isAborted = true;
+    throw error;
+  }
+}
+
+function isSelect({ command }: Queued): boolean {
+  return command.name === "select";
+}
+
+/** Whether the command runs on the coordinator. Others run on this node, after the commit. */
+function isStored({ command }: Queued): boolean {
+  return command.isScript ?? (command.isData === true && command.keys !== NO_KEYS);
+}
+
+function assertIsolable(invocation: Queued): void {
+  const { name, flags } = invocation.command;
+  const usesKeys = flags.includes("readonly") || flags.includes("write");
+  if (isStored(invocation) || !(usesKeys || CHANGES_REQUESTS.has(name))) return;
+  throw new RedisError(
+    `ERR Command not allowed inside a transaction: '${name}' cannot run in isolation, so send it ` +
+      "outside of MULTI",
+  );
+}
+
+/**
+ * Refuses a command that the token's grants cannot cover. The exact permissions depend on the
+ * options of a command, so the coordinator checks each step again, and then discards the block.
+ */
+function assertAllowed(session: RedisSession, invocation: Queued, isInBucket: boolean): void {
+  const { command, args } = invocation;
+  const refuse = (permission: Permission): never => {
+    throw new RedisError(noPermission(permission));
+  };
+  if (command.flags.includes("admin")) session.assertAllowed("admin", "");
+  if (command.name.endsWith("publish")) {
+    if (!session.isAllowed("write", CHANNELS + channelName(args[1]!))) refuse("write");
+  }
+  const keys = isInBucket ? keysOf(session.bucket, invocation) : [];
+  const writes = command.flags.includes("write") && command.isScript !== true;
+  const mayWrite = (key: Key): boolean => session.isAllowed("write", key);
+  if (writes && keys.length > 0 && !keys.some(mayWrite)) refuse("write");
+  const mayUse = (key: Key): boolean =>
+    session.isAllowed("read", key) || (command.flags.includes("write") && mayWrite(key));
+  if (!keys.every(mayUse)) refuse("read");
+}
+
 async function execute(session: RedisSession): Promise<RespReply> {
   const { transaction } = session;
   if (transaction === undefined) throw new RedisError("ERR EXEC without MULTI");
@@ -113,94 +157,65 @@ async function execute(session: RedisSession): Promise<RespReply> {
   if (transaction.isAborted) {
     throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
   }
-  const { queued } = transaction;
-  const keys = watched.map(([key]) => key);
-  for (const invocation of queued) {
-    for (const key of keysOf(session.bucket, invocation)) keys.push(key);
+  try {
+    return (await runBlock(session, transaction.queued, watched)) ?? new NullArray();
+  } catch (error) {
+    if (!(error instanceof RedisError) || !error.message.startsWith("NOPERM")) throw error;
+    throw new RedisError(`EXECABORT Transaction discarded because of: ${error.message}`);
   }
-  const run = (): Promise<Replies> => runBlock(session, queued, watched, keys);
-  // The locks order the blocks of this node's clients. They do not affect other nodes.
-  const replies = await (watched.length === 0 ? run() : session.keyspace.withLocks(keys, run));
-  return replies ?? new NullArray();
 }
 
+/** Returns null if a watched key has changed. */
 async function runBlock(
   session: RedisSession,
-  queued: Queued,
-  watched: Watched,
-  keys: readonly Key[],
-): Promise<Replies> {
-  try {
-    if (needsIsolation(queued, watched) && canIsolate(session, keys)) {
-      return await runInIsolation(session, queued, watched, keys);
-    }
-  } catch (error) {
-    // A command such as `SORT … BY` can use keys that are not among its arguments.
-    if (!(error instanceof RedisError) || error.message !== CROSS_SLOT) throw error;
-  }
-  const versions = await runTask(watchVersions(session, keys.slice(0, watched.length)));
-  const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
-  return isSame ? runTask(runEach(session, queued)) : null;
-}
-
-/** False also if a command of the block cannot run in a transaction. */
-function needsIsolation(queued: Queued, watched: Watched): boolean {
-  const stored = queued.filter(({ command }) => !STATELESS.has(command.name));
-  // On its own, a command of one key is atomic already, and may be of any size.
-  if (stored.length === 1 && stored[0]!.command.keys === ONE_KEY && watched.length === 0) {
-    return false;
-  }
-  return stored.every(({ command }) => command.isData ?? command.isScript);
-}
-
-async function runInIsolation(
-  session: RedisSession,
-  queued: Queued,
-  watched: Watched,
-  keys: readonly Key[],
-): Promise<Replies> {
+  queued: readonly Queued[],
+  watched: Program["watched"],
+): Promise<RespReply[] | null> {
+  const keys = watched.map(([key]) => key);
   const commands: CommandArgs[] = [];
   const sources: ProgramBatch["sources"][number][] = [];
-  // Each command becomes the index of its reply, an error, or undefined if it runs on this node.
-  const prepared = queued.map(({ command, args }): number | ErrorReply | undefined => {
-    if (STATELESS.has(command.name)) return undefined;
-    if (!command.isScript) return commands.push(args) - 1;
-    try {
-      const script = byDigest(session, args);
-      sources.push(...script.sources);
-      return commands.push(script.args) - 1;
-    } catch (error) {
-      return toErrorReply(error);
+  let { bucket } = session;
+  const buckets = new Set(keys.map(bucketOf));
+  // Each command becomes the index of its stored reply, its reply, or undefined if it runs later.
+  const prepared: (number | [RespReply] | undefined)[] = [];
+  for (const invocation of queued) {
+    // The token may have changed since the command was queued.
+    if (session.grants !== undefined && !isStored(invocation)) {
+      assertAllowed(session, invocation, false);
     }
-  });
-  const stored = await runIsolated(session, { keys, commands, watched, sources });
+    try {
+      if (isStored(invocation)) {
+        const script = invocation.command.isScript && byDigest(session, invocation.args);
+        for (const key of keysOf(bucket, invocation)) keys.push(key);
+        if (script) sources.push(...script.sources);
+        prepared.push(commands.push((script ?? invocation).args) - 1);
+        buckets.add(bucket);
+      } else if (invocation.command.name === "script|load") {
+        prepared.push([await replyOf(session, invocation)]);
+      } else {
+        if (isSelect(invocation)) bucket = session.bucketOf(parseDatabase(invocation.args[1]));
+        prepared.push(undefined);
+      }
+    } catch (error) {
+      prepared.push([toErrorReply(error)]);
+    }
+  }
+  const [only] = buckets;
+  if (buckets.size > 1) throw new RedisError(CROSS_DATABASE);
+  const stored =
+    only === undefined
+      ? []
+      : await runIsolated(session, { bucket: only, keys, commands, watched, sources });
   if (stored === null) return null;
   const replies: RespReply[] = [];
   for (const [at, each] of prepared.entries()) {
     if (each === undefined) replies.push(await replyOf(session, queued[at]!).catch(toErrorReply));
-    else replies.push(typeof each === "number" ? stored[each]! : each);
+    else replies.push(typeof each === "number" ? stored[each]! : each[0]);
   }
   return replies;
 }
 
-/** A command starts once the previous one is acknowledged, so readers see them in order. */
-function runEach(session: RedisSession, queued: Queued): Task<RespReply[]> {
-  return session.buildReply(function* (size) {
-    const replies: RespReply[] = [];
-    for (const invocation of queued) {
-      try {
-        replies.push(size.add(yield* waitFor(replyOf(session, invocation))));
-      } catch (error) {
-        replies.push(toErrorReply(error));
-        if (GrammeError.is(error) && !COMMAND_ERRORS.has(error.code)) break;
-      }
-    }
-    while (replies.length < queued.length) replies.push(NOT_RUN);
-    return replies;
-  });
-}
-
-async function replyOf(session: RedisSession, invocation: Queued[number]): Promise<RespReply> {
+async function replyOf(session: RedisSession, invocation: Queued): Promise<RespReply> {
   return session.keyspace.resolve(session.run(invocation));
 }
 

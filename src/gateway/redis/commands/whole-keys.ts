@@ -1,4 +1,5 @@
 /** Commands that rename, copy or inspect a whole key of any type. */
+import { parseDatabase } from "../session/databases.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import {
@@ -12,7 +13,7 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { optionValue, parseChoice, parseInteger } from "../resp/arguments.ts";
 import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
-import { bucketOf, type Keyspace, parseDatabase } from "../session/keyspace.ts";
+import { type Keyspace } from "../session/keyspace.ts";
 import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
 import {
@@ -39,7 +40,7 @@ const RENAME_CONTENDED =
 const RENAME_TIMEOUT_MS = 10_000;
 /** The approximate size of the version and the timestamp of a part. */
 const PART_OVERHEAD_BYTES = 24;
-/** A collection with more parts is not cleared in a transaction, which would occupy its slot. */
+/** A collection with more parts is not cleared in a transaction, which would occupy the key. */
 const CLEARED_PARTS_MAX = 4_096;
 /** The name of the general-purpose Redis encoding for each type. */
 const ENCODINGS: Readonly<Record<DataType, string>> = {
@@ -129,8 +130,11 @@ function rename(when: MutationCondition): DataRunner {
   };
 }
 
-function movedKeys({ bucket }: DataSession, [, name, database]: CommandArgs): [Key, Key] {
-  return [redisKey(bucket, name!), redisKey(bucketOf(parseDatabase(database)), name!)];
+function movedKeys(session: DataSession, [, name, database]: CommandArgs): [Key, Key] {
+  return [
+    redisKey(session.bucket, name!),
+    redisKey(session.bucketOf(parseDatabase(database)), name!),
+  ];
 }
 
 function* move(session: DataSession, args: CommandArgs): Task<number> {
@@ -225,12 +229,13 @@ export const WRITE_IF_UNCHANGED: InternalCommand = internalCommand(
   },
 );
 
-function* copy({ bucket, keyspace }: DataSession, args: CommandArgs): Task<RespReply> {
+function* copy(session: DataSession, args: CommandArgs): Task<RespReply> {
+  const { bucket, keyspace } = session;
   let when: MutationCondition = "if-absent";
   let into = bucket;
   for (let at = 3; at < args.length; at++) {
     if (parseChoice(args[at], ["DB", "REPLACE"]) === "REPLACE") when = "always";
-    else into = bucketOf(parseDatabase(optionValue(args, ++at)));
+    else into = session.bucketOf(parseDatabase(optionValue(args, ++at)));
   }
   const [from, to] = [redisKey(bucket, args[1]!), redisKey(into, args[2]!)];
   if (from === to) throw new RedisError(SAME_KEYS);

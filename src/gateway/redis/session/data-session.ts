@@ -1,6 +1,6 @@
 /**
  * The context of a data command: a command that only reads and writes its keys. A connection
- * provides this context, and so does a script or a `MULTI` block on the coordinator of its slot.
+ * provides this context, and so does a script or a `MULTI` block on the coordinator of its keys.
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -20,6 +20,10 @@ export interface DataSession {
   /** A script reads the replies, so they must not be encoded. */
   readonly isInScript?: boolean;
   readonly valueBytesMax: number;
+  /** Throws if the session cannot use this database. */
+  bucketOf(database: number): string;
+  /** Whether one transaction can use both keys. */
+  areTogether(one: Key, other: Key): boolean;
   /** Runs a command that builds its reply over time, and limits the size of that reply. */
   buildReply<Reply>(build: (size: ReplySize) => Task<Reply>): Task<Reply>;
   /**

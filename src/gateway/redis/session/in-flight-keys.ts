@@ -1,7 +1,8 @@
 /**
  * Tracks the hash slots of a connection's in-flight commands. Pipelined commands may run
  * concurrently, but those that share a slot run in the order sent, unless they only read. Scripts
- * need not wait for each other, because `SlotBatches` keeps their order.
+ * need not wait for each other, because `ProgramBatches` keeps their order. In an unsharded bucket,
+ * a script may use any key, so it runs alongside other scripts only.
  *
  * A client that waits for each reply never has two commands in flight. Its only cost is one stored
  * reference.
@@ -21,6 +22,8 @@ export class InFlightKeys {
   /** The only in-flight command. Its keys are extracted only when a second command arrives. */
   #only: Invocation | undefined = undefined;
   #isExclusive = false;
+  /** Whether the first command is a script. */
+  #isScript: true | undefined = undefined;
   /** An open-addressing table with each slot in use, and the kind of use. */
   #entries: Int32Array = new Int32Array(ENTRIES_MIN);
   #count = 0;
@@ -29,6 +32,7 @@ export class InFlightKeys {
   start(invocation: Invocation): void {
     this.#clear();
     this.#only = invocation;
+    this.#isScript = invocation.command.isScript;
     this.#isExclusive = isExclusive(invocation);
   }
 
@@ -42,8 +46,9 @@ export class InFlightKeys {
   }
 
   /** Registers the command and returns true if it can run alongside the in-flight commands. */
-  tryAdd(invocation: Invocation): boolean {
+  tryAdd(invocation: Invocation, isSharded: boolean): boolean {
     if (this.#isExclusive || isExclusive(invocation)) return false;
+    if (!isSharded && this.#isScript !== invocation.command.isScript) return false;
     if (this.#only !== undefined) this.#addIfFree(this.#only);
     this.#only = undefined;
     return this.#count <= KEYS_MAX && this.#addIfFree(invocation);

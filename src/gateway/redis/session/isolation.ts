@@ -1,13 +1,13 @@
 /**
- * Runs commands of one slot in isolation, and commits their writes atomically.
+ * Runs commands of one slot or unsharded bucket in isolation, and commits their writes atomically.
  *
- *     a bucket in any mode but cas   in a transaction on the slot's preferred coordinator
+ *     a bucket in any mode but cas   in a transaction on the keys' preferred coordinator
  *     a cas bucket                   here, on one register, which is written back if unchanged
- *     a script without keys          here, until it uses a key; it then starts again in that slot
+ *     a script without keys          here, until it uses a key; it then starts again there
  */
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
@@ -26,7 +26,7 @@ import type { PubSub } from "./pubsub.ts";
 import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
 import { DEFAULT_SESSION_OPTIONS, modeIn, type SessionOptions } from "./session-options.ts";
-import type { SlotBatches } from "./slot-batches.ts";
+import { type ProgramBatches, type Tie } from "./program-batches.ts";
 
 /** The part of a session that sends transactions. */
 export interface IsolatingSession extends DataSession {
@@ -35,8 +35,9 @@ export interface IsolatingSession extends DataSession {
     readonly commands: CommandFinder;
     readonly host: GatewayHost;
     readonly channels: PubSub;
-    readonly batches: SlotBatches;
+    readonly batches: ProgramBatches;
   };
+  readonly databases: readonly string[];
   readonly keyspace: SessionKeyspace;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
@@ -59,24 +60,21 @@ export function keysOf(bucket: string, invocation: Invocation): Key[] {
   return commandKeys(invocation).map((arg) => redisKey(bucket, arg));
 }
 
-export function shareSlot(keys: readonly Key[]): boolean {
-  if (keys.length < 2) return true;
-  const slot = slotOf(keys[0]!);
-  return keys.every((key) => slotOf(key) === slot);
+function areTogether(session: IsolatingSession, keys: readonly Key[]): boolean {
+  return keys.every((key, at) => at === 0 || session.areTogether(keys[0]!, key));
 }
 
 /** In a `cas` bucket, a program can use only one key. */
 export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boolean {
   if (keys.length === 0) return false;
   const isCas = modeIn(session, session.bucket) === "cas";
-  const { partitioner } = session.server.host.layout();
-  if (isCas) return keys.every((key) => key === keys[0]);
-  return shareSlot(keys) && keys.every((key) => partitioner.areTogether(keys[0]!, key));
+  return isCas ? keys.every((key) => key === keys[0]) : areTogether(session, keys);
 }
 
 /**
- * Returns one reply for each command, or null if a watched key has changed. Calls for one slot take
- * effect in the order of the calls.
+ * Returns one reply for each command, or null if a watched key has changed. Calls for one slot or
+ * one key take effect in the order of the calls, and so do a connection's scripts in an unsharded
+ * bucket.
  */
 export async function runIsolated(
   session: IsolatingSession,
@@ -85,17 +83,19 @@ export async function runIsolated(
   const { protocol, grants, server } = session;
   const { keys, commands, sources = [], watched = [], stepsMax = 0 } = isolated;
   const { bucket = session.bucket } = isolated;
-  if (!shareSlot(keys)) throw new RedisError(CROSS_SLOT);
+  const database = session.databases.indexOf(bucket);
+  if (!areTogether(session, keys)) throw new RedisError(CROSS_SLOT);
   const batch: ProgramBatch = {
     key: keys[0] ?? (`${bucket}/` as Key),
-    programs: [{ bucket, protocol, grants, watched, stepsMax, commands }],
+    programs: [{ bucket, database, protocol, grants, watched, stepsMax, commands }],
     sources,
   };
   const request = requestOf(session, batch);
   const rejection = session.checkRequest(request);
   if (rejection !== undefined) throw toGrammeError(rejection, request);
-  const run = keys.length === 0 ? runWithoutKeys : runInSlot;
-  const { replies, messages } = await run(session, batch, request);
+  const { replies, messages } = await (keys.length === 0
+    ? runWithoutKeys(session, batch)
+    : runOnCoordinator(session, batch, request, keys));
   for (const item of messages) server.channels.publish(item);
   return replies;
 }
@@ -107,13 +107,27 @@ function requestOf(session: IsolatingSession, { key, programs }: ProgramBatch): 
   return options === DEFAULT_SESSION_OPTIONS ? request : { ...request, ...options, mode };
 }
 
-function runInSlot(
+/** A script may use keys that it has not declared, so its connection decides its order. */
+function tiesOf(
+  session: IsolatingSession,
+  batch: ProgramBatch,
+  keys: readonly Key[],
+): readonly Tie[] {
+  const { partitioner } = session.server.host.layout();
+  if (partitioner.unshardedPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
+  return batch.sources.length > 0 ? [session, ...keys] : keys;
+}
+
+function runOnCoordinator(
   session: IsolatingSession,
   batch: ProgramBatch,
   request: ClientRequest,
+  keys: readonly Key[],
 ): Promise<ProgramResult> {
   const { server, keyspace } = session;
-  if (request.mode !== "cas") return server.batches.submit(session, batch, request);
+  if (request.mode !== "cas") {
+    return server.batches.submit(session, batch, request, tiesOf(session, batch, keys));
+  }
   const send = (each: ClientRequest): Promise<SuccessOutcome> => sendRequest(server.scope, each);
   return keyspace.inOrder([batch.key], async () => {
     const [result] = await updateRegister(request, send, (step) => runHere(session, batch, step));
@@ -129,12 +143,12 @@ async function runWithoutKeys(
   try {
     return await runHere(session, batch, (request) => {
       key = request.key;
-      return failed("CONFLICT", "the script has a slot");
+      return failed("CONFLICT", "the script uses a key");
     });
   } catch (error) {
     if (key === undefined) throw error;
-    const inSlot = { ...batch, key };
-    return runInSlot(session, inSlot, requestOf(session, inSlot));
+    const keyed = { ...batch, key };
+    return runOnCoordinator(session, keyed, requestOf(session, keyed), [key]);
   }
 }
 

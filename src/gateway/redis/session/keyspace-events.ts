@@ -23,8 +23,8 @@ import {
   StoreCall,
   type RunnableCommand,
 } from "./command-spec.ts";
+import type { DataSession } from "./data-session.ts";
 import { KeySnapshot } from "./key-snapshot.ts";
-import { BUCKETS } from "./keyspace.ts";
 import { redisKey } from "./redis-key.ts";
 import { isTask, runTask, type Task } from "./task.ts";
 
@@ -230,7 +230,7 @@ export class KeyspaceEvents {
   }
 
   /** Starts a command with `run`, and publishes its events just before its reply. */
-  run<Session extends { readonly bucket: string }>(
+  run<Session extends Pick<DataSession, "bucket" | "bucketOf">>(
     session: Session,
     invocation: Invocation,
     run: RunnableCommand<Session>["run"],
@@ -240,7 +240,7 @@ export class KeyspaceEvents {
       this.#catalogue().keyspaceEvents === "" ? undefined : EVENT_RULES.get(command.name);
     if (rule === undefined) return started(run(session, args));
     const { bucket } = session;
-    const keys = keysOf(bucket, invocation);
+    const keys = keysOf(session, invocation);
     const finish = (reply: RespReply): RespReply => {
       if (reply instanceof ErrorReply || !keys.some(({ isWritten }) => isWritten)) return reply;
       const completed = { bucket, name: command.name, args, reply, keys, key: keys[0]! };
@@ -291,14 +291,21 @@ function started(result: CommandResult | Task<RespReply>): CommandResult {
 }
 
 /** A repeated key has one object. The destination of `MOVE` or `COPY` is the second key. */
-function keysOf(bucket: string, invocation: Invocation): readonly Written[] {
+function keysOf(
+  session: Pick<DataSession, "bucket" | "bucketOf">,
+  invocation: Invocation,
+): readonly Written[] {
+  const { bucket } = session;
   const { command, args } = invocation;
   const keys = commandKeys(invocation).map((arg) => redisKey(bucket, arg));
   const isDatabase = (arg: Uint8Array, at: number): boolean => at > 2 && parseOption(arg) === "DB";
   const option = command.name === "copy" ? args.findLastIndex(isDatabase) : -1;
   const at = command.name === "move" ? 2 : option + 1;
-  const into = at === 0 ? undefined : BUCKETS[Number(parseOption(args[at]))];
-  if (into !== undefined) keys[1] = redisKey(into, args[option < 0 ? 1 : 2]!);
+  const database = at === 0 ? "" : parseOption(args[at]);
+  // The command itself reports an invalid number.
+  if (/^(\d|1[0-5])$/.test(database)) {
+    keys[1] = redisKey(session.bucketOf(Number(database)), args[option < 0 ? 1 : 2]!);
+  }
   const unwritten = { isWritten: false, isRemoved: false, hasNewPart: false, isTrimmed: false };
   const distinct = new Map(keys.map((key) => [key, { key, ...unwritten, before: undefined }]));
   return keys.map((key) => distinct.get(key)!);

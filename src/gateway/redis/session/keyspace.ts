@@ -1,15 +1,11 @@
 /**
- * Connects Redis commands to the store. Each Redis database is a bucket:
- *
- *     database 0     the default bucket: `GET k` reads the value of `db.put("k", …)`
- *     database 7     the bucket `db7`
+ * Connects Redis commands to the store.
  *
  * Most commands are a single request and allocate no promise. A command that computes its write
  * runs in a transaction (`isolation.ts`). One that cannot, such as a `RENAME` across slots, locks
  * its keys within this server, and the plain writes of other connections wait for the lock.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
 import {
   Call,
   type ResultHandler,
@@ -23,8 +19,6 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
-import { parseBetween } from "../resp/arguments.ts";
-import { RedisError } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
 import { executeOnRegister } from "./cas-strings.ts";
@@ -33,27 +27,10 @@ import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 
-export const DATABASES = 16;
-
-export const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
-  database === 0 ? BUCKET_DEFAULT : `db${database}`,
-);
-/** The names of all `BUCKETS` start with this, so one scan can list every database. */
-export const BUCKETS_PREFIX = "d";
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
 /** The gateway retries failures without an effect, because Redis applications rarely do. */
 const RETRY_OPTIONS: AnyOptions = { retries: 4 };
-
-export function bucketOf(database: number): string {
-  return BUCKETS[database]!;
-}
-
-export function parseDatabase(arg: Uint8Array | undefined): number {
-  const database = parseBetween(arg, -(2n ** 31n), 2n ** 31n - 1n);
-  if (database < 0 || database >= DATABASES) throw new RedisError("ERR DB index is out of range");
-  return database;
-}
 
 export type GatewayHost = Pick<Host, "layout" | "subscribers" | "pipelineCapacity">;
 

@@ -3,13 +3,13 @@
  * command needs no promise, unless it is so long that it lets other work run.
  *
  * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
- * leaves its slot is aborted instead, and nothing is written.
+ * leaves its slot or bucket, and a block with a refused command, are aborted and write nothing.
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
@@ -34,7 +34,7 @@ import { redisKey } from "./redis-key.ts";
 import { watchVersions } from "./watch-version.ts";
 import { runTask, type Task } from "./task.ts";
 
-/** A program occupies its slot for at most this long. */
+/** A program occupies its keys for at most this long. */
 const PROGRAM_MS_MAX = 2_000;
 /** After this time, a batch commits, and leaves its remaining programs to the next one. */
 const BATCH_MS_MAX = 100;
@@ -46,8 +46,11 @@ const TOO_SLOW =
 const TOO_MANY_MESSAGES =
   "ERR the messages of the script exceed request.valueBytesMax; nothing was written or published";
 export const CROSS_SLOT: string =
-  "CROSSSLOT Keys in request don't hash to the same slot. A script runs in isolation, so its " +
-  "keys need a common hash tag, as in {user:7}:name; nothing was written";
+  "CROSSSLOT Keys in request don't hash to the same slot. This bucket is sharded, so give the " +
+  "keys of a script or block a common hash tag, as in {user:7}:name, or use an unsharded bucket; " +
+  "nothing was written";
+export const CROSS_DATABASE =
+  "CROSSSLOT A script or block can use the keys of only one database; nothing was written";
 const TOO_MANY_STEPS = "ERR the command takes too many steps for a transaction";
 
 export interface CommandFinder {
@@ -55,10 +58,19 @@ export interface CommandFinder {
   findInProgram(args: CommandArgs): CommandSpec | ErrorReply;
 }
 
-/** Whether a program wrote nothing because it is too large or too long for a transaction. */
+/** Whether a program wrote nothing because it does not fit in a transaction. */
 export function exceedsTransaction(error: unknown): boolean {
-  if (error instanceof RedisError) return [TOO_MANY_STEPS, TOO_SLOW].includes(error.message);
+  if (error instanceof RedisError) {
+    return [TOO_MANY_STEPS, TOO_SLOW, CROSS_DATABASE].includes(error.message);
+  }
   return GrammeError.is(error, "VALUE_TOO_LARGE");
+}
+
+export function noPermission(permission: Permission): string {
+  return (
+    `NOPERM the token does not have ${permission} permission for this key or channel; use a ` +
+    "token whose --allow grants cover it"
+  );
 }
 
 /** Ends a run. Its reason is a failure of the store, or the text of an error reply. */
@@ -76,7 +88,7 @@ export async function runPrograms(
   { key, programs, sources }: ProgramBatch,
   store: ProgramStore,
 ): Promise<ProgramBatchResult | Failed> {
-  const slot = slotOf(key);
+  const slot = store.catalogue.isSharded(bucketOf(key)) ? slotOf(key) : undefined;
   const calls = programs.map((program) => program.commands.map((args) => callOf(commands, args)));
   const hasScripts = calls.some((some) => some.some(({ sha }) => sha !== undefined));
   const lua = hasScripts ? await loadLuaEngine() : undefined;
@@ -126,7 +138,8 @@ class ProgramSession implements TransactionSession, Keyspace {
   isInScript = false;
   readonly #commands: CommandFinder;
   readonly #program: Program;
-  readonly #slot: number;
+  /** Undefined in an unsharded bucket. */
+  readonly #slot: number | undefined;
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
   readonly #messages: ChangeFeedItem[] = [];
@@ -145,7 +158,7 @@ class ProgramSession implements TransactionSession, Keyspace {
   constructor(
     commands: CommandFinder,
     program: Program,
-    slot: number,
+    slot: number | undefined,
     store: ProgramStore,
     lua: LuaEngine | undefined,
   ) {
@@ -184,6 +197,15 @@ class ProgramSession implements TransactionSession, Keyspace {
     return { replies, messages: this.#messages, writtenKeys: [...this.#writtenKeys] };
   }
 
+  bucketOf(database: number): string {
+    return database === this.#program.database ? this.bucket : this.#abort(CROSS_DATABASE);
+  }
+
+  /** A step outside of the transaction's slot aborts it. */
+  areTogether(): boolean {
+    return true;
+  }
+
   isolate(_args: CommandArgs, run: (transaction: TransactionSession) => RespReply): RespReply {
     return run(this);
   }
@@ -218,7 +240,7 @@ class ProgramSession implements TransactionSession, Keyspace {
     // A script that has not declared a key gets its slot from the first one that it uses.
     const outcome = this.#store.step(request);
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
-    if (slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
+    if (this.#slot !== undefined && slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
     this.#checkTime();
     if (outcome.kind === "failed") throw toGrammeError(outcome, request);
     if (!isReadOnly(operation)) this.#writtenKeys.add(key);
@@ -243,10 +265,11 @@ class ProgramSession implements TransactionSession, Keyspace {
 
   #assertAllowed(permission: Permission, key: string): void {
     if (this.#isAllowed(permission, key)) return;
-    throw new RedisError(
-      `NOPERM the token does not have ${permission} permission for this key or channel; use a ` +
-        "token whose --allow grants cover it",
-    );
+    // Only a script that runs on its own can go on after a refused command.
+    const isAlone = this.isInScript && this.#program.commands.length === 1;
+    throw isAlone
+      ? new RedisError(noPermission(permission))
+      : this.#abort(noPermission(permission));
   }
 
   #call(invocation: Invocation): RespReply | Promise<RespReply> {
@@ -319,7 +342,7 @@ class ProgramSession implements TransactionSession, Keyspace {
       channel = channelName(args[1]!);
       this.#assertAllowed("write", CHANNELS + channel);
     } catch (error) {
-      return toErrorReply(error);
+      return this.#unlessAborted(toErrorReply(error));
     }
     this.#publishedBytes += bytesOf(args[1]!) + args[2]!.length;
     if (this.#publishedBytes > this.valueBytesMax) this.#abort(TOO_MANY_MESSAGES);

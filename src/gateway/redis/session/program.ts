@@ -1,6 +1,6 @@
 /**
  * The programs that the Redis gateway sends in a transaction, and their results. A program is a
- * script, a `MULTI` block or one command. A batch has the programs that were waiting for one slot.
+ * script, a `MULTI` block or one command. A batch has the programs that were waiting in one lane.
  */
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
@@ -21,6 +21,8 @@ import type { RespVersion } from "../resp/reply-writer.ts";
 
 export interface Program {
   readonly bucket: string;
+  /** The number by which the caller knows the bucket, or -1. */
+  readonly database: number;
   readonly protocol: RespVersion;
   /** The grants of the caller's token, or undefined if the gateway has no tokens. */
   readonly grants: readonly Grant[] | undefined;
@@ -33,7 +35,7 @@ export interface Program {
 }
 
 export interface ProgramBatch {
-  /** A key of the slot. */
+  /** A key of the slot, or of the unsharded bucket. */
   readonly key: Key;
   readonly programs: readonly Program[];
   /** Scripts by their digest. They are sent only after the coordinator has reported one missing. */
@@ -57,8 +59,10 @@ export type ProgramBatchResult =
 export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.binary(key);
-  writeList(writer, programs, ({ bucket, protocol, grants, watched, stepsMax, commands }) => {
+  writeList(writer, programs, (program) => {
+    const { bucket, database, protocol, grants, watched, stepsMax, commands } = program;
     writer.binary(bucket);
+    writer.u8(database + 1);
     writer.u8(protocol);
     writer.u8(grants === undefined ? 0 : 1);
     writeList(writer, grants ?? [], ({ permission, prefix }) => {
@@ -78,6 +82,7 @@ export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
   const key = reader.binary() as Key;
   const programs = readList(reader, (): Program => {
     const bucket = reader.binary();
+    const database = reader.u8() - 1;
     const protocol = reader.u8() === 3 ? 3 : 2;
     const hasGrants = reader.u8() !== 0;
     const grants = readList(reader, () => {
@@ -88,6 +93,7 @@ export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
     const commands = readCommands(reader);
     return {
       bucket,
+      database,
       protocol,
       grants: hasGrants ? grants : undefined,
       watched,

@@ -16,7 +16,6 @@ import type { SubscriberCounts } from "../../../server/runtime/subscriber-counts
 import { Glob } from "./glob.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { PushReply } from "../resp/reply.ts";
-import { BUCKETS } from "./keyspace.ts";
 import { redisNameOf } from "./redis-key.ts";
 import type { SubscriberReports } from "./subscriber-reports.ts";
 
@@ -30,6 +29,7 @@ export type ChannelKind = "" | "p" | "s";
 export interface Subscriber {
   readonly subscriptions: Readonly<Record<ChannelKind, Set<string>>>;
   readonly isSubscriber: boolean;
+  readonly databases: readonly string[];
   isAllowed(permission: "read", prefix: string): boolean;
 }
 
@@ -85,6 +85,7 @@ export class PubSub {
   readonly #feed: ChangeFeed;
   readonly #feedSource: ChangeFeedSource;
   readonly #push: Push;
+  readonly #databases: readonly string[];
   readonly #byKind: Record<ChannelKind, Map<string, Subscription>> = {
     "": new Map(),
     p: new Map(),
@@ -96,8 +97,10 @@ export class PubSub {
     node: { readonly host: Pick<Host, "layout">; readonly changeFeed: ChangeFeed },
     feedSource: ChangeFeedSource,
     reports: SubscriberReports,
+    databases: readonly string[],
     push: Push,
   ) {
+    this.#databases = databases;
     this.reports = reports;
     this.#host = node.host;
     this.#feed = node.changeFeed;
@@ -155,24 +158,38 @@ export class PubSub {
     else this.#deliver(topic.startsWith(SHARD_TOPICS) ? "s" : "", name, body);
   }
 
-  /** A bucket that is not a numbered database appears under its name. */
+  /** A subscriber must be allowed to read the key. A bucket without a number has its name. */
   #deliverEvent(key: Key, event: Uint8Array): void {
     if (kindOf(key) !== "plain") return;
     const flags = this.#host.layout().catalogue.keyspaceEvents;
     const [bucket, name] = [bucketOf(key), redisNameOf(key)];
-    const database = BUCKETS.includes(bucket) ? BUCKETS.indexOf(bucket) : bucket;
-    if (flags.includes("K")) this.#deliver("", `__keyspace@${database}__:${name}`, event, key);
-    if (!flags.includes("E")) return;
-    this.#deliver("", `__keyevent@${database}__:${bytesToBinary(event)}`, binaryToBytes(name), key);
+    // Connections may know a bucket by different numbers.
+    for (const database of new Set([this.#databases.indexOf(bucket), 0, -1])) {
+      const label = database < 0 ? bucket : database;
+      const isFor = (session: Subscriber): boolean =>
+        session.databases.indexOf(bucket) === database && session.isAllowed("read", key);
+      if (flags.includes("K")) this.#deliver("", `__keyspace@${label}__:${name}`, event, isFor);
+      if (!flags.includes("E")) continue;
+      this.#deliver(
+        "",
+        `__keyevent@${label}__:${bytesToBinary(event)}`,
+        binaryToBytes(name),
+        isFor,
+      );
+    }
   }
 
-  /** A message about a key reaches only the sessions that may read that key. */
-  #deliver(kind: "" | "s", channel: string, body: Uint8Array, key?: Key): void {
+  #deliver(
+    kind: "" | "s",
+    channel: string,
+    body: Uint8Array,
+    isFor?: (session: Subscriber) => boolean,
+  ): void {
     for (const [name, { glob, sessions }] of this.#matchingSubscriptions(kind, channel)) {
       const head = glob === undefined ? [`${kind}message`] : ["pmessage", binaryToBytes(name)];
       const pushes = new PushReply([[...head, binaryToBytes(channel), body]]);
       for (const session of sessions) {
-        if (key !== undefined && !session.isAllowed("read", key)) continue;
+        if (isFor?.(session) === false) continue;
         if (session.isAllowed("read", CHANNELS + channel)) this.#push(session, pushes);
       }
     }

@@ -10,15 +10,21 @@ import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
-import type { CommandResult, Invocation, RunnableCommand } from "./command-spec.ts";
+import {
+  type CommandResult,
+  type Invocation,
+  type RunnableCommand,
+  ONE_KEY,
+} from "./command-spec.ts";
+import { NO_SUCH_DATABASE } from "./databases.ts";
 import { type IsolatingSession, runIsolated, canIsolate, keysOf } from "./isolation.ts";
 import { KeyspaceEvents, EVENT_RULES } from "./keyspace-events.ts";
 import type { ScriptCache } from "./script-cache.ts";
-import type { SlotBatches } from "./slot-batches.ts";
+import type { ProgramBatches } from "./program-batches.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
-import { bucketOf, type GatewayHost, SessionKeyspace } from "./keyspace.ts";
+import { type GatewayHost, SessionKeyspace } from "./keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
@@ -29,7 +35,7 @@ import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import { TokenAccess } from "../../../net/auth/token-access.ts";
-import type { CatalogueClient } from "../../../client/api/catalogue-client.ts";
+import { type CatalogueClient, type AdminBackend } from "../../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
@@ -39,8 +45,12 @@ import { type CommandFinder, exceedsTransaction } from "./program-session.ts";
 import { runTask, type Task, waitFor } from "./task.ts";
 
 export const DEFAULT_USER = "default";
-/** A step reads or writes up to one page. A command with more steps would occupy its slot. */
+/** A step reads or writes up to one page. A command with more steps would occupy its keys. */
 const ISOLATED_STEPS_MAX = 64;
+/** The limit for a command with several keys in an unsharded bucket, beyond two steps per key. */
+const MULTI_KEY_STEPS_MAX = 1_024;
+
+const NO_KEYS: readonly Key[] = [];
 
 type SessionCommand = RunnableCommand<RedisSession>;
 
@@ -61,9 +71,14 @@ export interface RespServerState {
   readonly keyLocks: KeyQueue;
   readonly channels: PubSub;
   readonly scripts: ScriptCache;
-  readonly batches: SlotBatches;
+  readonly batches: ProgramBatches;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
+  readonly members: AdminBackend;
+  /** The bucket of each database. */
+  readonly databases: readonly string[];
+  /** The encoding thresholds that `CONFIG SET` has changed. They have no effect. */
+  readonly thresholds: Map<string, string>;
   readonly catalogue: CatalogueClient;
   readonly commands: CommandLookup;
   /** The token file. Without one, every client that can connect has full access. */
@@ -100,7 +115,9 @@ export class RedisSession implements IsolatingSession {
   libraryVersion = "";
   protocol: RespVersion = 2;
   database = 0;
-  bucket: string = bucketOf(0);
+  bucket: string;
+  /** The only bucket that the connection can select, if its token is bound to one. */
+  boundBucket: string | undefined = undefined;
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
   readonly keyspace: SessionKeyspace = new SessionKeyspace(this);
   transaction: Transaction<RedisSession> | undefined = undefined;
@@ -136,6 +153,7 @@ export class RedisSession implements IsolatingSession {
     this.id = id;
     this.remote = remote;
     this.server = server;
+    this.bucket = this.bucketOf(0);
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
   }
 
@@ -147,9 +165,51 @@ export class RedisSession implements IsolatingSession {
     return this.#access?.grants;
   }
 
-  /** Starts a command, outside of any transaction of `MULTI` or a script. */
-  run(invocation: Invocation<SessionCommand>): CommandResult {
-    return this.events.run(this, invocation, invocation.command.run);
+  /** The bucket of each database. */
+  get databases(): readonly string[] {
+    return this.boundBucket === undefined ? this.server.databases : [this.boundBucket];
+  }
+
+  get isSharded(): boolean {
+    return this.server.host.layout().catalogue.isSharded(this.bucket);
+  }
+
+  bucketOf(database: number): string {
+    const bucket = this.databases[database];
+    if (bucket === undefined) throw new RedisError(NO_SUCH_DATABASE);
+    return bucket;
+  }
+
+  select(database: number): void {
+    this.bucket = this.bucketOf(database);
+    this.database = database;
+  }
+
+  areTogether(one: Key, other: Key): boolean {
+    return this.server.host.layout().partitioner.areTogether(one, other);
+  }
+
+  /**
+   * Starts a command, outside of any transaction of `MULTI` or a script. In an unsharded bucket, a
+   * command with several keys is a transaction, unless it waits for data or does not fit in one.
+   */
+  run(
+    invocation: Invocation<SessionCommand>,
+    run: SessionCommand["run"] = invocation.command.run,
+  ): CommandResult {
+    const { command, args } = invocation;
+    const mayIsolate =
+      command.keys !== ONE_KEY && command.isData && !command.flags.includes("blocking");
+    const keys = mayIsolate && !this.isSharded ? keysOf(this.bucket, invocation) : NO_KEYS;
+    if (keys.length < 2 || !canIsolate(this, keys)) return this.events.run(this, invocation, run);
+    const stepsMax = MULTI_KEY_STEPS_MAX + 2 * keys.length;
+    return runIsolated(this, { keys, commands: [args], stepsMax }).then(
+      (replies) => replies![0]!,
+      (error: unknown) => {
+        if (!exceedsTransaction(error)) throw error;
+        return this.keyspace.resolve(this.events.run(this, invocation, run));
+      },
+    );
   }
 
   async isolate(
@@ -186,6 +246,9 @@ export class RedisSession implements IsolatingSession {
   logIn(token: Token): void {
     this.user = token.name;
     this.#access = new TokenAccess(this.server.tokens!, token);
+    if (token.bucket === this.boundBucket) return;
+    this.boundBucket = token.bucket;
+    this.select(0);
   }
 
   /**
@@ -256,8 +319,8 @@ export class RedisSession implements IsolatingSession {
     this.server.channels.unsubscribeAll(this);
     this.name = "";
     this.protocol = 2;
-    this.database = 0;
-    this.bucket = bucketOf(0);
+    this.boundBucket = undefined;
+    this.select(0);
     this.options = DEFAULT_SESSION_OPTIONS;
     this.transaction = undefined;
     this.watched.clear();

@@ -10,6 +10,8 @@ export class Transaction<S> {
   #bytes = 0;
   /** Set if a command was rejected while queuing. `EXEC` then runs none of the commands. */
   isAborted = false;
+  /** Whether a queued `SELECT` changes the bucket of the later commands. */
+  hasSelect = false;
 
   get length(): number {
     return this.queued.length;
@@ -23,7 +25,6 @@ export class Transaction<S> {
     let bytes = this.#bytes;
     for (const arg of invocation.args) bytes += arg.length + ARG_OVERHEAD_BYTES;
     if (bytes > QUEUED_BYTES_MAX) {
-      this.isAborted = true;
       throw new RedisError(
         `ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX / 2 ** 20} MiB of ` +
           "queued commands; run DISCARD and split it into smaller transactions",

@@ -22,5 +22,6 @@ export const MOVE_OVERRIDES: CommandOverrides = {
 };
 export const STORE_OVERRIDES: CommandOverrides = {
   keys: ALL_KEYS,
-  concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
+  concurrencyNote:
+    "In a sharded bucket, keys are read separately, so the result is not a snapshot.",
 };

@@ -1,15 +1,18 @@
 /**
- * Sends programs to the coordinators of their slots, in order for each slot.
+ * Sends programs to their coordinators, in batches.
  *
- * A slot runs one transaction at a time, and each costs a read and a write of a quorum. The
- * programs that arrive while a transaction is in flight therefore share the next one. If such a
- * batch is aborted, its programs are sent again one by one, so that only the one at fault fails.
+ * Programs that share a key run one after the other, and each transaction costs a read and a write
+ * of a quorum. Such programs therefore wait in one lane, which has one transaction in flight, and
+ * those that arrive meanwhile share the next one. If such a batch is aborted, its programs are sent
+ * again one by one, so that only the one at fault fails.
+ *
+ * A program has ties, and joins the lane of the first one that has a lane. The programs with the
+ * same first tie take effect in the order of their arrival.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { sendRequest } from "./keyspace.ts";
@@ -39,7 +42,15 @@ interface Submitter {
   readonly receipts: Receipts;
 }
 
+/** A slot, a key or a connection. */
+export type Tie = number | Key | object;
+
+/** The programs that wait for the transaction in flight. */
+type Lane = Waiter[];
+
 interface Waiter {
+  /** The ties that lead to this program's lane until it has ended. */
+  readonly ties: readonly Tie[];
   readonly session: Submitter;
   readonly options: object;
   /** The transaction, without its value. */
@@ -50,10 +61,10 @@ interface Waiter {
   readonly reject: (error: unknown) => void;
 }
 
-export class SlotBatches {
+export class ProgramBatches {
   readonly #scope: CallScope;
-  /** The waiting programs of each slot that has a transaction in flight. */
-  readonly #queues: Map<number, Waiter[]> = new Map();
+  readonly #lanes: Set<Lane> = new Set();
+  readonly #ties: Map<Tie, { readonly lane: Lane; programs: number }> = new Map();
 
   constructor(scope: CallScope) {
     this.#scope = scope;
@@ -64,43 +75,66 @@ export class SlotBatches {
     session: Submitter,
     { programs, sources }: ProgramBatch,
     request: ClientRequest,
+    ties: readonly Tie[],
   ): Promise<ProgramResult> {
-    const slot = slotOf(request.key);
-    const { options } = session;
-    return new Promise((resolve, reject) => {
-      const waiter = { session, options, request, program: programs[0]!, sources, resolve, reject };
-      const queue = this.#queues.get(slot);
-      if (queue !== undefined) return void queue.push(waiter);
-      this.#queues.set(slot, [waiter]);
+    let known: Lane | undefined;
+    for (const tie of ties) known ??= this.#ties.get(tie)?.lane;
+    const lane = known ?? [];
+    const held = ties.filter((tie) => this.#hold(tie, lane));
+    if (known === undefined) {
+      this.#lanes.add(lane);
       // The other commands of a pipeline join the first batch.
-      queueMicrotask(() => void this.#drain(slot));
+      queueMicrotask(() => void this.#drain(lane));
+    }
+    const [{ options }, program] = [session, programs[0]!];
+    return new Promise((resolve, reject) => {
+      lane.push({ ties: held, session, options, request, program, sources, resolve, reject });
     });
   }
 
-  /** The number of slots whose transaction is in flight or about to be sent. */
-  get activeSlots(): number {
-    return this.#queues.size;
+  /** The number of lanes whose transaction is in flight or about to be sent. */
+  get activeLanes(): number {
+    return this.#lanes.size;
   }
 
   /** Returns the number of a connection's programs that have not been sent. */
   countWaiting(session: object): number {
-    return [...this.#queues.values()].flat().filter((each) => each.session === session).length;
+    return [...this.#lanes].flat().filter((each) => each.session === session).length;
   }
 
   /** Drops the waiting programs of a closed connection, whose memory no longer has a budget. */
   cancel(session: object): void {
-    for (const queue of this.#queues.values()) {
-      for (const waiter of queue.splice(0)) {
-        if (waiter.session !== session) queue.push(waiter);
-        else waiter.reject(new RedisError("ERR the connection is closed"));
+    for (const lane of this.#lanes) {
+      for (const waiter of lane.splice(0)) {
+        if (waiter.session !== session) {
+          lane.push(waiter);
+          continue;
+        }
+        this.#release(waiter);
+        waiter.reject(new RedisError("ERR the connection is closed"));
       }
     }
   }
 
-  async #drain(slot: number): Promise<void> {
-    const queue = this.#queues.get(slot)!;
-    while (queue.length > 0) await this.#settle(queue.splice(0, batchLength(queue)));
-    this.#queues.delete(slot);
+  /** Returns false if the tie leads to another lane. */
+  #hold(tie: Tie, lane: Lane): boolean {
+    const held = this.#ties.get(tie);
+    if (held === undefined) this.#ties.set(tie, { lane, programs: 1 });
+    else if (held.lane === lane) held.programs++;
+    return held === undefined || held.lane === lane;
+  }
+
+  #release({ ties }: Waiter): void {
+    for (const tie of ties) if (--this.#ties.get(tie)!.programs === 0) this.#ties.delete(tie);
+  }
+
+  async #drain(lane: Lane): Promise<void> {
+    while (lane.length > 0) {
+      const batch = lane.splice(0, batchLength(lane));
+      await this.#settle(batch);
+      for (const waiter of batch) this.#release(waiter);
+    }
+    this.#lanes.delete(lane);
   }
 
   async #settle(batch: readonly Waiter[]): Promise<void> {
