@@ -164,6 +164,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.hasResponded) return;
     if (this.#readable === all || now >= this.keys.deadlineAt) return this.#finish(now, failure);
     this.#phase = "waiting";
+    this.keys.close(now);
     term.confirm((at) => {
       if (this.hasResponded) return;
       if (term.isOver || (term.responders & all & ~this.#readable) !== 0) this.#startOver(at);

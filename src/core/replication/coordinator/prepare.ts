@@ -254,6 +254,7 @@ export class PreparedKeys {
   }
 
   close(now: Instant): void {
+    if (this.#isClosed) return;
     this.#isClosed = true;
     for (const read of this.#reads) read.retire(now);
     this.#reads.clear();

@@ -1,0 +1,171 @@
+/** Scripted situations of the commit log. Checker S59 verifies the history of each. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { serializability } from "#src/sim/checks/serializability.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+
+const KEY = "{0}a";
+
+/** Three nodes, named in the order in which they coordinate `KEY`. */
+function started(options: Partial<SimulationOptions> = {}) {
+  const sim = new Simulation({ seed: 7, nodes: 3, replicas: 3, ...options });
+  const checker = serializability(sim);
+  sim.observe(checker.observer!);
+  sim.runFor(1_000);
+  const client = new CommandClient(sim, "linearizable");
+  const [first, second, third] = sim.replicas(client.keyOf(KEY)) as readonly [
+    NodeId,
+    NodeId,
+    NodeId,
+  ];
+  const run = (node: string, command: Command): CommandEntry => client.run(command, node)!;
+  return {
+    sim,
+    client,
+    first,
+    second,
+    third,
+    run,
+    put: (node: string, value: string) => run(node, { kind: "put", key: KEY, value }).status,
+    get: (node: string) => run(node, { kind: "get", key: KEY }).reply?.values,
+    check: () => assert.deepEqual(checker.finish(sim), []),
+  };
+}
+
+test("commit log: a write survives its leader, although no other node has it in its rows", () => {
+  const { sim, client, first, second, third, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).crash();
+  for (const node of [second, third]) assert.equal(sim.row(node, client.keyOf(KEY)), undefined);
+  const crashedAt = sim.now;
+  assert.deepEqual(get(third), ["1"]);
+  assert.ok(sim.now - crashedAt < 150, `the next leader took ${sim.now - crashedAt} ms`);
+  check();
+});
+
+test("commit log: an abandoned entry reaches the rows without a request", () => {
+  const { sim, client, first, second, third, put } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).crash();
+  sim.runFor(2_500);
+  for (const node of [second, third]) assert.ok(sim.row(node, client.keyOf(KEY)));
+});
+
+test("commit log: a leader that was paused does not answer from its old rows", () => {
+  const { sim, first, second, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).pause();
+  sim.runFor(10_000);
+  assert.equal(put(second, "2"), "ok");
+  sim.network.partition([first]);
+  sim.node(first).resume();
+  assert.equal(get(first), undefined);
+  sim.network.heal();
+  sim.runFor(5_000);
+  assert.deepEqual(get(first), ["2"]);
+  check();
+});
+
+test("commit log: writes to different keys share entries, and those to one key do not", () => {
+  const { sim, client, first, put, check } = started();
+  assert.equal(put(first, "0"), "ok");
+  const tokensOf = (keyOf: (at: number) => string): number => {
+    const tokens: (number | undefined)[] = [];
+    for (let at = 0; at < 20; at++) {
+      const command = { kind: "put", key: keyOf(at), value: `${sim.now} ${at}` } as const;
+      client.send(command, first, {}, ({ token }) => tokens.push(token));
+    }
+    assert.ok(sim.runUntil(() => tokens.length === 20, { within: 1_000 }));
+    assert.ok(!tokens.includes(undefined));
+    return new Set(tokens).size;
+  };
+  assert.ok(tokensOf((at) => `{0}k${at}`) <= 5);
+  assert.equal(
+    tokensOf(() => KEY),
+    20,
+  );
+  check();
+});
+
+test("commit log: a new disk does not vote until the only other copy of a write is back", () => {
+  const { sim, first, second, third, put, get, check } = started({
+    rebalance: { downTimeoutMs: 2_000 },
+    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
+  });
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).crash();
+  assert.equal(put(second, "2"), "ok");
+  sim.runFor(1_000);
+  for (const node of [second, third]) sim.node(node).crash();
+  sim.node(first).restart();
+  sim.node(second).restart("lost");
+  sim.runFor(10_000);
+  assert.equal(sim.node(second).refillReport?.remaining, 0, "the refill has skipped a replica");
+  assert.equal(get(first), undefined);
+
+  sim.node(third).restart();
+  assert.ok(sim.runUntil(() => sim.node(second).hasAcceptorState, { within: 10_000 }));
+  sim.node(third).crash();
+  assert.deepEqual(get(first), ["2"]);
+  check();
+});
+
+test("commit log: a replica takes over from a leader whose disk is full", () => {
+  const { sim, first, second, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).fillDisk();
+  for (const [at, node] of [first, second, first].entries())
+    assert.equal(put(node, `v${at}`), "ok");
+  assert.deepEqual(get(first), ["v2"]);
+  check();
+});
+
+test("commit log: reads and deletes work while every disk is full", () => {
+  const { sim, first, second, run, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  for (const node of sim.nodes) sim.node(node).fillDisk();
+  assert.equal(put(first, "2"), "fail");
+  assert.deepEqual(get(second), ["1"]);
+  assert.equal(run(first, { kind: "delete", key: KEY }).status, "ok");
+  assert.deepEqual(get(first), []);
+  check();
+});
+
+test("commit log: the tombstone of a key is collected, and the key stays deleted", () => {
+  const { sim, client, first, second, third, run, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  // The third node keeps the put in its log, and misses the delete.
+  sim.node(third).crash();
+  assert.equal(run(first, { kind: "delete", key: KEY }).status, "ok");
+  sim.runFor(5_000);
+  sim.node(third).restart();
+  const isGone = (node: NodeId): boolean => sim.row(node, client.keyOf(KEY)) === undefined;
+  assert.ok(sim.runUntil(() => sim.nodes.every(isGone), { within: 600_000 }));
+  sim.node(first).crash();
+  sim.runFor(5_000);
+  assert.deepEqual(get(second), []);
+  check();
+});
+
+test("commit log: an expired large collection does not return under a slower clock", () => {
+  const { sim, first, second, run } = started({
+    collections: { rowLimits: { parts: 1, bytes: 1_024, removalRows: 2 } },
+  });
+  const key = "{0}hash";
+  const puts = ["p", "q", "r", "s", "t", "u"].map((name) => {
+    return { kind: "put", name, value: name, when: "always" } as const;
+  });
+  const steps = [...puts, { kind: "expire-after", ms: 60_000 } as const];
+  assert.equal(run(first, { kind: "mutate", key, type: "hash", steps }).status, "ok");
+  const size = (node: string) => run(node, { kind: "query", key, type: "hash" }).reply?.size;
+  assert.equal(size(first), 6);
+  sim.node(first).jumpClock(120_000);
+  assert.equal(size(first), 0);
+  sim.node(first).crash();
+  assert.equal(size(second), 0);
+});
