@@ -4,7 +4,7 @@
  *     ["ada", "order", 17]             the order
  *     ["ada", "status", "open", 17]    its index entry, which holds a copy
  *
- * Both keys start with the customer, so one atomic batch can write them together.
+ * Both keys start with the customer, so one transaction can write them together.
  */
 import { json, open } from "gramme";
 
@@ -19,21 +19,21 @@ const orders = db.bucket("orders", json<Order>());
 
 async function place(customer: string, id: number, item: string): Promise<void> {
   const order: Order = { id, item, status: "open" };
-  await orders.atomicBatch([
-    { type: "put", key: [customer, "order", id], value: order },
-    { type: "put", key: [customer, "status", "open", id], value: order },
-  ]);
+  await orders.transaction((tx) => {
+    tx.put([customer, "order", id], order);
+    tx.put([customer, "status", "open", id], order);
+  });
 }
 
 async function ship(customer: string, id: number): Promise<void> {
-  const before = await orders.get([customer, "order", id]);
-  if (before === undefined) throw new Error(`${customer} has no order ${id}`);
-  const order: Order = { ...before, status: "shipped" };
-  await orders.atomicBatch([
-    { type: "put", key: [customer, "order", id], value: order },
-    { type: "delete", key: [customer, "status", "open", id] },
-    { type: "put", key: [customer, "status", "shipped", id], value: order },
-  ]);
+  await orders.transaction(async (tx) => {
+    const before = await tx.get([customer, "order", id]);
+    if (before?.status !== "open") throw new Error(`${customer} has no open order ${id}`);
+    const order: Order = { ...before, status: "shipped" };
+    tx.put([customer, "order", id], order);
+    tx.delete([customer, "status", "open", id]);
+    tx.put([customer, "status", "shipped", id], order);
+  });
 }
 
 for (let id = 1; id <= 45; id++) await place("ada", id, `item ${id}`);

@@ -1,14 +1,18 @@
 /** Describes the steps of a run and their requests in plain words. */
-import { hasSameDots } from "../core/model/crdt/key-version.ts";
-import { decodeBatch } from "../core/protocol/atomic-batch.ts";
+import {
+  type AtomicBatch,
+  decodeBatch,
+  decodeConflict,
+  decodePreviewResult,
+} from "../core/protocol/atomic-batch.ts";
 import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
 import { type DataType, partName } from "../core/model/crdt/data-type.ts";
 import { decodeMutation, type MutationStep } from "../core/model/crdt/mutation.ts";
 import { decodeQuery } from "../core/model/crdt/query.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
-import { valuesToUpdate } from "../core/retry/update-retries.ts";
 import type { Exchange } from "./simulated-backend.ts";
+import { type Answer, valuesOf } from "../core/model/crdt/answer.ts";
 
 /** One numbered entry of a history. The entry of an operation is completed when it ends. */
 export interface HistoryItem {
@@ -67,12 +71,17 @@ function describeAction(request: Pick<ClientRequest, "operation" | "key" | "valu
   const { operation, value } = request;
   if (operation === "put") return `writes ${key}: ${formatValue(value)}`;
   if (operation === "delete") return `deletes ${key}`;
-  if (operation === "batch") {
-    return `atomically ${decodeBatch(value)!.items.map(describeAction).join(" and ")}`;
-  }
+  if (operation === "batch") return describeBatch(decodeBatch(value)!);
   if (operation !== "mutate") return `reads ${key}`;
   const { dataType, steps } = decodeMutation(value)!;
   return steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
+}
+
+function describeBatch({ checks, items, preview }: AtomicBatch): string {
+  if (preview !== undefined) return `reads ${nameOf(preview.key)}`;
+  const writes = items.map(describeAction).join(" and ");
+  if (items.length > 0) return items.length === 1 ? writes : `atomically ${writes}`;
+  return `checks ${checks.map(({ key }) => nameOf(key)).join(" and ")}`;
 }
 
 function describeStep(step: MutationStep, type: DataType | undefined, key: string): string[] {
@@ -102,33 +111,40 @@ function describeStep(step: MutationStep, type: DataType | undefined, key: strin
     case "expire-after":
       return [`sets the expiry of ${key}`];
     case "require":
-    case "require-unchanged":
       return [];
   }
 }
 
 function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefined): string {
   if (outcome === undefined) return ", but has no response yet";
-  if (outcome.kind === "failed") return `, but fails with ${outcome.code}`;
+  const batch = request.operation === "batch" ? decodeBatch(request.value) : undefined;
+  if (outcome.kind === "failed") {
+    const [first] = (batch && outcome.code === "CONFLICT" && decodeConflict(outcome.context)) || [];
+    if (first === undefined) return `, but fails with ${outcome.code}`;
+    const key = nameOf(batch!.checks[first.index]!.key);
+    if (first.values === undefined) return `, but is rejected, because ${key} has changed`;
+    const current =
+      formatSiblings(first.values).slice(1) + (batch!.checks.length > 1 ? ` in ${key}` : "");
+    return `, but is rejected, because the coordinator has${current}`;
+  }
   if (outcome.kind === "not-found") return formatSiblings([]);
   if (outcome.kind === "found") return formatSiblings(outcome.siblings.map(({ value }) => value));
-  if (outcome.kind !== "parts") return "";
-  if (request.operation === "mutate") {
-    const isRejected = decodeMutation(request.value)!.steps.some(
-      (step) => step.kind === "require-unchanged" && !hasSameDots(step.version, outcome.version),
-    );
-    if (!isRejected) return "";
-    const current = formatSiblings(valuesToUpdate(outcome, request.mode));
-    return `, but is rejected, because the coordinator has${current.slice(1)}`;
+  if (outcome.kind === "result" && batch?.preview !== undefined) {
+    return describeAnswer(batch.preview.query, decodePreviewResult(outcome.result)!.answer);
   }
-  const { dataType = "text", select } = decodeQuery(request.value)!;
+  const isQuery = outcome.kind === "parts" && request.operation === "query";
+  return isQuery ? describeAnswer(request.value, outcome) : "";
+}
+
+function describeAnswer(query: Uint8Array, answer: Answer): string {
+  const { dataType = "text", select } = decodeQuery(query)!;
   if (select?.kind === "summary") {
-    const { dataType: found, size } = outcome.summary;
+    const { dataType: found, size } = answer.summary;
     if (found === undefined) return formatSiblings([]);
     return found === "text" ? ": it exists" : `: size ${size}`;
   }
-  if (dataType === "text") return formatSiblings(valuesToUpdate(outcome, request.mode));
-  const parts = outcome.parts.map(([name, value]) =>
+  if (dataType === "text") return formatSiblings(valuesOf(answer.parts[0]));
+  const parts = answer.parts.map(([name, value]) =>
     dataType === "list"
       ? formatValue(value)
       : dataType === "hash"

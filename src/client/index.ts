@@ -44,7 +44,20 @@ export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
-export type { AtomicBatchItem, AtomicBatchResult } from "./api/atomic-batch.ts";
+export type {
+  AtomicBatchCheck,
+  AtomicBatchItem,
+  AtomicBatchOptions,
+  AtomicBatchResult,
+} from "./api/atomic-batch.ts";
+export type { Transaction, TransactionPutOptions } from "./api/transaction.ts";
+export type {
+  TransactionCounter,
+  TransactionList,
+  TransactionMap,
+  TransactionSet,
+  TransactionSortedSet,
+} from "./api/collections/transaction-collections.ts";
 export type { BatchItem, BatchResult } from "./api/batch.ts";
 export { DELETE } from "./api/update.ts";
 export type { Updater } from "./api/update.ts";
@@ -57,6 +70,7 @@ export type {
   PutOptions,
   BatchOptions,
   ReadWriteOptions,
+  TransactionOptions,
   UpdateOptions,
 } from "./request/call-options.ts";
 export { bytes, text } from "./request/codec.ts";

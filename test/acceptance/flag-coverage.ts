@@ -282,6 +282,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["atomic-batch --bucket --mode --ttl --json"],
   ],
   [
+    "test/end-to-end/atomic-batch",
+    "atomic batch: the command checks the versions that get, put and range print",
+    ["range --versions"],
+  ],
+  [
     "test/end-to-end/cli",
     "cli: get --json prints the same fields for present and missing keys",
     ["get --json"],

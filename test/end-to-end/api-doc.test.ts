@@ -14,8 +14,9 @@ import { connect } from "gramme/client";
 import { startCluster } from "./api-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
-test("every snippet of docs/reference/api.md appears in this file", () => {
-  const doc = readFileSync("docs/reference/api.md", "utf8");
+test("every snippet of the API reference and the guide to transactions appears in this file", () => {
+  const pages = ["docs/reference/api.md", "docs/how-to/use-transactions.md"];
+  const doc = pages.map((page) => readFileSync(page, "utf8")).join("");
   const here = normal(readFileSync("test/end-to-end/api-doc.test.ts", "utf8"));
   const snippets = [...doc.matchAll(/```ts\n(.*?)```/gs)].map(([, snippet]) => snippet!);
   assert.ok(snippets.length > 8);
@@ -51,6 +52,51 @@ test("atomic batches", () =>
       { type: "delete", key: ["ada", "open", 17] },
     ]);
     assert.deepEqual(await orders.get(["ada", "shipped", 17]), { item: "tea" });
+    const { version } = await orders.getVersioned(["ada", "shipped", 17]);
+    await orders.atomicBatch([{ type: "add", key: ["ada", "shipments"], amount: 1 }], {
+      checks: [{ key: ["ada", "shipped", 17], ifVersion: version }],
+    });
+    assert.equal(await orders.counter(["ada", "shipments"]).value(), 1);
+  }));
+
+test("transactions", () =>
+  withStore(async (db) => {
+    const orders = db.bucket("orders", json<{ status: string }>());
+    const [seats, shop, accounts] = [db.bucket("seats"), db.bucket("shop"), db.bucket("accounts")];
+    await orders.put(["ada", 17], { status: "open" });
+    await orders.transaction(async (tx) => {
+      const order = await tx.get(["ada", 17]);
+      if (order?.status !== "open") throw new Error("not open");
+      tx.put(["ada", 17], { ...order, status: "shipped" });
+      tx.delete(["ada", "open", 17]);
+    });
+    assert.deepEqual(await orders.get(["ada", 17]), { status: "shipped" });
+
+    const isBooked = await seats.transaction(async (tx) => {
+      const taken = await tx.range({ prefix: ["table 7"] }).toArray();
+      if (taken.length >= 4) return false;
+      tx.put(["table 7", "ada"], { since: 2026 });
+      return true;
+    });
+    assert.equal(isBooked, true);
+
+    await shop.list("{shop}:waiting").push("resize");
+    await shop.transaction(async (tx) => {
+      const job = await tx.list("{shop}:waiting").shift();
+      if (job === undefined) return;
+      tx.list("{shop}:active").push(job);
+      tx.counter("{shop}:started").add();
+    });
+    assert.deepEqual(await shop.list("{shop}:active").values(), ["resize"]);
+
+    for (const paymentId of ["p1", "p1"]) {
+      await accounts.transaction(async (tx) => {
+        if (await tx.has(["ada", "payment", paymentId])) return;
+        tx.put(["ada", "payment", paymentId], 25, { ttlMs: 86_400_000 });
+        tx.counter(["ada", "balance"]).add(-25);
+      });
+    }
+    assert.equal(await accounts.counter(["ada", "balance"]).value(), -25);
   }));
 
 test("open a directory", async (t) => {

@@ -25,6 +25,47 @@ test("atomic batch: the command applies its bucket, mode and TTL", async () => {
   assert.ok((await bucket.ttl(["a", 1]))! <= 3_600_000);
 });
 
+test("atomic batch: the command checks the versions that get, put and range print", async () => {
+  const common = [...node, "--bucket", "checked"];
+  const { version } = await grammeJson([
+    "put",
+    ...common,
+    "--tuple",
+    '["a",1]',
+    "open",
+    "--if-absent",
+  ]);
+  assert.equal((await grammeJson(["get", ...common, "--tuple", '["a",1]']))["version"], version);
+  const listed = await gramme(["range", ...common, '["a"]', "--versions"]);
+  assert.equal((JSON.parse(listed.stdout) as { version: string }).version, version);
+  const run = async (...checks: string[]): Promise<unknown> => {
+    return (
+      await gramme([
+        "atomic-batch",
+        ...common,
+        ...checks,
+        "put",
+        '["a",2]',
+        "x",
+        "add",
+        "{a}n",
+        "2",
+      ])
+    ).code;
+  };
+  const [range, absent] = [
+    ["if-range", '["a"]', String(version)],
+    ["if-absent", "{a}n"],
+  ];
+  assert.equal(await run(...range, ...absent, "if-version", '["a",1]', String(version)), 0);
+  assert.deepEqual(
+    [await run(...range), await run(...absent), await run("if-absent", "b")],
+    [7, 7, 2],
+  );
+  const remove = ["delete", ...common, "--tuple", '["a",1]', "--if-version", String(version)];
+  assert.deepEqual([(await gramme(remove)).code, (await gramme(remove)).code], [0, 7]);
+});
+
 test("atomic batch: a watch reports every key", async () => {
   await using db = await connect(node.slice(1));
   const bucket = db.bucket("watched", text);

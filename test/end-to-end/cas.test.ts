@@ -87,10 +87,9 @@ test("cas: unsupported options and access in another mode are rejected", async (
   const plain = other.bucket("jobs", json<Job>());
   await assert.rejects(plain.put("third", job), { code: "INVALID_REQUEST" });
   await assert.rejects(plain.get("third"), /holds a value of a cas bucket/);
-  await assert.rejects(plain.put("third", job, { ifAbsent: true }), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(plain.put("third", job, { ifAbsent: true }), { code: "INVALID_REQUEST" });
   await plain.put("fourth", job);
   await assert.rejects(jobs.get("fourth"), { code: "INVALID_REQUEST" });
-  await assert.rejects(plain.getVersioned("fourth"), { code: "INVALID_ARGUMENT" });
   await other.close();
 });
 

@@ -253,7 +253,6 @@ for (const [description, steps] of Object.entries<readonly MutationStep[]>({
   "a put at the path of the TTL": [putAt("!")],
   "more than 65,536 members": repeated(65_537, PUSH),
   "more than 64 pops": repeated(65, { kind: "pop", select: ANY_MEMBER }),
-  "two version checks": repeated(2, { kind: "require-unchanged", version: BYTES }),
 })) {
   test(`untrusted input: a mutation with ${description} is rejected`, async (t) => {
     const { cluster, address } = await lone();

@@ -47,7 +47,6 @@ const MUTATION: CrdtMutation = {
     { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
     { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimMs: 1 },
     { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
-    { kind: "require-unchanged", version: Uint8Array.of(1) },
     { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
   ],
 };

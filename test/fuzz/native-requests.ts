@@ -155,10 +155,6 @@ const STEPS = Object.values({
   "expire-at": (values) => ({ kind: "expire-at", untilMs: values.unsigned(2 ** 42) }),
   "expire-after": (values) => ({ kind: "expire-after", ms: values.unsigned(2 ** 30) }),
   require: (values) => ({ kind: "require", when: values.pick(MUTATION_CONDITIONS) }),
-  "require-unchanged": (values) => {
-    const version = values.flag() ? valueFor(values) : ABSENT_VERSION;
-    return { kind: "require-unchanged", version };
-  },
   push: (values) => {
     return { kind: "push", end: values.pick(["first", "last"]), value: valueFor(values) };
   },
@@ -167,7 +163,6 @@ const STEPS = Object.values({
   },
   "remove-range": (values) => ({ kind: "remove-range", range: rangeFor(values) }),
 } satisfies Generators<MutationStep, number>);
-const ABSENT_VERSION = encodeRecord(new CausalRecord([], [])).slice();
 
 const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Array> = {
   get: (values) => (values.isOdd() ? valueFor(values) : EMPTY_BYTES),

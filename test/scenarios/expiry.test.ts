@@ -8,7 +8,6 @@ import type { Partition } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { answered, done } from "../support/answered.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
-import { expireAfter } from "../support/key-ttl.ts";
 
 function read(sim: Simulation, options: OperationOptions = {}): readonly string[] {
   return done(sim, sim.client("c").get(KEY, options)).entry.returned!;
@@ -172,7 +171,7 @@ test("expiry: a TTL extension that is delayed past the expiry fails, and has no 
   done(sim, client.put(KEY, "v", { ttlMs: 1_000, w: "all" }));
   sim.runFor(900);
   for (const other of others) sim.network.clog(other, node!, 300);
-  const extension = expireAfter(client, KEY, 60_000);
+  const extension = client.expire(KEY, 60_000);
   sim.runFor(200);
   // A concurrent request makes the coordinator read its clock.
   client.get(KEY);
@@ -187,7 +186,7 @@ test("expiry: a value is collected no sooner than a second after its extended TT
     const client = sim.client("c", { node });
     done(sim, client.put(KEY, "v", { ttlMs: 1_000 }));
     const expiresAt = sim.now + ttlMs;
-    done(sim, expireAfter(client, KEY, ttlMs));
+    done(sim, client.expire(KEY, ttlMs));
     const isTombstone = (): boolean => isDeadRow(sim.row(node, ID) as Uint8Array, 0);
     assert.ok(sim.runUntil(isTombstone, { within: 10_000 }));
     assert.ok(sim.now - expiresAt >= 999, `collected after ${sim.now - expiresAt} ms`);

@@ -8,7 +8,6 @@ import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 import { done } from "../support/answered.ts";
-import { expireAfter } from "../support/key-ttl.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, index) => `k${index}`);
 const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
@@ -238,7 +237,7 @@ test("refill: an increment on an empty coordinator is not hidden by an expired k
   const node = sim.replicas(key)[0]!;
   const client = sim.client("c", { node, w: "all" });
   done(sim, client.add("k", 5));
-  done(sim, expireAfter(client, "k", 20));
+  done(sim, client.expire("k", 20));
   startRefill(sim, node, key);
   done(sim, client.add("k", 1));
   sim.runFor(5_000);

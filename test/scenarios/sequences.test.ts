@@ -97,6 +97,31 @@ const SEQUENCES: Readonly<Record<string, Sequence>> = {
     missed: [set("old")],
     after: [{ kind: "put", key, value: "new", ttlMs: 1_000 }],
   },
+  "a check of a key sees a put that its coordinator has missed": {
+    before: [set("old"), { kind: "get", key }],
+    missed: [set("new")],
+    after: [{ kind: "batch", checks: [key], commands: [{ kind: "delete", key }] }],
+  },
+  "a check of a large collection sees a member that its coordinator has missed": {
+    before: [sadd(...MANY), { kind: "preview", commands: [readAll(key)] }],
+    missed: [remove("set", "h")],
+    after: [{ kind: "batch", checks: [key], commands: [{ kind: "put", key, value: "empty" }] }],
+  },
+  "a check of a range sees a key that its coordinator has missed": {
+    before: [{ kind: "range", key: '["ada"]', reverse: false, limit: 10 }],
+    missed: [{ kind: "put", key: '["ada","order"]', value: "phantom" }],
+    after: [
+      {
+        kind: "batch",
+        checks: ['["ada"]'],
+        commands: [{ kind: "put", key: TUPLE, value: "first" }],
+      },
+    ],
+  },
+  "a check of a range holds although its coordinator has missed what the client read": {
+    missed: [batch("seen"), { kind: "range", key: '["ada"]', reverse: false, limit: 10 }],
+    after: [{ kind: "batch", checks: ['["ada"]'], commands: [{ kind: "delete", key: TUPLE }] }],
+  },
   "an old value does not come back when its successor from a batch expires": {
     missed: [batch("old")],
     after: [batch("new", 1_000)],

@@ -9,7 +9,7 @@ import type { SuccessOutcome } from "../../client/request/call.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { fencingTokenOf } from "../../client/request/version.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { BucketMode, OperationKind } from "../../core/protocol/requests.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
 import {
   formatContext,
   receiptDocument,
@@ -31,6 +31,7 @@ import {
   versionFlag,
   type RequestFlags,
 } from "./request-flags.ts";
+import { singleOutcomeOf, versionIn } from "../../client/request/key-version.ts";
 
 interface GetFlags extends RequestFlags {
   readonly raw?: true;
@@ -49,7 +50,7 @@ export function definePut(command: Command): void {
   keyArgument(command).argument("<value>", "the value, or - to read it from stdin");
   ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
   command.addOption(
-    new Option("--if-absent", "in a cas bucket: write only if the key has no value").conflicts([
+    new Option("--if-absent", "write only if the key does not exist").conflicts([
       "ifVersion",
       "context",
     ]),
@@ -63,7 +64,7 @@ export function definePut(command: Command): void {
     ["gramme put user:1 alice -w all", "wait for all replicas"],
     ["gramme put session:7 alice --ttl 30m", "expire after 30 minutes"],
     ["gramme put -b locks -m cas job:7 alice --if-absent", "acquire a lock"],
-    ["gramme put -b locks -m cas job:7 bob --if-version V", "V is printed by get --json"],
+    ["gramme put user:1 bob --if-version V", "V is printed by get --json"],
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
@@ -71,7 +72,7 @@ export function definePut(command: Command): void {
       key,
       value,
     });
-    const result = { key, stored: true, context, ...versionIn(mode, done) };
+    const result = { key, stored: true, context, ...versionFields(mode, done) };
     if (flags.json) printJson({ ...result, receipt, elapsedMs });
     else print(`stored, ${formatAcks(receipt)}`);
   });
@@ -101,7 +102,7 @@ export function defineGet(command: Command): void {
     const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;
     if (flags.json) {
-      return printJson({ ...getDocument(key, result), ...versionIn(result.mode, result.done) });
+      return printJson({ ...getDocument(key, result), ...versionFields(result.mode, result.done) });
     }
     if (!isFound) return printStderr("not found");
     printValues(result.done, flags.raw === true, "gramme put");
@@ -126,7 +127,7 @@ export function defineDelete(command: Command): void {
 }
 
 async function runOperation(
-  operation: OperationKind,
+  operation: "get" | "put" | "delete",
   flags: RequestFlags,
   target: { readonly key: string; readonly value?: Uint8Array },
 ): Promise<OperationResult<ReceiptDocument> & { readonly mode: BucketMode }> {
@@ -136,7 +137,8 @@ async function runOperation(
   return withCluster(flags, async (client) => {
     const request = buildRequest(client, operation, flags, { ...target, key });
     const startedAt = performance.now();
-    const done = await sendRequest(client, request);
+    const outcome = await sendRequest(client, request);
+    const done = operation === "get" ? outcome : singleOutcomeOf(operation, outcome);
     const elapsedMs = Math.round((performance.now() - startedAt) * 1_000) / 1_000;
     const receipt = receiptDocument(done.receipt, request, client.layout());
     return { done, receipt, context: formatContext(done), elapsedMs, mode: request.mode };
@@ -144,8 +146,8 @@ async function runOperation(
 }
 
 /** A `cas` bucket uses versions in place of contexts. */
-function versionIn(mode: BucketMode, done: SuccessOutcome): object {
-  if (mode !== "cas") return {};
+function versionFields(mode: BucketMode, done: SuccessOutcome): object {
+  if (mode !== "cas") return { version: versionIn(done) };
   return { version: formatContext(done), fencingToken: fencingTokenOf(done.context) ?? null };
 }
 

@@ -1,5 +1,5 @@
 /** `gramme range`: prints tuple keys in order, in the line format of `gramme scan`. */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import type { TupleKey } from "../../client/request/user-key.ts";
@@ -20,6 +20,7 @@ interface RangeFlags extends ClusterFlags {
   readonly start?: string;
   readonly end?: string;
   readonly reverse?: true;
+  readonly versions?: true;
   readonly limit?: number;
   readonly cursor?: string;
   readonly r?: ConsistencyLevel;
@@ -31,6 +32,11 @@ export function defineRange(command: Command): void {
     .option("--start <tuple>", "the lowest key to include")
     .option("--end <tuple>", "the lowest key to exclude")
     .option("--reverse", "list the highest key first")
+    .addOption(
+      new Option("--versions", "add the version of each key; implies --json").implies({
+        json: true,
+      }),
+    )
     .option("-l, --limit <count>", "stop after this many keys", integerIn(1, 2 ** 48))
     .option("--cursor <cursor>", "continue where an earlier --limit stopped")
     .option(
@@ -44,7 +50,7 @@ export function defineRange(command: Command): void {
     [`gramme range '["ada"]' --start '["ada",10]'`, "skip the keys below 10"],
   ]);
   command.action(async (prefix: string, flags: RangeFlags) => {
-    const { bucket, reverse, limit, cursor, r, timeout: timeoutMs } = flags;
+    const { bucket, reverse, versions, limit, cursor, r, timeout: timeoutMs } = flags;
     const bounds = {
       prefix: parseTuple(prefix, "the prefix"),
       start: parseBound(flags.start, "--start"),
@@ -52,9 +58,9 @@ export function defineRange(command: Command): void {
     };
     await withCluster(flags, async (client) => {
       const from = bucketOf(client, { bucket });
-      const range = from.range({ ...bounds, reverse, limit, cursor, r, timeoutMs });
-      for await (const { key, value } of range) {
-        await write(flags.json ? jsonLineOf(key, value) : lineOf(key, value));
+      const range = from.range({ ...bounds, reverse, versions, limit, cursor, r, timeoutMs });
+      for await (const { key, value, version } of range) {
+        await write(flags.json ? jsonLineOf(key, value, version) : lineOf(key, value));
       }
       if (range.isDone) return;
       printStderr(`more keys may follow; continue with --cursor ${range.cursor}`);
@@ -66,7 +72,7 @@ function parseBound(text: string | undefined, flag: string): TupleKey | undefine
   return text === undefined ? undefined : parseTuple(text, flag);
 }
 
-function jsonLineOf(key: TupleKey, value: Uint8Array): string {
+function jsonLineOf(key: TupleKey, value: Uint8Array, version: string | undefined): string {
   const { text, encoding } = encodeText(value);
-  return `${JSON.stringify({ ...keyFields(key), value: text, encoding })}\n`;
+  return `${JSON.stringify({ ...keyFields(key), value: text, encoding, version })}\n`;
 }

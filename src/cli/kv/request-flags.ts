@@ -19,6 +19,7 @@ import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { NAMED_LEVELS, type NamedLevel } from "../../core/model/ring/level.ts";
+import { withCondition } from "../../client/request/key-version.ts";
 
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
@@ -124,9 +125,9 @@ export function contextFlag(command: Command): Command {
   );
 }
 
-/** Adds `--if-version`, for writes with `--mode cas`. */
+/** Adds `--if-version`. Its value comes from `get --json`. */
 export function versionFlag(command: Command): Command {
-  const description = "in a cas bucket: write only if this is the current version";
+  const description = "write only if this is the current version";
   return command.addOption(new Option("--if-version <version>", description).conflicts("context"));
 }
 
@@ -155,7 +156,7 @@ export function buildRequest(
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   const mode = modeOf(client, flags);
-  return clientRequest({
+  const request = clientRequest({
     operation,
     key: toFullKey(flags.bucket, target.key),
     mode,
@@ -173,4 +174,5 @@ export function buildRequest(
       ifAbsent: flags.ifAbsent,
     }),
   });
+  return withCondition(request, flags);
 }

@@ -1,48 +1,122 @@
-/** Implements `Bucket.atomicBatch`: one request that writes several tuple keys, or none. */
+/** Implements `Bucket.atomicBatch`: one request that checks and writes several keys, or none. */
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { ABSENT_VERSION, addVersions, formatVersion } from "../../core/model/crdt/key-version.ts";
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import {
+  type AtomicBatch,
   type AtomicItem,
   BATCH_ITEMS_MAX,
+  type BatchCheck,
+  batchKeysOf,
   decodeBatchResults,
   encodeBatch,
 } from "../../core/protocol/atomic-batch.ts";
+import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
+import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
 import type { SuccessOutcome } from "../request/call.ts";
 import { type Codec, encodeWith } from "../request/codec.ts";
 import { Context, contextBytes } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { parseVersion } from "../request/key-version.ts";
 import { receiptOf } from "../request/receipt.ts";
-import { toFullKey, type TupleKey } from "../request/user-key.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { type BatchItem, type BatchResult, checkItems } from "./batch.ts";
+import { type BucketRef, sendRequest } from "./key-request.ts";
+import { rangeBoundsOf, type RangeOptions } from "./range.ts";
 
-/** One write in a {@link Bucket.atomicBatch}. */
-export type AtomicBatchItem<V> = BatchItem<V> & {
-  /** A tuple key. All keys of the batch have the same first part. */
-  readonly key: TupleKey;
-};
+/** One write in a {@link Bucket.atomicBatch}. `add` adds to a counter. */
+export type AtomicBatchItem<V> =
+  | BatchItem<V>
+  | { readonly type: "add"; readonly key: UserKey; readonly amount: number };
+
+/**
+ * A condition of a {@link Bucket.atomicBatch}: a key has a version, a key does not exist, or the
+ * keys of a range have exactly these versions, which {@link Bucket.range} returns with `versions:
+ * true`.
+ */
+export type AtomicBatchCheck =
+  | { readonly key: UserKey; readonly ifVersion: string }
+  | { readonly key: UserKey; readonly ifAbsent: true }
+  | (Pick<RangeOptions, "prefix" | "start" | "end"> & { readonly ifVersions: readonly string[] });
+
+/** Options for {@link Bucket.atomicBatch}. */
+export interface AtomicBatchOptions extends BatchOptions {
+  /** The batch fails with `CONFLICT`, and writes nothing, unless all of these hold. */
+  readonly checks?: readonly AtomicBatchCheck[] | undefined;
+}
 
 /** The result of one item of an atomic batch. All items have succeeded. */
-export type AtomicBatchResult = Extract<BatchResult, { readonly ok: true }>;
+export type AtomicBatchResult =
+  | Extract<BatchResult, { readonly ok: true }>
+  | { readonly ok: true; readonly type: "add" };
 
-/** Validates the items, and returns the key and the value of their request. */
-export function encodeAtomicBatch<V>(
+const ADD_FIELDS = new Set(["type", "key", "amount"]);
+const KEY_CHECK_FIELDS = new Set(["key", "ifVersion", "ifAbsent"]);
+const RANGE_CHECK_FIELDS = new Set(["prefix", "start", "end", "ifVersions"]);
+
+/** Validates and encodes the items and checks. */
+export function toAtomicBatch<V>(
   bucket: string,
   codec: Codec<V>,
-  items: readonly BatchItem<V>[],
-): { readonly key: Key; readonly value: Uint8Array } {
-  checkItems({ fullKey: (key) => toFullKey(bucket, key) }, items);
-  const encoded = items.map((item): AtomicItem => {
-    const key = toFullKey(bucket, item.key);
-    const common = { operation: item.type, key, context: contextBytes(item.context) };
-    if (item.type === "delete") return { ...common, ttlMs: 0, value: EMPTY_BYTES };
-    return { ...common, ttlMs: item.ttlMs ?? 0, value: encodeWith(codec, item.value, key) };
-  });
-  if (encoded.length === 0 || encoded.length > BATCH_ITEMS_MAX) {
-    const problem = `an atomic batch must have 1 to ${BATCH_ITEMS_MAX} items, got ${items.length}`;
-    throw new GrammeError("INVALID_ARGUMENT", problem);
+  items: readonly AtomicBatchItem<V>[],
+  checks: readonly AtomicBatchCheck[] = [],
+): AtomicBatch {
+  if (!Array.isArray(items)) throw invalidOption("items", "an array", items);
+  if (!Array.isArray(checks)) throw invalidOption("checks", "an array", checks);
+  // For the search for duplicate keys, a delete stands for each addition.
+  const plain = items.map((item) =>
+    item.type === "add" ? { type: "delete" as const, key: item.key } : item,
+  );
+  checkItems({ fullKey: (key) => toFullKey(bucket, key) }, plain);
+  return {
+    checks: checks.map((check, index) => toBatchCheck(bucket, check, `check ${index}`)),
+    items: items.map((item, index): AtomicItem => {
+      const common = { key: toFullKey(bucket, item.key), context: EMPTY_BYTES, ttlMs: 0 };
+      if (item.type === "add") {
+        return { ...common, operation: "mutate", value: additionOf(item, index) };
+      }
+      const context = contextBytes(item.context);
+      if (item.type === "delete") {
+        return { ...common, operation: "delete", context, value: EMPTY_BYTES };
+      }
+      const value = encodeWith(codec, item.value, common.key);
+      return { ...common, operation: "put", context, ttlMs: item.ttlMs ?? 0, value };
+    }),
+  };
+}
+
+/** Throws unless a node can decode the batch. Only the node decides which keys may be together. */
+export function checkBatchSize(batch: AtomicBatch): void {
+  const { checks, items } = batch;
+  if (batchKeysOf(batch).length === 0) {
+    throw new GrammeError("INVALID_ARGUMENT", "an atomic batch needs an item or a check");
   }
-  return { key: encoded[0]!.key, value: encodeBatch({ checks: [], items: encoded }) };
+  const got = Math.max(checks.length, items.length);
+  if (got <= BATCH_ITEMS_MAX) return;
+  const problem =
+    `a transaction or atomic batch may have ${BATCH_ITEMS_MAX} writes and ${BATCH_ITEMS_MAX} ` +
+    `reads or checks, got ${items.length} and ${checks.length}`;
+  const hint = "Split it, or read many keys as a range";
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint, needed: BATCH_ITEMS_MAX, got });
+}
+
+/** With `readConflict`, a failed check is a result and not an error. */
+export async function sendBatch<T>(
+  bucket: BucketRef,
+  batch: AtomicBatch,
+  options: BatchOptions,
+  read: (done: ResultOutcome) => T,
+  readConflict?: (encoded: Uint8Array) => T,
+): Promise<T> {
+  checkBatchSize(batch);
+  const ref = { ...bucket, key: batchKeysOf(batch)[0]! };
+  const request = { operation: "batch", value: encodeBatch(batch) } as const;
+  const readResult = (done: SuccessOutcome): T => {
+    assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
+    return read(done);
+  };
+  return sendRequest(ref, request, options, readResult, readConflict);
 }
 
 export function readAtomicResults(
@@ -52,8 +126,46 @@ export function readAtomicResults(
   const results = done.kind === "result" ? decodeBatchResults(done.result.slice()) : undefined;
   assert(results?.length === types.length, "the response to an atomic batch cannot be decoded");
   const receipt = receiptOf(done.receipt);
-  return results.map(({ existed, context }, index) => {
-    if (types[index] === "delete") return { ok: true, type: "delete", existed };
-    return { ok: true, type: "put", context: new Context(context), receipt };
+  return results.map(({ existed, context, version }, index) => {
+    const type = types[index]!;
+    if (type !== "put") return type === "add" ? { ok: true, type } : { ok: true, type, existed };
+    return {
+      ok: true,
+      type,
+      context: new Context(context),
+      receipt,
+      version: formatVersion(version!),
+    };
   });
+}
+
+function additionOf(item: { readonly amount: number }, index: number): Uint8Array {
+  checkNames(`batch item ${index}`, item, ADD_FIELDS);
+  const { amount } = item;
+  if (!Number.isFinite(amount)) throw invalidOption("amount", "a finite number", amount);
+  const step = { kind: "add", path: "", amount, arithmetic: "double" } as const;
+  return encodeMutation({ dataType: "text", steps: [step] });
+}
+
+function toBatchCheck(bucket: string, check: AtomicBatchCheck, name: string): BatchCheck {
+  const isRange = typeof check === "object" && check !== null && "ifVersions" in check;
+  checkNames(name, check, isRange ? RANGE_CHECK_FIELDS : KEY_CHECK_FIELDS);
+  if (isRange) {
+    const { ifVersions } = check;
+    if (!Array.isArray(ifVersions)) {
+      throw invalidOption("ifVersions", "an array", ifVersions);
+    }
+    const version = ifVersions.reduce(
+      (sum, each) => addVersions(sum, parseVersion(each)),
+      ABSENT_VERSION,
+    );
+    return { ...rangeBoundsOf(bucket, check), version };
+  }
+  const key = toFullKey(bucket, check.key);
+  const { ifVersion, ifAbsent } = check as { ifVersion?: string; ifAbsent?: unknown };
+  if (ifVersion !== undefined && ifAbsent === undefined) {
+    return { key, version: parseVersion(ifVersion) };
+  }
+  if (ifVersion === undefined && ifAbsent === true) return { key, version: ABSENT_VERSION };
+  throw new GrammeError("INVALID_ARGUMENT", `${name} must have either ifVersion or ifAbsent: true`);
 }

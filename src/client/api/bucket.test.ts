@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { failed } from "../../core/protocol/outcomes.ts";
+import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { decodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketOptions } from "./bucket.ts";
@@ -18,11 +18,13 @@ import {
   deleted,
   foundTexts,
   NOT_FOUND,
-  partsOf,
+  COMMITTED,
+  conflictWith,
   ScriptedBackend,
   STORED,
   UNKNOWN,
 } from "../request/scripted-backend.test.ts";
+import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
@@ -131,7 +133,7 @@ test("delete: consistency sets both levels, and the result reports whether the k
 test("the session option reaches every request of reads, writes, updates and batches", async () => {
   const { bucket, backend } = createBucket(({ operation }) => {
     if (operation === "get") return foundTexts(["one"]);
-    if (operation === "query" || operation === "mutate") return partsOf([]);
+    if (operation === "batch") return COMMITTED;
     return operation === "put" ? STORED : deleted(true);
   });
   const options = { session: true };
@@ -200,11 +202,19 @@ test("ownersOf lists the replicas in preference order, and fullKey prefixes the 
 });
 
 function lastStep({ requests }: ScriptedBackend): MutationStep | undefined {
-  return decodeMutation(requests.at(-1)!.value)?.steps.at(-1);
+  return decodeMutation(decodeBatch(requests.at(-1)!.value)!.items[0]!.value)?.steps.at(-1);
+}
+
+/** Returns a script in which every key has these siblings, and every atomic batch commits. */
+function holding(texts: readonly string[]): (request: { readonly operation: string }) => Outcome {
+  return ({ operation }) => {
+    if (operation === "batch") return COMMITTED;
+    return texts.length === 0 ? NOT_FOUND : foundTexts(texts);
+  };
 }
 
 test("update: keeps the expiry unless ttlMs is set", async () => {
-  const { bucket, backend } = createBucket(() => partsOf(["a"]));
+  const { bucket, backend } = createBucket(holding(["a"]));
   for (const ttlMs of [undefined, 1, Infinity]) {
     assert.equal(await bucket.update("k", (current) => `${current}!`, { ttlMs }), "a!");
     assert.deepEqual(lastStep(backend), { kind: "replace", ttlMs, value: utf8Encode("a!") });
@@ -212,10 +222,9 @@ test("update: keeps the expiry unless ttlMs is set", async () => {
 });
 
 test("update: replaces siblings only after a rule has merged them", async () => {
-  const script: Script = () => partsOf(["b", "a"]);
+  const script: Script = holding(["b", "a"]);
   const change = (current: string | undefined): string => `<${current}>`;
   assert.equal(await createBucket(script, { merge: JOINED }).bucket.update("k", change), "<a+b>");
-  assert.equal(await createBucket(script, { mode: "lww" }).bucket.update("k", change), "<b>");
   for (const mode of ["overwrite", "siblings"] as const) {
     const { bucket, backend } = createBucket(script, { mode });
     await assert.rejects(bucket.update("k", change), { code: "UNMERGED_SIBLINGS", got: 2 });
@@ -225,17 +234,17 @@ test("update: replaces siblings only after a rule has merged them", async () => 
 });
 
 test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {
-  const { bucket, backend } = createBucket(() => partsOf(["a"]));
+  const { bucket, backend } = createBucket(holding(["a"]));
   assert.equal(await bucket.update("k", () => DELETE), undefined);
   assert.deepEqual(lastStep(backend), { kind: "clear" });
 
-  const empty = createBucket(() => partsOf([]));
+  const empty = createBucket(holding([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);
   assert.equal(empty.backend.requests.length, 1);
 });
 
 test("update: a callback that returns nothing does not delete the key", async () => {
-  const { bucket, backend } = createBucket(() => partsOf(["a"]));
+  const { bucket, backend } = createBucket(holding(["a"]));
   await assert.rejects(
     bucket.update("k", () => undefined),
     { code: "INVALID_ARGUMENT" },
@@ -252,15 +261,17 @@ test("an undefined ifVersion is rejected instead of writing unconditionally", as
 });
 
 test("update: retries with the value from a conflict, a limited number of times", async () => {
-  const { bucket, backend } = createBucket((_request, index) =>
-    index === 0 ? partsOf(["v1"]) : partsOf(["v2"], 2),
+  const { bucket, backend } = createBucket(
+    (_request, index) => [foundTexts(["v1"]), conflictWith("v2"), COMMITTED][index]!,
   );
   assert.equal(await bucket.update("k", (current) => `${current}!`), "v2!");
   assert.deepEqual(
     backend.requests.map(({ operation }) => operation),
-    ["query", "mutate", "mutate"],
+    ["get", "batch", "batch"],
   );
-  const hopeless = createBucket((_request, index) => partsOf(["v"], index + 1));
+  const hopeless = createBucket(({ operation }) =>
+    operation === "get" ? foundTexts(["v"]) : conflictWith("w"),
+  );
   await assert.rejects(
     hopeless.bucket.update("k", () => "v", { retries: 2 }),
     { code: "CONFLICT", retryable: true },
@@ -271,7 +282,7 @@ test("update: retries with the value from a conflict, a limited number of times"
 test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
   let changes = 0;
   const { bucket, backend } = createBucket(({ operation }) =>
-    operation === "query" ? partsOf(["1"]) : UNKNOWN,
+    operation === "get" ? foundTexts(["1"]) : UNKNOWN,
   );
   await assert.rejects(
     bucket.update("k", (n) => `${Number(n) + ++changes}`),
@@ -282,7 +293,7 @@ test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
 });
 
 test("update: rejects with the callback's error and releases the key lock", async () => {
-  const { bucket, backend } = createBucket(() => partsOf([]));
+  const { bucket, backend } = createBucket(holding([]));
   const broken = bucket.update("k", () => {
     throw new RangeError("not today");
   });
@@ -293,7 +304,7 @@ test("update: rejects with the callback's error and releases the key lock", asyn
 });
 
 test("update: rejects a callback that returns a promise", async () => {
-  const { bucket } = createBucket(() => partsOf([]));
+  const { bucket } = createBucket(holding([]));
   await assert.rejects(bucket.update("k", (async () => "v") as never), {
     code: "INVALID_ARGUMENT",
     message: /returned a promise/,
@@ -349,7 +360,7 @@ test("batch: rejects a duplicate key before sending any request", async () => {
 
 test("update and batch: pass traceparent to every request", async () => {
   const { bucket, backend } = createBucket(({ operation }) => {
-    if (operation === "query" || operation === "mutate") return partsOf([]);
+    if (operation === "get" || operation === "batch") return holding([])({ operation });
     return operation === "put" ? STORED : deleted(false);
   });
   const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -15,7 +15,9 @@ import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
 import {
   type AtomicBatchItem,
   type AtomicBatchResult,
-  encodeAtomicBatch,
+  type AtomicBatchOptions,
+  sendBatch,
+  toAtomicBatch,
   readAtomicResults,
 } from "./atomic-batch.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
@@ -36,7 +38,11 @@ import { bytes, decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
-import { CollectionHandle } from "./collections/collection-handle.ts";
+import {
+  checkCollectionKey,
+  type CollectionHandle,
+  requestHandle,
+} from "./collections/collection-handle.ts";
 import { CollectionReader } from "./collections/collection-reader.ts";
 import { ValueList } from "./collections/value-list.ts";
 import { SortedSet } from "./collections/sorted-set.ts";
@@ -59,18 +65,22 @@ import {
 import type { Siblings, SingleKeyOps, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
-import { hasPlainValuesOnly, readContextBase } from "./context-update.ts";
+import { hasPlainValuesOnly } from "./context-update.ts";
 import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
-import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
-import { readUpdateBase, runUpdate } from "./update.ts";
+import { type KeyRef, keyRequest } from "./key-request.ts";
+import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
-import { TupleRange, type RangeOptions } from "./range.ts";
-import { isTupleKey, toFullKey, toUserKey } from "../request/user-key.ts";
+import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
+import { toFullKey, toUserKey } from "../request/user-key.ts";
 import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
+import type { TransactionOptions } from "../request/call-options.ts";
+import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
+import { runTransaction } from "./run-transaction.ts";
+import { Transaction } from "./transaction.ts";
 
 /**
  * Selects how a bucket handles concurrent writes. Concurrent values of one key are called siblings.
@@ -80,7 +90,7 @@ import { replacementBy } from "../../core/model/ring/catalogue.ts";
  *   replaces them.
  * - `lww`: last write wins. Only the newest of concurrent values is ever returned.
  * - `merge`: like `siblings`, but `get` combines the siblings with the resolver.
- * - `cas`: a key has one value and linearizable operations, and writes can be conditional.
+ * - `cas`: a key has one value and linearizable operations.
  *
  * A put with a context replaces the values that its read returned. Other values remain as siblings,
  * so no write is lost silently. Only `lww` discards older values, by design.
@@ -260,8 +270,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Returns the value of a key in a `cas` bucket, and its version for use with `ifVersion`. In
-   * other buckets it fails with `INVALID_ARGUMENT`.
+   * Returns the value that `get` returns, and the key's version for use with `ifVersion`. A write
+   * with that version replaces all siblings.
    *
    * @example
    * ```ts
@@ -270,16 +280,15 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async getVersioned(key: UserKey, options?: GetOptions): Promise<Versioned<V>> {
-    if (this.mode !== "cas") {
-      const hint = 'Use getSiblings and its context, or open the bucket with { mode: "cas" }';
-      const problem = `a bucket of mode ${this.mode} has no versions`;
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    const { values, version, context } = await this.getSiblings(key, options);
+    if (version === undefined) {
+      const hint = "Use getSiblings and its context";
+      throw new GrammeError("INVALID_ARGUMENT", "a Kademlia overlay has no versions", { hint });
     }
-    const { values, context } = await this.getSiblings(key, options);
     return {
-      value: values[0],
-      version: context.toString(),
-      fencingToken: fencingTokenOf(context.bytes),
+      value: this.#fold(values, toFullKey(this.name, key)),
+      version,
+      fencingToken: this.mode === "cas" ? fencingTokenOf(context.bytes) : undefined,
     };
   }
 
@@ -306,7 +315,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
         encodeWith(this.#codec, value, at),
         checked,
       );
-      new Call(this.#scope, request, checked, { read: readStored, resolve, reject }).start();
+      new Call(this.#scope, withCondition(request, checked), checked, {
+        read: readStored,
+        resolve,
+        reject,
+      }).start();
     });
   }
 
@@ -325,7 +338,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
         EMPTY_BYTES,
         checked,
       );
-      new Call(this.#scope, request, checked, { read: readDeleted, resolve, reject }).start();
+      new Call(this.#scope, withCondition(request, checked), checked, {
+        read: readDeleted,
+        resolve,
+        reject,
+      }).start();
     });
   }
 
@@ -349,10 +366,57 @@ export class Bucket<V> implements SingleKeyOps<V> {
     change: Updater<V>,
     options?: UpdateOptions<V>,
   ): Promise<V | undefined> {
-    const ref = this.#ref(key);
-    const read = hasPlainValuesOnly(ref) ? readContextBase : readUpdateBase;
     const rules = { codec: this.#codec, resolver: this.#merge };
-    return runUpdate({ ref, queue: this.#scope.updates, ...rules, read, change }, options);
+    return runUpdate(
+      { ref: this.#ref(key), queue: this.#scope.updates, ...rules, change },
+      options,
+    );
+  }
+
+  /**
+   * Runs `body`, and then stores all of its writes atomically if nothing that it has read has
+   * changed. Otherwise it runs `body` again, so `body` must have no other side effects. Returns the
+   * result of `body`. If `body` throws, nothing is written.
+   *
+   * All keys must be in one partition: tuple keys with the same first part, plain keys with the
+   * same hash tag, or any keys of an unsharded bucket. Otherwise it fails with `CROSS_PARTITION`.
+   *
+   * Transactions are serializable while all nodes agree on the partition's preferred coordinator.
+   * During a network partition, transactions on both sides can commit, and are merged key by key.
+   * After `OUTCOME_UNKNOWN` or `ABORTED`, the transaction may have committed, and is not repeated.
+   *
+   * @example
+   * ```ts
+   * await orders.transaction(async (tx) => {
+   *   const order = await tx.get(["ada", 17]);
+   *   if (order?.status !== "open") throw new Error("not open");
+   *   tx.put(["ada", 17], { ...order, status: "shipped" });
+   *   tx.delete(["ada", "open", 17]);
+   * });
+   * ```
+   */
+  async transaction<Result>(
+    body: (tx: Transaction<V>) => Result | PromiseLike<Result>,
+    given: TransactionOptions<V> = {},
+  ): Promise<Result> {
+    const { timeoutMs } = checkOptions("transaction", given);
+    const { merge, ...options } = given;
+    if (typeof body !== "function" || typeof (merge ?? body) !== "function") {
+      throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
+    }
+    const bucket = { scope: this.#scope, mode: this.mode };
+    if (hasPlainValuesOnly(bucket)) {
+      const problem = "a cas bucket or a Kademlia overlay has no transactions";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use update for a single key" });
+    }
+    const rules = { name: this.name, codec: this.#codec, resolver: this.#merge, merge };
+    const budget = new TimeBudget(timeoutMs, clockOf(this.#scope));
+    return runTransaction({
+      bucket,
+      options,
+      budget,
+      run: (attempt) => body(new Transaction(attempt, rules)),
+    });
   }
 
   /** Returns whether the key holds a value or a collection. */
@@ -406,7 +470,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /**
    * Runs several puts and deletes concurrently, and returns one result per item, in the order of
    * `items`. A batch is not a transaction: each item succeeds or fails independently. A key may
-   * appear only once. To write keys together, see {@link Bucket.atomicBatch}.
+   * appear only once. To write keys together, see {@link Bucket.transaction}.
    *
    * @example
    * ```ts
@@ -422,11 +486,12 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Writes up to 100 tuple keys that have the same first part, and returns one result per item.
-   * Each replica stores all items or none. If the call fails with `OUTCOME_UNKNOWN` or `ABORTED`,
-   * the whole batch may still have been stored.
+   * Writes up to 1,000 keys of one partition, and returns one result per item. Each replica stores
+   * all items or none. If the call fails with `OUTCOME_UNKNOWN` or `ABORTED`, the whole batch may
+   * still have been stored.
    *
-   * It is not isolated, has no conditions, and is not available in a `cas` bucket.
+   * With `checks`, it is the commit of a {@link Bucket.transaction} whose reads you have made
+   * yourself. It is not available in a `cas` bucket.
    *
    * @example
    * ```ts
@@ -438,15 +503,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   async atomicBatch(
     items: readonly AtomicBatchItem<V>[],
-    options?: BatchOptions,
+    options: AtomicBatchOptions = {},
   ): Promise<AtomicBatchResult[]> {
-    const checked = checkOptions("batch", options);
-    const { key, value } = encodeAtomicBatch(this.name, this.#codec, items);
+    const checked = checkOptions("atomicBatch", options);
+    const batch = toAtomicBatch(this.name, this.#codec, items, options.checks);
     const types = items.map(({ type }) => type);
-    const ref = { scope: this.#scope, mode: this.mode, key };
-    return sendRequest(ref, { operation: "batch", value }, checked, (done) => {
-      return readAtomicResults(types, done);
-    });
+    const bucket = { scope: this.#scope, mode: this.mode };
+    return sendBatch(bucket, batch, checked, (done) => readAtomicResults(types, done));
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
@@ -499,13 +562,19 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new TupleRange<V>(
       {
         bucket: this.name,
-        ref: (prefix) => this.#ref(prefix),
+        page: (key, query, getOptions) => {
+          return readRangePage({ scope: this.#scope, mode: this.mode, key }, query, getOptions);
+        },
         resolve: (siblings, key) => {
           const used = this.#merge === undefined ? siblings.slice(0, 1) : siblings;
           const values = used.map((value) => decodeWith(this.#codec, value, key));
           return this.#fold(values, key) as V;
         },
-        get: (key, getOptions) => this.#valueOf(key, getOptions),
+        get: (key, getOptions) => {
+          return this.#listed(key, getOptions, (done, request) => {
+            return { value: this.#readValue(done, request) as V, version: versionIn(done)! };
+          });
+        },
       },
       options,
     );
@@ -661,17 +730,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
     key: UserKey,
     extra: readonly unknown[],
   ): CollectionHandle {
-    if (extra.length > 0) {
-      const problem = "counter, set, map, sortedSet and list return a handle and take only a key";
-      const hint = "Use put(key, value) to store a value, or call a method of the handle";
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
-    }
-    if (shape !== "text" && isTupleKey(key)) {
-      const hint =
-        "Use a plain key, or store each member under a tuple key and read them as a range";
-      throw new GrammeError("INVALID_ARGUMENT", "a collection cannot have a tuple key", { hint });
-    }
-    return new CollectionHandle({ ...this.#ref(key), shape });
+    checkCollectionKey(shape, key, extra);
+    return requestHandle(this.#ref(key), shape);
   }
 
   #scan<Item>(options: ScanOptions, read: ScanDeps<Item>["read"], withTypes = false): Scan<Item> {
@@ -725,15 +785,24 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
+    return this.#listed(key, options, this.#readValue) as Promise<V | typeof GONE>;
+  }
+
+  /** Reads a key that a listing has returned. `readFound` gets only outcomes that have a value. */
+  #listed<T>(
+    key: Key,
+    options: GetOptions,
+    readFound: (done: SuccessOutcome, request: ClientRequest) => T,
+  ): Promise<T | typeof GONE> {
     const r = this.#localLevel(options);
+    const read = (done: SuccessOutcome, request: ClientRequest): ListedRead<T> => {
+      if (done.kind !== "not-found") return readFound(done, request);
+      return this.mode !== "cas" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
+    };
     return readListedValue(r === undefined ? options : { ...options, r }, (getOptions) => {
-      return new Promise<ListedRead<V>>((resolve, reject) => {
+      return new Promise<ListedRead<T>>((resolve, reject) => {
         const request = keyRequest(this.#scope, this.mode, "get", key, EMPTY_BYTES, getOptions);
-        new Call(this.#scope, request, getOptions, {
-          read: this.#readListed,
-          resolve,
-          reject,
-        }).start();
+        new Call(this.#scope, request, getOptions, { read, resolve, reject }).start();
       });
     });
   }
@@ -749,15 +818,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return this.#fold(this.#decodeAll(done.siblings, key), key);
   };
 
-  readonly #readListed = (done: SuccessOutcome, request: ClientRequest): ListedRead<V> => {
-    if (done.kind !== "not-found") return this.#readValue(done, request) as V;
-    return this.mode !== "cas" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
-  };
-
-  readonly #readSiblings = (done: SuccessOutcome, { key }: ClientRequest): Siblings<V> => {
+  readonly #readSiblings = (done: SuccessOutcome, { key, mode }: ClientRequest): Siblings<V> => {
     if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
     const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
-    return { values, context: new Context(done.context), receipt: receiptOf(done.receipt) };
+    const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
+    if (this.#scope.backend.isOverlay === true) return { values, context, receipt };
+    const version = mode === "cas" ? versionOf(done.context) : versionIn(done)!;
+    return { values, context, version, receipt };
   };
 
   #decodeAll(siblings: readonly { readonly value: Uint8Array }[], key: Key): V[] {
@@ -770,18 +837,24 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 }
 
-function readStored(done: SuccessOutcome, { mode }: ClientRequest): PutResult {
+function readStored(outcome: SuccessOutcome, { mode }: ClientRequest): PutResult {
+  const done = singleOutcomeOf("put", outcome);
   if (done.kind !== "stored") return unexpectedOutcome(done);
-  const stored = { context: new Context(done.context), receipt: receiptOf(done.receipt) };
-  if (mode !== "cas") return stored;
+  const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
+  const version = versionIn(done);
+  if (mode !== "cas") {
+    return version === undefined ? { context, receipt } : { context, receipt, version };
+  }
   return {
-    ...stored,
+    context,
+    receipt,
     version: versionOf(done.context),
     fencingToken: fencingTokenOf(done.context)!,
   };
 }
 
-function readDeleted(done: SuccessOutcome): boolean {
+function readDeleted(outcome: SuccessOutcome): boolean {
+  const done = singleOutcomeOf("delete", outcome);
   return done.kind === "deleted" ? done.existed : unexpectedOutcome(done);
 }
 

@@ -1,17 +1,16 @@
 /**
- * The read and the write of `update` where mutations are unavailable: a get, and a put or delete
- * with its context. A `cas` bucket treats the context as a condition. An overlay creates siblings
- * instead.
+ * The read and the write of `update` where atomic batches are unavailable: a get, and a put or
+ * delete with its context. A `cas` bucket treats the context as a condition. An overlay creates
+ * siblings instead.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";
 import type { SuccessOutcome } from "../request/call.ts";
 import { Context } from "../request/context.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { type KeyRef, sendRequest } from "./key-request.ts";
-import type { UpdateBase } from "./update.ts";
+import { type BucketRef, type KeyRef, sendRequest } from "./key-request.ts";
+import type { MutationStep } from "../../core/model/crdt/mutation.ts";
 
-export function hasPlainValuesOnly({ mode, scope }: KeyRef): boolean {
+export function hasPlainValuesOnly({ mode, scope }: BucketRef): boolean {
   return mode === "cas" || scope.backend.isOverlay === true;
 }
 
@@ -19,30 +18,30 @@ export function readPlainValue(ref: KeyRef, options: ReadWriteOptions): Promise<
   return sendRequest(ref, { operation: "get", value: EMPTY_BYTES }, options, (done) => done);
 }
 
-export async function readContextBase(ref: KeyRef, options: ReadWriteOptions): Promise<UpdateBase> {
-  const read = await readPlainValue(ref, options);
-  const values = read.kind === "found" ? read.siblings.map(({ value }) => value) : [];
-  const context = new Context(read.context);
-  return {
-    values,
-    write: async (value, ttlMs, writeOptions) => {
-      if (value === undefined && values.length === 0) return "applied";
-      const operation = value === undefined ? "delete" : "put";
-      const expiry = value === undefined ? {} : expiryOptions(ttlMs);
-      const request = { operation, value: value ?? EMPTY_BYTES } as const;
-      try {
-        return await sendRequest(
-          ref,
-          request,
-          { ...writeOptions, context, ...expiry },
-          () => "applied" as const,
-        );
-      } catch (error) {
-        if (GrammeError.is(error, "CONFLICT")) return { current: undefined };
-        throw error;
-      }
-    },
+/** Returns false after a conflict. */
+export async function writeWithContext(
+  ref: KeyRef,
+  context: Uint8Array,
+  step: Extract<MutationStep, { kind: "replace" | "clear" }>,
+  options: ReadWriteOptions,
+): Promise<boolean> {
+  const isPut = step.kind === "replace";
+  const request = {
+    operation: isPut ? "put" : "delete",
+    value: isPut ? step.value : EMPTY_BYTES,
+  } as const;
+  const all = {
+    ...options,
+    context: new Context(context),
+    ...(isPut && expiryOptions(step.ttlMs)),
   };
+  return sendRequest(
+    ref,
+    request,
+    all,
+    () => true,
+    () => false,
+  );
 }
 
 function expiryOptions(ttlMs: number | undefined): {

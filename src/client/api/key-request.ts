@@ -16,9 +16,12 @@ import {
 import { Call, type CallScope, clockOf, type SuccessOutcome } from "../request/call.ts";
 import { requestContext } from "../request/version.ts";
 
-export interface KeyRef {
+export interface BucketRef {
   readonly scope: CallScope;
   readonly mode: BucketMode;
+}
+
+export interface KeyRef extends BucketRef {
   readonly key: Key;
 }
 
@@ -51,9 +54,10 @@ export function sendRequest<T>(
   request: { readonly operation: OperationKind; readonly value: Uint8Array },
   options: AnyOptions & Pick<CasOptions, "keepsTtl">,
   read: (done: SuccessOutcome) => T,
+  readConflict?: (context: Uint8Array) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const built = keyRequest(scope, mode, request.operation, key, request.value, options);
-    new Call(scope, built, options, { read, resolve, reject }).start();
+    new Call(scope, built, options, { read, readConflict, resolve, reject }).start();
   });
 }

@@ -5,7 +5,7 @@ import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
 import { bytes } from "../request/codec.ts";
-import { hasPlainValuesOnly, readContextBase, readPlainValue } from "./context-update.ts";
+import { hasPlainValuesOnly, readPlainValue } from "./context-update.ts";
 import { expiryStep, answerOf } from "./collections/collection-handle.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
@@ -35,7 +35,7 @@ export async function touchKey(
 ): Promise<boolean> {
   const step = expiryStep(ttlMs);
   if (ref.mode === "cas") {
-    const job = { ref, queue, codec: bytes, resolver: undefined, read: readContextBase };
+    const job = { ref, queue, codec: bytes, resolver: undefined };
     const value = await runUpdate({ ...job, change: (current) => current }, { ...options, ttlMs });
     return value !== undefined;
   }

@@ -1,6 +1,6 @@
 /** The iterator behind `Bucket.range`. It requests pages on demand and tracks a cursor. */
 import { assert } from "../../core/base/assert.ts";
-import { type Key, keyspaceOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, type KeyBounds, keyspaceOf, userKeyOf } from "../../core/model/ring/key.ts";
 import { isValidKey, tupleOf } from "../../core/model/ring/tuple.ts";
 import {
   decodeRangeResult,
@@ -21,6 +21,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { isTupleKey, toFullKey, type TupleKey } from "../request/user-key.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 import { GONE } from "./scan.ts";
+import { formatVersion } from "../../core/model/crdt/key-version.ts";
 
 /** Options for {@link Bucket.range}. Read options apply to each page. */
 export interface RangeOptions extends Omit<GetOptions, "session"> {
@@ -39,6 +40,8 @@ export interface RangeOptions extends Omit<GetOptions, "session"> {
   readonly limit?: number | undefined;
   /** Resumes after the {@link TupleRange.cursor} of an earlier range with the same prefix. */
   readonly cursor?: string | undefined;
+  /** Also returns the version of each key. */
+  readonly versions?: boolean | undefined;
 }
 
 /** A key and its value, as returned by {@link Bucket.range}. */
@@ -47,14 +50,20 @@ export interface RangeEntry<V> {
   readonly key: TupleKey;
   /** The value that `get` returns for the key. */
   readonly value: V;
+  /** The version of the key, if `versions` was set. */
+  readonly version?: string;
 }
 
 interface RangeDeps<V> {
   readonly bucket: string;
-  readonly ref: (prefix: TupleKey) => KeyRef;
+  readonly page: (prefix: Key, query: RangeQuery, options: GetOptions) => Promise<RangeResult>;
   /** Decodes and resolves the siblings of a key. */
   readonly resolve: (siblings: readonly Uint8Array[], key: Key) => V;
-  readonly get: (key: Key, options: GetOptions) => Promise<V | typeof GONE>;
+  /** Reads a key that a page lists without values. */
+  readonly get: (
+    key: Key,
+    options: GetOptions,
+  ) => Promise<Omit<RangeEntry<V>, "key"> | typeof GONE>;
 }
 
 const OPTIONS: ReadonlySet<string> = new Set<keyof RangeOptions>([
@@ -64,6 +73,7 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof RangeOptions>([
   "reverse",
   "limit",
   "cursor",
+  "versions",
   "r",
   "pr",
   "consistency",
@@ -88,7 +98,7 @@ const PAGE_KEYS = 256;
  */
 export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
   readonly #deps: RangeDeps<V>;
-  readonly #prefix: TupleKey;
+  readonly #hasVersions: boolean;
   readonly #prefixKey: Key;
   readonly #query: RangeQuery;
   readonly #getOptions: GetOptions;
@@ -100,18 +110,14 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
   /** Used by {@link Bucket.range}. Call that method instead. */
   constructor(deps: RangeDeps<V>, options: RangeOptions) {
     checkRangeOptions(options);
-    const { prefix, start, end, reverse = false, limit = Infinity, cursor, ...others } = options;
+    const { prefix, start, end, reverse = false, limit = Infinity, cursor, ...rest } = options;
+    const { versions = false, ...others } = rest;
+    const { key, bounds } = rangeBoundsOf(deps.bucket, { prefix, start, end });
     this.#deps = deps;
     this.#getOptions = checkOptions("get", others);
-    this.#prefix = [...(prefix ?? (start ?? end)!.slice(0, 1))];
-    this.#prefixKey = toFullKey(deps.bucket, this.#prefix);
-    const from = start === undefined ? "" : this.#suffixOf("start", start);
-    const to = end === undefined ? RANGE_END : this.#suffixOf("end", end);
-    if (from > to) {
-      const hint = "Swap them. To list keys in descending order, set reverse";
-      throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });
-    }
-    this.#query = { from, to, reverse, limit: PAGE_KEYS };
+    this.#hasVersions = versions;
+    this.#prefixKey = key;
+    this.#query = { ...bounds, reverse, limit: PAGE_KEYS };
     this.#remaining = limit;
     this.#isDone = cursor === END_CURSOR;
     const isAtStart = cursor === undefined || cursor === START_CURSOR;
@@ -148,12 +154,17 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
         const key = (this.#prefixKey + suffix) as Key;
-        const value = values.length > 0 ? resolve(values, key) : await get(key, this.#getOptions);
+        const read =
+          values.length > 0
+            ? { value: resolve(values, key), version: formatVersion(entry.version) }
+            : await get(key, this.#getOptions);
         this.#after = suffix;
         this.#isDone = next === undefined && entry === entries.at(-1);
-        if (value === GONE) continue;
+        if (read === GONE) continue;
         this.#remaining--;
-        yield { key: tupleOf(key), value };
+        yield this.#hasVersions
+          ? { key: tupleOf(key), ...read }
+          : { key: tupleOf(key), value: read.value };
       }
       this.#isDone = next === undefined;
       if (this.#remaining > 0) this.#after = next;
@@ -169,19 +180,7 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
 
   #fetchPage(limit: number): Promise<RangeResult> {
     const rest = this.#after === undefined ? this.#query : rangeAfter(this.#query, this.#after);
-    const request = { operation: "range", value: encodeRangeQuery({ ...rest, limit }) } as const;
-    return sendRequest(this.#deps.ref(this.#prefix), request, this.#getOptions, (done) => {
-      const result = done.kind === "result" ? decodeRangeResult(done.result) : undefined;
-      assert(result !== undefined, "the response to a range cannot be decoded");
-      return result;
-    });
-  }
-
-  #suffixOf(name: string, bound: TupleKey): string {
-    const key = toFullKey(this.#deps.bucket, bound);
-    if (key.startsWith(this.#prefixKey)) return key.slice(this.#prefixKey.length);
-    const hint = "Pass a whole key. All keys of a range have the same first part";
-    throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
+    return this.#deps.page(this.#prefixKey, { ...rest, limit }, this.#getOptions);
   }
 
   #parseCursor(cursor: string): string {
@@ -194,10 +193,29 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
   }
 }
 
-/** Validates options at run time, for JavaScript callers. */
-function checkRangeOptions(options: RangeOptions): void {
-  checkNames("a range", options, OPTIONS);
-  const { prefix, start, end, reverse = false, limit = 1, cursor = "" } = options;
+/** Requests one page of the range whose prefix is the key of `ref`. */
+export function readRangePage(
+  ref: KeyRef,
+  query: RangeQuery,
+  options: GetOptions,
+): Promise<RangeResult> {
+  return sendRequest(
+    ref,
+    { operation: "range", value: encodeRangeQuery(query) },
+    options,
+    (done) => {
+      const result = done.kind === "result" ? decodeRangeResult(done.result) : undefined;
+      assert(result !== undefined, "the response to a range cannot be decoded");
+      return result;
+    },
+  );
+}
+
+/** Validates the tuples that select a range. Returns its prefix, and its bounds as suffixes. */
+export function rangeBoundsOf(
+  bucket: string,
+  { prefix, start, end }: Pick<RangeOptions, "prefix" | "start" | "end">,
+): { readonly key: Key; readonly bounds: KeyBounds } {
   for (const [name, tuple] of Object.entries({ prefix, start, end })) {
     if (tuple === undefined || isTupleKey(tuple)) continue;
     throw invalidOption(name, 'an array such as ["ada"]', tuple);
@@ -206,6 +224,25 @@ function checkRangeOptions(options: RangeOptions): void {
     const hint = "Pass the first part of the keys. To list a whole bucket, use a scan";
     throw new GrammeError("INVALID_ARGUMENT", "a range needs a prefix", { hint });
   }
+  const key = toFullKey(bucket, prefix ?? (start ?? end)!.slice(0, 1));
+  const suffixOf = (name: string, bound: TupleKey): string => {
+    const whole = toFullKey(bucket, bound);
+    if (whole.startsWith(key)) return whole.slice(key.length);
+    const hint = "Pass a whole key. All keys of a range have the same first part";
+    throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
+  };
+  const from = start === undefined ? "" : suffixOf("start", start);
+  const to = end === undefined ? RANGE_END : suffixOf("end", end);
+  if (from <= to) return { key, bounds: { from, to } };
+  const hint = "Swap them. To list keys in descending order, set reverse";
+  throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });
+}
+
+/** Validates options at run time, for JavaScript callers. */
+function checkRangeOptions(options: RangeOptions): void {
+  checkNames("a range", options, OPTIONS);
+  const { reverse = false, versions = false, limit = 1, cursor = "" } = options;
+  if (typeof versions !== "boolean") throw invalidOption("versions", "true or false", versions);
   if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
   if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
   if (!Number.isSafeInteger(limit) || limit < 1) {

@@ -13,6 +13,8 @@ export interface Siblings<V> {
   readonly values: readonly V[];
   /** Pass this to `put` or `delete` to replace these values. */
   readonly context: Context;
+  /** The version of the key, for `ifVersion`. An overlay has none. */
+  readonly version?: string;
   /** How the replicas responded to the read. */
   readonly receipt: Receipt;
 }
@@ -23,7 +25,7 @@ export interface PutResult {
   readonly context: Context;
   /** How the replicas responded to the write. */
   readonly receipt: Receipt;
-  /** The version of the new value. It is set only in a `cas` bucket. */
+  /** The version that the key has while this is its only value. An overlay has none. */
   readonly version?: string;
   /**
    * A number that is higher than that of every earlier write of the key, even after a delete or an
@@ -38,7 +40,7 @@ export interface Versioned<V> {
   readonly value: V | undefined;
   /** An opaque token for `ifVersion`. A key without a value also has a version. */
   readonly version: string;
-  /** The fencing token of the put that stored the value, or undefined if the key has none. */
+  /** In a `cas` bucket, the fencing token of the put that stored the value. */
   readonly fencingToken: number | undefined;
 }
 

@@ -29,7 +29,8 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * The maximum number of retries after a failure that is safe to retry, from 0 to 100. The default
-   * is 1. It also limits how often `update` restarts after a conflict, where the default is 100.
+   * is 1. It also limits how often `transaction` and `update` restart after a conflict, where the
+   * default is 100.
    */
   readonly retries?: number | undefined;
   /** Sets both `r` and `w`. An explicit `r` or `w` takes precedence. */
@@ -74,18 +75,15 @@ interface ContextOptions {
 
 interface VersionOptions {
   /**
-   * Fails with `CONFLICT` unless the key still has this version. Requires a `cas` bucket. Undefined
-   * is rejected, because a missing version must not turn into an unconditional write.
+   * Fails with `CONFLICT` unless the key still has this version. Undefined is rejected, because a
+   * missing version must not turn into an unconditional write.
    */
   readonly ifVersion?: string;
 }
 
 /** Options for {@link Bucket.put}. */
 export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions, TtlOptions {
-  /**
-   * Fails with `CONFLICT` if the key has a value. Requires a `cas` bucket, and excludes
-   * `ifVersion`.
-   */
+  /** Fails with `CONFLICT` if the key exists. It excludes `ifVersion`. */
   readonly ifAbsent?: boolean | undefined;
 }
 
@@ -101,15 +99,19 @@ export interface ReadWriteOptions extends GetOptions, WriteOptions {}
 /** Options for {@link Bucket.batch}. `ttlMs` applies to the puts that do not set their own. */
 export interface BatchOptions extends ReadWriteOptions, TtlOptions {}
 
-/** Options for {@link Bucket.update}. */
-export interface UpdateOptions<V = unknown> extends ReadWriteOptions {
-  /** A new time to live in milliseconds, or `Infinity` for none. By default the expiry is kept. */
-  readonly ttlMs?: number | undefined;
+/** Options for {@link Bucket.transaction}. The levels apply to its reads and to its commit. */
+export interface TransactionOptions<V = unknown> extends ReadWriteOptions {
   /**
    * Combines siblings, newest first, into the value that the callback receives. It takes precedence
    * over the bucket's resolver. `(siblings) => siblings[0]` discards all but the newest.
    */
   readonly merge?: ((siblings: readonly V[]) => V | undefined) | undefined;
+}
+
+/** Options for {@link Bucket.update}. */
+export interface UpdateOptions<V = unknown> extends TransactionOptions<V> {
+  /** A new time to live in milliseconds, or `Infinity` for none. By default the expiry is kept. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** Options for mutations of counters, maps, sets, sorted sets and lists. */
@@ -124,7 +126,17 @@ const TIMEOUT_MS_MAX = 600_000;
 const COUNT_MAX = 16;
 const NONE: AnyOptions = {};
 
-type CallName = "get" | "put" | "delete" | "update" | "batch" | "touch" | "clear" | "mutate";
+type CallName =
+  | "get"
+  | "put"
+  | "delete"
+  | "update"
+  | "transaction"
+  | "batch"
+  | "atomicBatch"
+  | "touch"
+  | "clear"
+  | "mutate";
 type OptionName = keyof AnyOptions;
 
 const CALL: readonly OptionName[] = [
@@ -161,6 +173,8 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   delete: DELETE,
   update: new Set([...READ_WRITE, "ttlMs", "merge"]),
   batch: new Set([...READ_WRITE, "ttlMs"]),
+  transaction: new Set([...READ_WRITE, "merge"]),
+  atomicBatch: new Set([...READ_WRITE, "ttlMs", "checks"]),
   touch: READ_WRITE,
   clear: new Set([...READ_WRITE, "prefix"]),
   mutate: CHANGE,

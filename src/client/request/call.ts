@@ -45,6 +45,8 @@ export function clockOf({ backend }: CallScope): ClientClock {
 /** Receives the result of a call. `read` converts a successful outcome to the resolved value. */
 export interface ResultHandler<T> {
   readonly read: (done: SuccessOutcome, request: ClientRequest) => T;
+  /** If set, it converts the context of a CONFLICT to the resolved value. */
+  readonly readConflict?: ((context: Uint8Array) => T) | undefined;
   readonly resolve: (value: T) => void;
   readonly reject: (reason: unknown) => void;
 }
@@ -101,10 +103,14 @@ export class Call<T> {
   readonly #onOutcome = (outcome: CallOutcome): void => {
     // The call was aborted while this outcome was queued.
     if (this.#isDone) return;
-    if (outcome.kind === "failed") return this.#onFailed(outcome);
+    const caller = this.#caller;
+    if (outcome.kind === "failed" && (outcome.code !== "CONFLICT" || !caller.readConflict)) {
+      return this.#onFailed(outcome);
+    }
     this.#cleanUp();
     try {
-      this.#caller.resolve(this.#caller.read(outcome, this.#request));
+      if (outcome.kind === "failed") caller.resolve(caller.readConflict!(outcome.context));
+      else caller.resolve(caller.read(outcome, this.#request));
     } catch (error) {
       this.#caller.reject(error);
     }

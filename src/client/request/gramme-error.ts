@@ -8,6 +8,8 @@ import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { formatVersion } from "../../core/model/crdt/key-version.ts";
+import { decodeBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
 
 /**
  * Identifies the cause of a {@link GrammeError}. See docs/reference/errors.md for all codes. In
@@ -19,7 +21,8 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
  * - `OPEN_FAILED`: the store could not be opened. See `cause`.
  * - `CODEC_FAILED`: a codec could not encode or decode a value.
  * - `RESOLVER_FAILED`: a merge resolver threw.
- * - `UNMERGED_SIBLINGS`: `update` found concurrent values and has no rule to merge them.
+ * - `UNMERGED_SIBLINGS`: a transaction or `update` found concurrent values and has no rule to merge
+ * them.
  * - `INVALID_ARGUMENT`: a key, option or setting is invalid.
  */
 export type ErrorCode =
@@ -137,7 +140,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
   NOT_OWNER: "The layout has just changed, so retry the request",
   STALE_EPOCH: "The layout has just changed, so retry the request",
-  CONFLICT: "Read the key again and retry with its current version, or use update",
+  CONFLICT: "Read the key again and retry with its current version, or use transaction or update",
   DAMAGED: "Read the key to repair it from the other replicas, then retry",
   UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
@@ -145,8 +148,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:
-    'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], or plain keys ' +
-    "with the same hash tag, such as {ada}:cart and {ada}:total",
+    'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +
+    "with the same hash tag, such as {ada}:cart and {ada}:total, or a bucket with sharded: false",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
   FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
   ABORTED: "A write that was already sent may still be stored, so read the key to check",
@@ -156,7 +159,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   CODEC_FAILED: "Use the same codec for reads and writes, and see the error's cause",
   RESOLVER_FAILED: "Make the resolver handle any list of siblings, and see the error's cause",
   UNMERGED_SIBLINGS:
-    "Pass { merge: (siblings) => value } to update, or open the bucket with a resolver",
+    "Pass { merge: (siblings) => value } as an option, or open the bucket with a resolver",
   INVALID_ARGUMENT: "Correct the argument",
 };
 
@@ -172,8 +175,19 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
     ...(retryAfterMs === 0 ? {} : { retryAfterMs }),
     ...(throttleReason === undefined ? {} : { throttleReason }),
     key: request.key,
-    ...(code === "CONFLICT" ? { version: textOf(failure.context) } : {}),
+    ...(code === "CONFLICT" ? conflictDetails(failure, request) : {}),
   });
+}
+
+/** Returns the key and the current version of the first check that has failed. */
+function conflictDetails({ context }: CallFailure, request: ClientRequest): ErrorDetails {
+  if (request.operation !== "batch") return { version: textOf(context) };
+  const [first] = decodeConflict(context) ?? [];
+  const check = first && decodeBatch(request.value)?.checks[first.index];
+  if (first === undefined || check === undefined) return {};
+  return check.bounds
+    ? { key: check.key }
+    : { key: check.key, version: formatVersion(first.version) };
 }
 
 /** Duplicates `Context.toString`, because importing `Context` here would create a cycle. */

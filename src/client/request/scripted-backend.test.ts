@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { Part } from "../../core/model/crdt/answer.ts";
 import { type CallFailure, type CallOutcome, unavailable } from "../../core/retry/call-outcome.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
@@ -14,6 +13,7 @@ import { keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Backend, OutcomeCallback } from "./backend.ts";
+import { encodeConflict } from "../../core/protocol/atomic-batch.ts";
 
 export type Script = (request: ClientRequest, index: number) => CallOutcome | "silence";
 
@@ -89,22 +89,18 @@ export function foundTexts(texts: readonly string[], context = "seen"): Outcome 
   return { kind: "found", siblings, context: utf8Encode(context), receipt: RECEIPT };
 }
 
-/** The response to a query or mutation: siblings, newest first, and the key's version. */
-export function partsOf(texts: readonly string[], version = 1): Outcome {
-  const [newest, ...older] = texts.map((text) => utf8Encode(text));
-  const parts: Part[] = newest ? [["", newest, older]] : [];
-  const size = Math.min(1, texts.length);
-  const dataType = size === 0 ? undefined : "text";
-  const summary = { dataType, size, expiresAtMs: Infinity, count: 0, rank: -1, cursor: 0 } as const;
-  const versions = Uint8Array.from(texts, (_, index) => version + index);
-  return {
-    kind: "parts",
-    parts,
-    summary,
-    version: versions,
-    context: EMPTY_BYTES,
-    receipt: RECEIPT,
-  };
+/** The response to an atomic batch that has committed. */
+export const COMMITTED: Outcome = {
+  kind: "result",
+  result: EMPTY_BYTES,
+  context: EMPTY_BYTES,
+  receipt: RECEIPT,
+};
+
+/** The response to an atomic batch whose first check has found this value instead. */
+export function conflictWith(text: string): Outcome {
+  const found = { index: 0, version: { high: 0, low: 2 }, values: [utf8Encode(text)] };
+  return failed("CONFLICT", "the key has changed", { context: encodeConflict([found]) });
 }
 
 export const NOT_FOUND: Outcome = { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT };

@@ -25,6 +25,6 @@ export class TimeBudget {
 export function timedOut(): GrammeError {
   return new GrammeError(
     "TIMED_OUT",
-    "update, getMany or batch used up timeoutMs before it could send this request",
+    "the call used up timeoutMs before it could send its next request",
   );
 }

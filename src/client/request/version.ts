@@ -25,13 +25,7 @@ export function requestContext(
   clock: ClientClock = SYSTEM_CLOCK,
 ): Uint8Array {
   const { context, ifVersion, ifAbsent } = options;
-  if (mode !== "cas") {
-    if (ifVersion === undefined && ifAbsent === undefined) return contextBytes(context);
-    const hint = 'Open the bucket with { mode: "cas" }';
-    const problem = `ifVersion and ifAbsent require a cas bucket, but this bucket has mode ${mode}`;
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
-  }
-  if (operation === "get") return contextBytes(context);
+  if (mode !== "cas" || operation === "get") return contextBytes(context);
   const expected = ifAbsent === true ? ABSENT : expectedVersion(context, ifVersion);
   const casOptions = { operation: randomOperationId(clock), since: 0, expected };
   return encodeCasOptions(options.keepsTtl ? { ...casOptions, keepsTtl: true } : casOptions);

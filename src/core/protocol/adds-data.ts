@@ -17,7 +17,6 @@ const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
   "expire-at": false,
   "expire-after": false,
   require: false,
-  "require-unchanged": false,
 };
 
 export function addsData({

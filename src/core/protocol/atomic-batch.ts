@@ -14,7 +14,13 @@
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Answer, readAnswer, writeAnswer } from "../model/crdt/answer.ts";
-import { type KeyVersion, readVersion, writeVersion } from "../model/crdt/key-version.ts";
+import {
+  type KeyVersion,
+  readOptionalVersion,
+  readVersion,
+  writeOptionalVersion,
+  writeVersion,
+} from "../model/crdt/key-version.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import { readBytes } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
@@ -142,8 +148,7 @@ export function encodeBatchResults(results: readonly AtomicItemResult[]): Uint8A
   for (const { existed, context, version } of results) {
     writer.u8(existed ? 1 : 0);
     writer.blob(context);
-    writer.u8(version === undefined ? 0 : 1);
-    if (version !== undefined) writeVersion(writer, version);
+    writeOptionalVersion(writer, version);
   }
   return writer.finish();
 }
@@ -154,7 +159,7 @@ export function decodeBatchResults(bytes: Uint8Array): readonly AtomicItemResult
   const results: AtomicItemResult[] = [];
   while (reader.remaining > 0 && !reader.failed) {
     const [existed, context] = [readFlag(reader), readBytes(reader)];
-    results.push({ existed, context, version: readFlag(reader) ? readVersion(reader) : undefined });
+    results.push({ existed, context, version: readOptionalVersion(reader) });
   }
   return reader.finished ? results : undefined;
 }

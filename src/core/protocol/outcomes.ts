@@ -14,6 +14,7 @@ import type { Answer } from "../model/crdt/answer.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
+import type { KeyVersion } from "../model/crdt/key-version.ts";
 
 /**
  * The replicas that took part in a request. In each bit mask, bit i is the i-th replica of the
@@ -47,6 +48,8 @@ export const SIBLINGS_MAX = 65_535;
 export interface FoundOutcome {
   readonly kind: "found";
   readonly siblings: readonly Sibling[];
+  /** Absent if the request ignores its context, in a `cas` bucket, and in an overlay. */
+  readonly version?: KeyVersion;
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }
@@ -59,6 +62,8 @@ export interface NotFoundOutcome {
 
 export interface StoredOutcome {
   readonly kind: "stored";
+  /** The version that the key has while this is its only value. It may be absent, as for a get. */
+  readonly version?: KeyVersion;
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }
@@ -72,7 +77,7 @@ export interface DeletedOutcome {
 
 export interface PartsOutcome extends Answer {
   readonly kind: "parts";
-  /** Empty unless the answer has a version and the key is a single row. */
+  /** Empty unless the answer has a history and the key is a single row. */
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }

@@ -5,11 +5,12 @@
  * of that key, so a request cannot leave the partition key for which it was authorized.
  *
  *     query    │ reverse u8 │ limit │ from │ to │
- *     result   │ hasNext u8 │ next │ count │ count × ( suffix · valueCount · values ) │
+ *     result   │ hasNext u8 │ next │ count │ count × ( suffix · version · valueCount · values ) │
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { boundAfter } from "../model/ring/key.ts";
 import { TUPLE_BYTES_MAX } from "../model/ring/tuple.ts";
+import { type KeyVersion, readVersion, writeVersion } from "../model/crdt/key-version.ts";
 
 /** The most rows in a page, including tombstones and expired rows. */
 export const RANGE_ROWS_MAX = 1_024;
@@ -34,6 +35,7 @@ export interface RangeResultEntry {
    * for this key. The client then reads it with a get.
    */
   readonly values: readonly Uint8Array[];
+  readonly version: KeyVersion;
 }
 
 export interface RangeResult {
@@ -76,8 +78,9 @@ export function encodeRangeResult({ entries, next }: RangeResult): Uint8Array {
   writer.u8(next === undefined ? 0 : 1);
   if (next !== undefined) writer.binary(next);
   writer.varint(entries.length);
-  for (const { suffix, values } of entries) {
+  for (const { suffix, values, version } of entries) {
     writer.binary(suffix);
+    writeVersion(writer, version);
     writer.varint(values.length);
     for (const value of values) writer.blob(value);
   }
@@ -90,10 +93,10 @@ export function decodeRangeResult(bytes: Uint8Array): RangeResult | undefined {
   const next = reader.u8() === 0 ? undefined : reader.binary();
   const entries: RangeResultEntry[] = [];
   for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
-    const suffix = reader.binary();
+    const [suffix, version] = [reader.binary(), readVersion(reader)];
     const values: Uint8Array[] = [];
     for (let left = reader.varint(); left > 0 && !reader.failed; left--) values.push(reader.blob());
-    entries.push({ suffix, values });
+    entries.push({ suffix, values, version });
   }
   return reader.finished ? { entries, next } : undefined;
 }

@@ -218,7 +218,12 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "answer-stored",
-    messages.forwardResponse(7, { kind: "stored", context: Uint8Array.of(9), receipt: RECEIPT }),
+    messages.forwardResponse(7, {
+      kind: "stored",
+      context: Uint8Array.of(9),
+      receipt: RECEIPT,
+      version: { high: 1, low: 2 },
+    }),
   ],
   [
     "answer-hinted",
@@ -242,7 +247,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.forwardResponse(7, {
       kind: "parts",
       parts: [["a", Uint8Array.of(9), [Uint8Array.of(8)]]],
-      version: Uint8Array.of(7),
+      history: Uint8Array.of(7),
       context: EMPTY_BYTES,
       receipt: RECEIPT,
       summary: {

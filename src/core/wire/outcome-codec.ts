@@ -1,9 +1,9 @@
 /**
  * The encoding of a request's outcome in a `clientResponse` frame.
  *
- *     0 found      │ receipt │ context │ count │ count × ( writtenMs · value )
+ *     0 found      │ receipt │ context │ version? │ count │ count × ( writtenMs · value )
  *     1 not-found  │ receipt │ context
- *     2 stored     │ receipt │ context
+ *     2 stored     │ receipt │ context │ version?
  *     3 deleted    │ existed │ receipt │ context
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
  *     5 parts      │ receipt │ context │ answer (`model/crdt/answer.ts`)
@@ -12,10 +12,10 @@
  *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings
  *
  * Example: a write in epoch 1 that needed two replicas. Replicas 0 and 1 responded and stored it,
- * there is one sibling, and the context is empty.
+ * there is one sibling, and it has neither a context nor a version.
  *
- *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 00 | 01 | 00
- *     stored, "n1", epoch, needed, answered, stored, hinted, siblings, context length
+ *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 00 | 01 | 00 | 00
+ *     stored, "n1", epoch, needed, answered, stored, hinted, siblings, context length, hasVersion
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
@@ -37,6 +37,7 @@ import {
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
+import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 
 /** The limit on a failure's human-readable detail. Longer text is truncated. */
 export const DETAIL_BYTES_MAX = 1024;
@@ -64,7 +65,8 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
       return writeReceiptAndContext(writer, outcome);
     case "stored":
       writer.u8(STORED);
-      return writeReceiptAndContext(writer, outcome);
+      writeReceiptAndContext(writer, outcome);
+      return writeOptionalVersion(writer, outcome.version);
     case "deleted":
       writer.u8(DELETED);
       writer.u8(outcome.existed ? 1 : 0);
@@ -114,6 +116,7 @@ function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
   assert(siblings.length <= SIBLINGS_MAX, "too many siblings in one response: {}", siblings.length);
   writer.u8(FOUND);
   writeReceiptAndContext(writer, outcome);
+  writeOptionalVersion(writer, outcome.version);
   writer.varint(siblings.length);
   for (const sibling of siblings) {
     writer.varint(sibling.writtenMs);
@@ -124,6 +127,7 @@ function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
 function readFound(reader: ByteReader): FoundOutcome | undefined {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
+  const version = readOptionalVersion(reader);
   const count = reader.varint();
   if (count > SIBLINGS_MAX || count * SIBLING_BYTES_MIN > reader.remaining) return undefined;
   const siblings: Sibling[] = [];
@@ -133,7 +137,8 @@ function readFound(reader: ByteReader): FoundOutcome | undefined {
     if (reader.failed) return undefined;
     siblings.push({ value, writtenMs });
   }
-  return { kind: "found", siblings, context, receipt };
+  if (version === undefined) return { kind: "found", siblings, context, receipt };
+  return { kind: "found", siblings, context, receipt, version };
 }
 
 function readNotFound(reader: ByteReader): NotFoundOutcome {
@@ -145,14 +150,16 @@ function readNotFound(reader: ByteReader): NotFoundOutcome {
 function readStored(reader: ByteReader): StoredOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
-  return { kind: "stored", context, receipt };
+  const version = readOptionalVersion(reader);
+  if (version === undefined) return { kind: "stored", context, receipt };
+  return { kind: "stored", context, receipt, version };
 }
 
 function readParts(reader: ByteReader): PartsOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
-  const { parts, summary, version } = readAnswer(reader);
-  return { kind: "parts", parts, summary, version, context, receipt };
+  const { parts, summary, history } = readAnswer(reader);
+  return { kind: "parts", parts, summary, history, context, receipt };
 }
 
 function readResult(reader: ByteReader): ResultOutcome {

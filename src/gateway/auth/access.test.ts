@@ -27,7 +27,7 @@ test("grants: valid grants round-trip and invalid ones are rejected", () => {
 test("tokens: a token allows only its grants, until it is revoked", async (t) => {
   const path = join(temporaryDirectory(t), "tokens");
   const secret = generateToken("shop");
-  const shop = tokenOf("shop", secret, ["read carts/*", "write carts/user:*"]);
+  const shop = tokenOf("shop", secret, ["read carts/*", "write carts/user:*", "write logs/*"]);
   const old = tokenOf("old", generateToken("old"), ["read *"], Date.now() - 1);
   writeTokens(path, [shop, old]);
   const errors: string[] = [];
@@ -52,6 +52,13 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
     await assert.rejects(carts.delete("other"), isForbidden);
     await assert.rejects(carts.counter("visits").add(), isForbidden);
     await assert.rejects(db.get("user:7"), isForbidden);
+    const own = { type: "put", key: "user:{7}", value: 1 } as const;
+    await carts.atomicBatch([own], { checks: [{ key: "other{7}", ifAbsent: true }] });
+    await assert.rejects(carts.atomicBatch([own, { ...own, key: "other{7}" }]), isForbidden);
+    assert.equal(await carts.transaction((tx) => tx.set("other").size()), 0);
+    const logs = db.bucket("logs");
+    await logs.put("k", "secret");
+    await assert.rejects(logs.put("k", "guess", { ifAbsent: true }), isForbidden);
 
     writeFileSync(path, "{");
     await sleep(1_100);

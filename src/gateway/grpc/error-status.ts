@@ -9,7 +9,6 @@
 import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 import { UnauthenticatedError } from "../auth/authenticator.ts";
-import { Context } from "../../client/request/context.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { type Failure, FailureSchema } from "./generated/gramme/v1/call_pb.ts";
@@ -71,9 +70,8 @@ export function toConnectError(error: unknown, onBug: (error: unknown) => void):
 export function toFailure(error: GrammeError): Failure {
   const { code, message, hint, retryable } = error;
   const { needed = 0, got = 0, retryAfterMs = 0, version = "" } = error;
-  const context = Context.parse(version).bytes;
   const numbers = { needed, got, retryAfterMs };
-  return create(FailureSchema, { code, message, hint, retryable, ...numbers, context });
+  return create(FailureSchema, { code, message, hint, retryable, ...numbers, version });
 }
 
 /** Converts the errors of every call, including errors in the middle of a response stream. */

@@ -31,12 +31,13 @@ test("fast path encoder: produces the same bytes as the generic encoder", () => 
       "the schema has a field that this test does not cover",
     );
     const fencingToken = BigInt(size) * 2n ** 20n;
+    const version = size === 0 ? "" : "0123456789abcdef";
     const context = new Uint8Array(10 + size).fill(7);
     const value = new Uint8Array(size).fill(200);
     for (const values of [[], [value], [value, context]]) {
-      compare(KV.method.get.output, writeGet, { values, context, receipt, fencingToken });
+      compare(KV.method.get.output, writeGet, { values, context, receipt, fencingToken, version });
     }
-    compare(KV.method.put.output, writePut, { context, receipt, fencingToken });
+    compare(KV.method.put.output, writePut, { context, receipt, fencingToken, version });
     compare(KV.method.delete.output, writeDelete, { existed: size > 0 });
   }
 });

@@ -10,6 +10,7 @@ export interface PutReply {
   readonly context: Uint8Array;
   readonly receipt: Receipt;
   readonly fencingToken: bigint;
+  readonly version: string;
 }
 
 export interface GetReply extends PutReply {
@@ -33,7 +34,7 @@ const RECEIPT = new ByteWriter();
 
 export function writeGet(
   writer: ByteWriter,
-  { values, context, receipt, fencingToken }: GetReply,
+  { values, context, receipt, fencingToken, version }: GetReply,
   attach: (bytes: Uint8Array) => void,
 ): void {
   for (const value of values) {
@@ -45,12 +46,17 @@ export function writeGet(
   writeBytes(writer, 2, context);
   writeReceipt(writer, 3, receipt);
   writeNumber(writer, 4, Number(fencingToken));
+  writeAscii(writer, 5, version);
 }
 
-export function writePut(writer: ByteWriter, { context, receipt, fencingToken }: PutReply): void {
+export function writePut(
+  writer: ByteWriter,
+  { context, receipt, fencingToken, version }: PutReply,
+): void {
   writeBytes(writer, 1, context);
   writeReceipt(writer, 2, receipt);
   writeNumber(writer, 3, Number(fencingToken));
+  writeAscii(writer, 4, version);
 }
 
 export function writeDelete(writer: ByteWriter, { existed }: DeleteReply): void {
@@ -60,8 +66,7 @@ export function writeDelete(writer: ByteWriter, { existed }: DeleteReply): void 
 function writeReceipt(writer: ByteWriter, field: number, receipt: Receipt): void {
   RECEIPT.reset();
   // Node ids are ASCII, so they need no UTF-8 encoding.
-  RECEIPT.u8((1 << 3) | LENGTH_DELIMITED);
-  RECEIPT.binary(receipt.coordinator);
+  writeAscii(RECEIPT, 1, receipt.coordinator);
   writeNumber(RECEIPT, 2, receipt.epoch);
   writeNumber(RECEIPT, 3, receipt.needed);
   writeNumber(RECEIPT, 4, receipt.answered);
@@ -74,6 +79,12 @@ function writeReceipt(writer: ByteWriter, field: number, receipt: Receipt): void
 function writeBytes(writer: ByteWriter, field: number, bytes: Uint8Array): void {
   writer.u8((field << 3) | LENGTH_DELIMITED);
   writer.blob(bytes);
+}
+
+function writeAscii(writer: ByteWriter, field: number, text: string): void {
+  if (text === "") return;
+  writer.u8((field << 3) | LENGTH_DELIMITED);
+  writer.binary(text);
 }
 
 function writeNumber(writer: ByteWriter, field: number, value: number): void {

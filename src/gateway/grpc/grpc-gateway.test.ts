@@ -228,6 +228,44 @@ test("grpc: an atomic batch succeeds or fails as a whole", async () => {
   assert.equal((await kv.get({ bucket, tuple: [first] })).values.length, 1);
 });
 
+test("grpc: an atomic batch commits only while its checks of keys and ranges hold", async () => {
+  const kv = createClient(KV, grpc);
+  const [bucket, first] = ["checked", { kind: { case: "text", value: "ada" } } as const];
+  const { version } = await kv.put({ bucket, tuple: [first], value: text("open") });
+  assert.equal((await kv.get({ bucket, tuple: [first] })).version, version);
+  for await (const { entries } of kv.range({ bucket, prefix: [first], versions: true })) {
+    assert.deepEqual(
+      entries.map((entry) => entry.version),
+      [version],
+    );
+  }
+  const range = {
+    condition: { case: "ifRange" as const, value: { prefix: [first], versions: [version] } },
+  };
+  const absent = { key: text("ada"), condition: { case: "ifAbsent", value: true } as const };
+  const same = { tuple: [first], condition: { case: "ifVersion", value: version } as const };
+  const items = [
+    { tuple: [first, first], operation: { case: "put", value: text("x") } as const },
+    { key: text("ada"), operation: { case: "add", value: 2 } as const },
+  ];
+  const { results } = await kv.atomicBatch({ bucket, items, checks: [range, absent, same] });
+  assert.deepEqual(
+    results.map(({ result }) => result.case),
+    ["put", "add"],
+  );
+  for (const check of [range, absent]) {
+    assert.equal(
+      (await toFailure(kv.atomicBatch({ bucket, items, checks: [check] })))[0],
+      Code.Aborted,
+    );
+  }
+  const put = { bucket, tuple: [first], value: text("shipped"), ifVersion: version };
+  await kv.put(put);
+  assert.equal((await toFailure(kv.put(put)))[0], Code.Aborted);
+  assert.equal((await toFailure(kv.delete(put)))[0], Code.Aborted);
+  assert.equal((await toFailure(kv.put({ ...put, ifVersion: "" })))[0], Code.InvalidArgument);
+});
+
 test("grpc: following page tokens lists every key once and ends, for any limit", async () => {
   const kv = createClient(KV, grpc);
   const keys = ["a", "b", "c", "d"];
@@ -405,7 +443,7 @@ test("grpc: HTTP/1.1 is detected, and foreign hosts and invalid bytes are reject
   });
   assert.deepEqual(
     [submitted.status, Object.keys((await submitted.json()) as object)],
-    [200, ["context", "receipt"]],
+    [200, ["context", "receipt", "version"]],
   );
   // A DNS rebinding attempt.
   const socket = dial(Number(port), host);

@@ -1,7 +1,11 @@
 /** The `gramme.v1.KV` service. Each call maps to a `Bucket` method of the client library. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import type { AtomicBatchItem } from "../../client/api/atomic-batch.ts";
+import type {
+  AtomicBatchCheck,
+  AtomicBatchItem,
+  AtomicBatchResult,
+} from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -22,6 +26,7 @@ import { toFailure } from "./error-status.ts";
 import type {
   BatchItem as ProtoBatchItem,
   BatchResultSchema,
+  Check,
   DeleteRequest,
   GetRequest,
   KV,
@@ -36,6 +41,7 @@ import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
 
 interface ScanEntry extends ProtoKey {
   readonly value?: Uint8Array;
+  readonly version?: string;
 }
 
 /** A scan message is sent once it reaches either of these limits. A value is never split. */
@@ -54,21 +60,24 @@ export class KvService {
     scope: GrpcCallContext,
   ): Promise<GetReply> => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
-    const { values, context, receipt } = await from.getSiblings(
-      keyFrom(key, tuple),
-      toCallOptions(options, scope),
-    );
+    const {
+      values,
+      context,
+      receipt,
+      version = "",
+    } = await from.getSiblings(keyFrom(key, tuple), toCallOptions(options, scope));
     const token = from.mode === "cas" ? fencingTokenOf(context.bytes) : undefined;
     return {
       values: [...values],
       context: context.bytes,
       receipt,
       fencingToken: BigInt(token ?? 0),
+      version,
     };
   };
 
   readonly put = async (
-    { bucket, key, tuple, value, context: seen, ifAbsent, ttlMs, options }: PutRequest,
+    { bucket, key, tuple, value, context: seen, ifAbsent, ifVersion, ttlMs, options }: PutRequest,
     scope: GrpcCallContext,
   ): Promise<PutReply> => {
     const into = bucketFor(this.#backend, { bucket, options }, scope);
@@ -76,22 +85,27 @@ export class KvService {
       toCallOptions(options, scope),
       contextOption(seen),
       ttlOption(ttlMs),
-      ifAbsent ? { ifAbsent } : {},
+      { ...(ifAbsent && { ifAbsent }), ...(ifVersion !== undefined && { ifVersion }) },
     );
     const {
       context,
       receipt,
       fencingToken = 0,
+      version = "",
     } = await into.put(keyFrom(key, tuple), value, callOptions);
-    return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken) };
+    return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken), version };
   };
 
   readonly delete = async (
-    { bucket, key, tuple, context, options }: DeleteRequest,
+    { bucket, key, tuple, context, ifVersion, options }: DeleteRequest,
     scope: GrpcCallContext,
   ): Promise<DeleteReply> => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
-    const callOptions = { ...toCallOptions(options, scope), ...contextOption(context) };
+    const callOptions = {
+      ...toCallOptions(options, scope),
+      ...contextOption(context),
+      ...(ifVersion !== undefined && { ifVersion }),
+    };
     return { existed: await from.delete(keyFrom(key, tuple), callOptions) };
   };
 
@@ -108,13 +122,16 @@ export class KvService {
   };
 
   readonly atomicBatch: ServiceImpl<typeof KV>["atomicBatch"] = async (
-    { bucket, items, ttlMs, options },
+    { bucket, checks, items, ttlMs, options },
     scope,
   ) => {
     const into = bucketFor(this.#backend, { bucket, options }, scope);
-    // `atomicBatch` rejects plain keys.
-    const writes = items.map(toBatchItem) as AtomicBatchItem<Uint8Array>[];
-    const callOptions = { ...toCallOptions(options, scope), ...ttlOption(ttlMs) };
+    const writes = items.map(toAtomicItem);
+    const callOptions = {
+      ...toCallOptions(options, scope),
+      ...ttlOption(ttlMs),
+      checks: checks.map(toCheck),
+    };
     return { results: (await into.atomicBatch(writes, callOptions)).map(toBatchResult) };
   };
 
@@ -124,12 +141,13 @@ export class KvService {
   }
 
   async *range(request: RangeRequest, scope: GrpcCallContext): AsyncGenerator<EntryPage> {
-    const { prefix, start, end, reverse, limit, pageToken, options } = request;
+    const { prefix, start, end, reverse, limit, pageToken, versions, options } = request;
     const range = bucketFor(this.#backend, request, scope).range({
       prefix: tupleFrom(prefix),
       start: tupleFrom(start),
       end: tupleFrom(end),
       reverse,
+      versions,
       limit: limit === 0 ? undefined : limit,
       cursor: pageToken === "" ? undefined : pageToken,
       ...toCallOptions(options, scope),
@@ -153,7 +171,9 @@ export class KvService {
   }
 }
 
-type ScanItem = UserKey | { readonly key: UserKey; readonly value: Uint8Array };
+type ScanItem =
+  | UserKey
+  | { readonly key: UserKey; readonly value: Uint8Array; readonly version?: string };
 
 interface EntryPage {
   readonly entries: ScanEntry[];
@@ -212,7 +232,7 @@ function scanRange({
 
 function toEntry(listed: ScanItem): ScanEntry {
   if (typeof listed === "string" || !("value" in listed)) return keyFields(listed);
-  return { ...keyFields(listed.key), value: listed.value };
+  return { ...keyFields(listed.key), value: listed.value, version: listed.version ?? "" };
 }
 
 function toBatchItem(
@@ -226,11 +246,39 @@ function toBatchItem(
   throw new GrammeError("INVALID_ARGUMENT", `items[${index}] must set put or delete`);
 }
 
-function toBatchResult(result: BatchResult): MessageInitShape<typeof BatchResultSchema> {
+function toAtomicItem(item: ProtoBatchItem, index: number): AtomicBatchItem<Uint8Array> {
+  const { key, tuple, context, operation } = item;
+  if (operation.case !== "add") return toBatchItem(item, index);
+  // The client library rejects a context here.
+  return {
+    type: "add",
+    key: keyFrom(key, tuple),
+    amount: operation.value,
+    ...contextOption(context),
+  };
+}
+
+function toCheck({ key, tuple, condition }: Check, index: number): AtomicBatchCheck {
+  if (condition.case === "ifVersion") {
+    return { key: keyFrom(key, tuple), ifVersion: condition.value };
+  }
+  if (condition.value === true) return { key: keyFrom(key, tuple), ifAbsent: true };
+  if (condition.case === "ifRange" && key.length + tuple.length === 0) {
+    const { prefix, start, end, versions: ifVersions } = condition.value;
+    return { prefix: tupleFrom(prefix), start: tupleFrom(start), end: tupleFrom(end), ifVersions };
+  }
+  const problem = `checks[${index}] must set a key with if_version or if_absent, or only if_range`;
+  throw new GrammeError("INVALID_ARGUMENT", problem);
+}
+
+function toBatchResult(
+  result: BatchResult | AtomicBatchResult,
+): MessageInitShape<typeof BatchResultSchema> {
   if (!result.ok) return { result: { case: "failure", value: toFailure(result.error) } };
   if (result.type === "delete") {
     return { result: { case: "delete", value: { existed: result.existed } } };
   }
-  const { context, receipt } = result;
-  return { result: { case: "put", value: { context: context.bytes, receipt } } };
+  if (result.type === "add") return { result: { case: "add", value: {} } };
+  const { context, receipt, version = "" } = result;
+  return { result: { case: "put", value: { context: context.bytes, receipt, version } } };
 }

@@ -1,11 +1,14 @@
 /**
  * `POST /v1/batch`: many independent writes in one request. `POST /v1/atomic-batch` takes the same
- * body with tuple keys, and stores all items or none.
+ * body with optional checks, and stores all items or none.
  *
  *     { "bucket": "users", "items": [
  *         { "type": "put", "key": "ada", "value": "text" },
  *         { "type": "put", "key": { "base64": "AP8=" }, "value": { "base64": "AAEC" } },
  *         { "type": "delete", "tuple": ["bob", 7], "context": "…" } ] }
+ *
+ *     "checks": [ { "key": "ada", "ifVersion": "…" }, { "tuple": ["bob", 7], "ifAbsent": true },
+ *                 { "prefix": ["eve"], "ifVersions": ["…", "…"] } ]
  *
  * The content type must be JSON, because a cross-origin page can send form and text bodies without
  * a CORS preflight.
@@ -27,6 +30,8 @@ import {
 } from "./request-options.ts";
 import { jsonResponse, type HttpResponse } from "./response.ts";
 import type { RouteRequest, Route, RouteContext } from "./route.ts";
+import type { AtomicBatchCheck, AtomicBatchResult } from "../../client/api/atomic-batch.ts";
+import type { TupleKey, UserKey } from "../../client/request/user-key.ts";
 
 interface Batch {
   readonly bucket: string;
@@ -56,25 +61,54 @@ const ITEM = v.pipe(
     [v.strictObject({ ...PUT, ...ANY_KEY }), v.strictObject({ ...DELETE, ...ANY_KEY })],
     expectedItem,
   ),
-  v.transform(({ key, tuple, ...item }) => {
-    if ((key === undefined) !== (tuple === undefined)) return { ...item, key: (key ?? tuple)! };
-    throw new HttpError("MALFORMED", "each item must have key or tuple", "Set exactly one");
-  }),
+  v.transform((item) => withKey(item)),
 );
+
+const ADD = { type: v.literal("add"), amount: v.number("a number") };
+
 const ATOMIC_ITEM = v.pipe(
   v.variant(
     "type",
-    [v.strictObject({ ...PUT, tuple: TUPLE }), v.strictObject({ ...DELETE, tuple: TUPLE })],
-    expectedItem,
+    [
+      v.strictObject({ ...PUT, ...ANY_KEY }),
+      v.strictObject({ ...DELETE, ...ANY_KEY }),
+      v.strictObject({ ...ADD, ...ANY_KEY }),
+    ],
+    ({ expected }) => (expected === "Object" ? "an object" : '"put", "delete" or "add"'),
   ),
-  v.transform(({ tuple, ...item }) => ({ ...item, key: tuple })),
+  v.transform((item) => withKey(item)),
 );
+
+/** The client library rejects the combinations of fields that are not a check. */
+const CHECK = v.pipe(
+  v.strictObject({
+    ...ANY_KEY,
+    ifVersion: v.exactOptional(
+      v.pipe(v.string(), v.description("The ETag of the key, without quotes")),
+    ),
+    ifAbsent: v.exactOptional(v.literal(true)),
+    prefix: v.exactOptional(TUPLE),
+    start: v.exactOptional(TUPLE),
+    end: v.exactOptional(TUPLE),
+    ifVersions: v.exactOptional(
+      v.pipe(v.array(v.string()), v.description("The versions of all keys in the range")),
+    ),
+  }),
+  v.transform(
+    (check) => (check.ifVersions === undefined ? withKey(check) : check) as AtomicBatchCheck,
+  ),
+);
+
 const BUCKET = v.exactOptional(v.string(), "default");
 export const BATCH_BODY: v.GenericSchema<unknown, Batch> = v.strictObject({
   bucket: BUCKET,
   items: v.array(ITEM),
 });
-const ATOMIC_BATCH_BODY = v.strictObject({ bucket: BUCKET, items: v.array(ATOMIC_ITEM) });
+const ATOMIC_BATCH_BODY = v.strictObject({
+  bucket: BUCKET,
+  checks: v.exactOptional(v.array(CHECK), []),
+  items: v.exactOptional(v.array(ATOMIC_ITEM), []),
+});
 const RESULT: JsonSchema = {
   type: "object",
   required: ["ok"],
@@ -82,6 +116,7 @@ const RESULT: JsonSchema = {
     ok: { type: "boolean" },
     existed: { type: "boolean", description: "For a delete: whether the key had a value" },
     context: { type: "string", description: "For a put: the context to send with the next write" },
+    version: { type: "string", description: "For a put: the version that it has written" },
     error: { $ref: "#/components/schemas/Error" },
   },
 };
@@ -120,11 +155,11 @@ export const BATCH_ROUTES: readonly Route[] = [
     path: "/v1/atomic-batch",
     auth: "token",
     name: "runAtomicBatch",
-    description: "Writes up to 100 tuple keys that have the same first part, all or none",
+    description: "Writes up to 1,000 keys of one partition if all checks hold, all or none",
     parameters: PARAMETERS,
     requestBody: {
       type: "application/json",
-      description: "The writes to store together",
+      description: "The checks, and the writes to store together",
       schema: bodySchemaOf(ATOMIC_BATCH_BODY),
     },
     responses: {
@@ -133,6 +168,7 @@ export const BATCH_ROUTES: readonly Route[] = [
         description: "One result per item, in request order; all items have succeeded",
         schema: RESULTS,
       },
+      412: "A check has failed, and nothing was written",
     },
     handle: atomicBatch,
   },
@@ -147,19 +183,33 @@ async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResp
 
 async function atomicBatch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseBatchOptions(request);
-  const { bucket, items } = await readJsonBody(request, ATOMIC_BATCH_BODY);
-  const results = await ctx.bucket(bucket, mode).atomicBatch(items, options);
+  const { bucket, checks, items } = await readJsonBody(request, ATOMIC_BATCH_BODY);
+  const results = await ctx.bucket(bucket, mode).atomicBatch(items, { ...options, checks });
   return jsonResponse({ results: results.map(resultDocument) });
+}
+
+/** Replaces the `key` or `tuple` of an item or a check with the key of the client library. */
+function withKey<Entry extends { readonly key?: Uint8Array; readonly tuple?: TupleKey }>(
+  entry: Entry,
+): Entry extends unknown ? Omit<Entry, "key" | "tuple"> & { readonly key: UserKey } : never {
+  const { key, tuple, ...rest } = entry;
+  if ((key === undefined) !== (tuple === undefined)) return { ...rest, key: key ?? tuple } as never;
+  throw new HttpError("MALFORMED", "each item or check must have key or tuple", "Set exactly one");
 }
 
 function parseBatchOptions(request: RouteRequest): ReturnType<typeof parseCallOptions> {
   if (Object.keys(parsePreconditions(request)).length === 0) return parseCallOptions(request);
   const problem = "Gramme-Context, If-Match and If-None-Match do not apply to a batch";
-  throw new HttpError("MALFORMED", problem, "Set the context of each item in the body");
+  throw new HttpError(
+    "MALFORMED",
+    problem,
+    "Set the context of each item, or the checks of an atomic batch, in the body",
+  );
 }
 
-function resultDocument(result: BatchResult): object {
+function resultDocument(result: BatchResult | AtomicBatchResult): object {
   if (!result.ok) return { ok: false, error: errorDocument(result.error) };
   if (result.type === "delete") return { ok: true, existed: result.existed };
-  return { ok: true, context: result.context.toString() };
+  if (result.type === "add") return { ok: true };
+  return { ok: true, context: result.context.toString(), version: result.version };
 }

@@ -161,6 +161,43 @@ test("http: a batch returns a result for each item, and a malformed batch is rej
   assert.deepEqual(await codeOf(plain), [415, "NOT_JSON"]);
 });
 
+test("http: an atomic batch commits only while its checks of keys and ranges hold", async () => {
+  const path = '/v1/kv/checked/["ada",1]?tuple=true';
+  const etag = (await request(path, { method: "PUT", body: "open" })).headers.get("etag")!;
+  assert.equal((await request(path)).headers.get("etag"), etag);
+  const listing = await (await request('/v1/range/checked?prefix=["ada"]&versions=true')).text();
+  const { version } = JSON.parse(listing.split("\n")[0]!) as { version: string };
+  assert.equal(`"${version}"`, etag);
+  const post = (...checks: object[]): Promise<Response> => {
+    const items = [
+      { type: "put", tuple: ["ada", 2], value: "x" },
+      { type: "add", key: "{ada}n", amount: 2 },
+    ];
+    const [headers, body] = [
+      { "content-type": "application/json" },
+      JSON.stringify({ bucket: "checked", checks, items }),
+    ];
+    return request("/v1/atomic-batch", { method: "POST", headers, body });
+  };
+  const [range, absent] = [
+    { prefix: ["ada"], ifVersions: [version] },
+    { key: "{ada}n", ifAbsent: true },
+  ];
+  assert.equal((await post(range, absent, { tuple: ["ada", 1], ifVersion: version })).status, 200);
+  for (const check of [range, absent]) {
+    assert.deepEqual(await codeOf(await post(check)), [412, "CONFLICT"]);
+  }
+  for (const check of [{ key: "ada" }, { ...range, key: "ada" }, { prefix: ["ada"] }]) {
+    assert.equal((await post(check)).status, 400);
+  }
+  assert.equal(await (await request("/v1/kv/checked/%7Bada%7Dn")).text(), "2");
+  const put = { method: "PUT", body: "shipped", headers: { "if-match": etag } };
+  assert.deepEqual(
+    [(await request(path, put)).status, (await request(path, put)).status],
+    [204, 412],
+  );
+});
+
 test("http: an atomic batch succeeds or fails as a whole", async () => {
   const post = (...items: object[]): Promise<Response> =>
     request("/v1/atomic-batch", {

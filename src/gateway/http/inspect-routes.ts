@@ -1,6 +1,6 @@
 /** The routes for browsing data: the buckets, a key of any type, and each replica's copy of it. */
 import {
-  CollectionHandle,
+  requestHandle,
   RECORD_QUERY,
   answerOf,
   storedRecordOf,
@@ -131,7 +131,7 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
     return { ...recordContents(storedRecordOf(read), NO_EXPIRY_CHECK, Infinity), context };
   }
   const selector = { limit: MEMBERS_MAX, cursor: cursor as string | undefined };
-  const page = await new CollectionHandle({ ...ref, shape }).page(selector, checked);
+  const page = await requestHandle(ref, shape).page(selector, checked);
   return {
     ...pageContents(page),
     context,

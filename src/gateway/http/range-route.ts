@@ -28,6 +28,7 @@ export const RANGE_ROUTE: Route = {
     query("limit", "number", "Maximum number of entries"),
     query("cursor", "text", "Resumes from the `next` value of an earlier range"),
     query("values", "flag", "Set to false to omit the values"),
+    query("versions", "flag", "Adds the version of each key, for the checks of an atomic batch"),
     ...READ_PARAMETERS.filter(({ name }) => name !== "session"),
   ],
   responses: { 200: LISTING },
@@ -39,9 +40,10 @@ export const RANGE_ROUTE: Route = {
       if (text !== undefined) rangeOptions[name] = parseTuple(String(text), name);
     }
     const range = ctx.bucket(bucketParam(request), mode).range(rangeOptions);
-    return listingResponse(range, ({ key, value }) => ({
+    return listingResponse(range, ({ key, value, version }) => ({
       ...keyFields(key),
       value: values === true ? textOrBytes(value) : undefined,
+      version,
     }));
   },
 };

@@ -3,12 +3,11 @@
  *
  *     ?consistency=all&timeoutMs=500      the same names as in the library
  *     Gramme-Context: …                   the causal context from an earlier response
- *     If-Match: "…", If-None-Match: *     for cas buckets, whose versions are entity tags
+ *     If-Match: "…", If-None-Match: *     conditions on the key, whose version is an entity tag
  */
 import { fencingTokenOf } from "../../client/request/version.ts";
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
-import type { Receipt } from "../../client/request/receipt.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
@@ -18,6 +17,7 @@ import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
+import type { PutResult } from "../../client/api/single-key.ts";
 
 const CONTEXT_HEADER = "gramme-context";
 const FENCING_TOKEN_HEADER = "gramme-fencing-token";
@@ -83,15 +83,14 @@ const PRECONDITIONS: readonly RouteParameter[] = [
     name: "If-Match",
     in: "header",
     valueType: "text",
-    description: "For cas buckets: write only if this is the current version, otherwise return 412",
+    description: "Write only if this is the current version, otherwise return 412",
   },
 ];
 export const IF_NONE_MATCH: RouteParameter = {
   name: "If-None-Match",
   in: "header",
   valueType: "text",
-  description:
-    "For cas buckets: with `*`, write only if the key has no value, otherwise return 412",
+  description: "With `*`, write only if the key has no value, otherwise return 412",
 };
 
 export const READ_PARAMETERS: readonly RouteParameter[] = [...COMMON_PARAMETERS, ...READ_QUORUM];
@@ -176,17 +175,20 @@ export function parsePreconditions(
   };
 }
 
-/** Returns the receipt header, and the context or ETag to send with the next write. */
+/** Returns the receipt header, and the context and ETag to send with the next write. */
 export function responseHeaders(
   mode: BucketMode,
-  { context, receipt }: { readonly context: Context; readonly receipt: Receipt },
+  { context, receipt, version }: Pick<PutResult, "context" | "receipt" | "version">,
 ): Record<string, string> {
   const { coordinator, epoch, needed, answered, stored, hinted, siblings } = receipt;
   const receiptHeader =
     `coordinator="${coordinator}", epoch=${epoch}, needed=${needed}, answered=${answered}, ` +
     `stored=${stored}, hinted=${hinted}, siblings=${siblings}`;
   const token = context.toString();
-  if (mode !== "cas") return { [CONTEXT_HEADER]: token, [RECEIPT_HEADER]: receiptHeader };
+  if (mode !== "cas") {
+    const headers = { [CONTEXT_HEADER]: token, [RECEIPT_HEADER]: receiptHeader };
+    return version === undefined ? headers : { etag: `"${version}"`, ...headers };
+  }
   const fencingToken = fencingTokenOf(context.bytes);
   const fencing = fencingToken === undefined ? {} : { [FENCING_TOKEN_HEADER]: `${fencingToken}` };
   return { etag: `"${token}"`, ...fencing, [RECEIPT_HEADER]: receiptHeader };

@@ -8,6 +8,10 @@
  *     failed            the model does not change, so any effect shows in a later reply
  *     outcome unknown   each written key is in doubt: a read must show its old or its new state
  *
+ * A batch with checks must conflict if a checked key or range has other contents than at its read,
+ * and must not conflict if no command has written it since. A write that changes no contents may do
+ * either.
+ *
  * A write with an unknown outcome may take effect at any later time, and would be concurrent with
  * the next write. The workload therefore only reads a key that is in doubt. The checker gives up on
  * a key that is written while in doubt or close to its expiry, and after its first violation.
@@ -25,6 +29,7 @@ import {
   readAll,
   type Reply,
   selectorOf,
+  versionedKeyOf,
   writtenKeysOf,
 } from "../cluster/commands.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -33,6 +38,12 @@ import { type Prediction, SingleServer } from "./single-server.ts";
 const HISTORY_SHOWN = 6;
 
 export const sequences: CheckerFactory = (run) => new SequenceChecker(run);
+
+interface VersionedRead {
+  /** Undefined if the model could not tell what the read has seen. */
+  readonly contents: string | undefined;
+  isWritten: boolean;
+}
 
 class SequenceChecker extends BaseChecker {
   readonly id = "S58";
@@ -45,11 +56,14 @@ class SequenceChecker extends BaseChecker {
   readonly #counters: Set<string> = new Set();
   /** Those of them for which a put is in doubt. */
   readonly #overwrittenCounters: Set<string> = new Set();
+  /** For each key and prefix, its last versioned read. */
+  readonly #reads: Map<string, VersionedRead> = new Map();
 
   protected override checkFinalState({ commandHistory }: RunView): void {
     for (const entry of commandHistory) {
       if (entry.status === "info") this.#doubt(entry);
       else if (entry.reply !== undefined) this.#check(entry, entry.reply);
+      this.#trackReads(entry);
     }
   }
 
@@ -57,9 +71,15 @@ class SequenceChecker extends BaseChecker {
     const alternative = new SingleServer(this.#server);
     // The write may run at any later time, so a TTL that it sets may end at any later time.
     const lasting = { fromMs: period.fromMs, toMs: Number.MAX_SAFE_INTEGER };
-    predict(alternative, command, lasting, undefined);
+    const { replies } = predict(alternative, command, lasting, undefined);
+    const mayHaveFailed =
+      command.kind === "batch" && replies!.some(({ error }) => error !== undefined);
     for (const key of new Set(writtenKeysOf(command))) {
-      if (this.#alternatives.has(key) || !isPredictable(command, key, alternative)) {
+      if (
+        mayHaveFailed ||
+        this.#alternatives.has(key) ||
+        !isPredictable(command, key, alternative)
+      ) {
         this.#abandoned.add(key);
       }
       if (command.kind === "put" && this.#counters.has(key)) this.#overwrittenCounters.add(key);
@@ -76,10 +96,12 @@ class SequenceChecker extends BaseChecker {
       const isWhole = JSON.stringify(command) === JSON.stringify(readAll(command.key));
       if (isWhole) return this.#checkDoubted(entry, command.key, reply);
     }
+    if (command.kind === "batch") this.#checkConflict(entry, command.checks ?? [], reply);
+    if (reply.error === "CONFLICT") return;
     const server = new SingleServer(this.#server);
     const predicted = predict(server, command, period, reply);
-    if (command.kind === "query" && command.type === "text" && reply.error === undefined) {
-      server.remember(command.key, period);
+    if (command.kind === "batch" || command.kind === "preview") {
+      return this.#checkAtomic(entry, server, predicted.replies!, reply);
     }
     if (command.kind !== "script" || command.commits) {
       this.#server = server;
@@ -95,6 +117,78 @@ class SequenceChecker extends BaseChecker {
       if (matches(replies[at], predictions[at]!)) continue;
       this.#report(entry, key, replies[at], predictions[at]);
     }
+  }
+
+  /** The first command that fails ends a batch or a preview, which then has no effect. */
+  #checkAtomic(
+    entry: CommandEntry,
+    server: SingleServer,
+    predictions: readonly Prediction[],
+    reply: Reply,
+  ): void {
+    const { command } = entry;
+    const keys = keysOf(command);
+    if (command.kind === "batch" && reply.error === undefined) {
+      this.#server = server;
+      this.#trackCounters(command);
+    }
+    const isKnown = (key: string): boolean => this.#isCertain(key) && !server.ambiguous.has(key);
+    for (const key of writtenKeysOf(command)) if (!isKnown(key)) this.#abandoned.add(key);
+    const failure = predictions.find(({ error }) => error !== undefined);
+    if (failure !== undefined || reply.error !== undefined || command.kind === "preview") {
+      if (!keys.every(isKnown)) return;
+      this.checked++;
+      const expected = failure ?? predictions.at(-1)!;
+      if (!matches(reply, expected)) this.#report(entry, keys[0]!, reply, expected);
+      return;
+    }
+    for (const [at, key] of keys.entries()) {
+      if (!isKnown(key)) continue;
+      this.checked++;
+      const expected = { existed: predictions[at]!.existed ?? false };
+      if (!matches(reply.replies![at], expected)) {
+        this.#report(entry, key, reply.replies![at], expected);
+      }
+    }
+  }
+
+  #checkConflict(entry: CommandEntry, checks: readonly string[], reply: Reply): void {
+    let mayConflict = false;
+    for (const name of checks) {
+      const { contents, isWritten } = this.#reads.get(name)!;
+      const current = this.#contentsOf(name, entry.period);
+      const isKnown = contents !== undefined && current !== undefined;
+      mayConflict ||= !isKnown || isWritten || contents !== current;
+      if (!isKnown || contents === current) continue;
+      this.checked++;
+      if (reply.error !== "CONFLICT") this.#report(entry, name, reply, { error: "CONFLICT" });
+    }
+    if (mayConflict || checks.length === 0) return;
+    this.checked++;
+    if (reply.error === "CONFLICT") this.#report(entry, checks[0]!, reply, "no conflict");
+  }
+
+  #trackReads({ command, status, reply, period }: CommandEntry): void {
+    const isApplied = status !== "fail" && reply?.error !== "CONFLICT";
+    for (const key of isApplied ? writtenKeysOf(command) : []) {
+      for (const [name, read] of this.#reads) read.isWritten ||= covers(name, key);
+    }
+    const name = reply && versionedKeyOf(command, reply);
+    if (name === undefined) return;
+    this.#reads.set(name, { contents: this.#contentsOf(name, period), isWritten: false });
+  }
+
+  /** Describes a key, or all keys with a prefix. Returns undefined if one of them is uncertain. */
+  #contentsOf(name: string, period: Period): string | undefined {
+    const server = new SingleServer(this.#server);
+    const uncertain = [...this.#alternatives.keys(), ...this.#abandoned];
+    const keys = [...server.values.keys()].filter((key) => covers(name, key)).toSorted();
+    const contents = keys.flatMap((key) => {
+      const value = server.lookUp(key, period);
+      return value === undefined ? [] : [[key, value.type, value.parts]];
+    });
+    const isUncertain = server.ambiguous.size > 0 || uncertain.some((key) => covers(name, key));
+    return isUncertain ? undefined : JSON.stringify(contents);
   }
 
   #trackCounters(command: Command): void {
@@ -143,7 +237,7 @@ class SequenceChecker extends BaseChecker {
     const { parts = [], lastKey } = reply;
     const server = new SingleServer(this.#server);
     const keys = [...server.values.keys()]
-      .filter((key) => key.startsWith(`${prefix.slice(0, -1)},`))
+      .filter((key) => covers(prefix, key))
       .filter((key) => lastKey === undefined || (reverse ? key >= lastKey : key <= lastKey))
       .toSorted();
     const stored = (reverse ? keys.toReversed() : keys).flatMap((key): NamedValue[] => {
@@ -192,6 +286,11 @@ function isPredictable(command: Command, key: string, { ambiguous }: SingleServe
   return writes.length === 1 || !(ambiguous.has(key) || writes.some(isSample));
 }
 
+/** Whether `name` is the key, or a tuple with which the key starts. */
+function covers(name: string, key: string): boolean {
+  return key === name || (name.startsWith("[") && key.startsWith(`${name.slice(0, -1)},`));
+}
+
 function predict(
   server: SingleServer,
   command: Command,
@@ -200,9 +299,11 @@ function predict(
 ): Prediction {
   if (command.kind === "range") return {};
   if (!("commands" in command)) return server.run(command, now, reply?.parts);
-  return {
-    replies: command.commands.map((each, at) => server.run(each, now, reply?.replies?.[at]?.parts)),
+  const sampledAt = (at: number): Reply["parts"] => {
+    if (command.kind !== "preview") return reply?.replies?.[at]?.parts;
+    return at === command.commands.length - 1 ? reply?.parts : undefined;
   };
+  return { replies: command.commands.map((each, at) => server.run(each, now, sampledAt(at))) };
 }
 
 function matches(reply: Reply | undefined, { expiry, ...fields }: Prediction): boolean {

@@ -40,13 +40,10 @@ export class SingleServer {
   readonly values: Map<string, Value>;
   /** The keys that were used too close to their expiry. */
   readonly ambiguous: Set<string> = new Set();
-  /** The value of each text at the time of its last query. */
-  readonly #queried: Map<string, Value | undefined>;
 
   /** Creates an empty server, or a copy. */
   constructor(original?: SingleServer) {
     this.values = new Map(original?.values);
-    this.#queried = new Map(original && original.#queried);
   }
 
   /** Returns the value of the key, unless it has expired. */
@@ -55,11 +52,6 @@ export class SingleServer {
     if (value === undefined || value.expiry.toMs < now.fromMs) return undefined;
     if (value.expiry.fromMs <= now.toMs) this.ambiguous.add(key);
     return value;
-  }
-
-  /** Makes the key's current value the one to which `require-unchanged` refers. */
-  remember(key: string, now: Period): void {
-    this.#queried.set(key, this.lookUp(key, now));
   }
 
   /**
@@ -100,8 +92,6 @@ export class SingleServer {
     for (const step of steps) {
       if (step.kind === "require") {
         if (!isMet(step.when, before !== undefined)) break;
-      } else if (step.kind === "require-unchanged") {
-        if (this.#queried.get(key) !== before) break;
       } else if (step.kind === "pop") {
         taken = select(before, step.select, sampled).parts;
         value = without(value, taken, step.claimMs === undefined ? 0 : taken.length);
@@ -192,7 +182,7 @@ function partsWithin(all: readonly NamedValue[], span: Span): readonly NamedValu
 }
 
 function apply(
-  step: Exclude<Step, { kind: "require" | "require-unchanged" | "pop" | "remove-range" }>,
+  step: Exclude<Step, { kind: "require" | "pop" | "remove-range" }>,
   value: Value | undefined,
   type: ValueType,
   now: Period,

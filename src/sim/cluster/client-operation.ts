@@ -10,7 +10,6 @@
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
-import type { PartsOutcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
@@ -27,15 +26,12 @@ export interface ClientState {
 }
 
 /**
- * The query or mutation that carries a read or write of an update. The history records it as the
- * get, put or delete that it amounts to, so that all checkers apply.
+ * The atomic batch that carries the write of an update. The history records it as the put or delete
+ * that it amounts to, so that all checkers apply.
  */
 export interface UpdateRequest {
-  readonly operation: "query" | "mutate";
-  readonly value: Uint8Array;
-  readonly expectedValues?: readonly string[];
-  /** Converts the response to that of the get, put or delete. */
-  readonly interpret: (outcome: PartsOutcome, entry: RecordedEntry) => CallOutcome;
+  readonly batch: Uint8Array;
+  readonly expectedValues: readonly string[];
 }
 
 /** A handle to a client operation. It is filled in when the operation ends. */
@@ -52,8 +48,8 @@ export class ClientOperation {
    * Called once when the operation ends. It may run inside a node, so it must only schedule work.
    */
   onDone: (() => void) | undefined = undefined;
-  /** Set if the operation is part of an update. */
-  update: UpdateRequest | undefined = undefined;
+  /** See `OperationOptions.withHiddenSiblings`. */
+  hasHiddenSiblings = false;
 
   constructor(
     client: ClientState,

@@ -75,14 +75,20 @@ export class Client implements ClientState {
     return this.#change(key, { kind: "clear" }, options);
   }
 
-  /** Starts the read or the write of an `Update`. */
-  sendForUpdate(
-    operation: OperationKind,
-    target: { readonly key: string; readonly value?: string | undefined },
+  /** Sets the TTL of a whole key, like the Redis command PEXPIRE. */
+  expire(key: string, ms: number, options?: OperationOptions): ClientOperation {
+    const mutation = encodeMutation({ dataType: undefined, steps: [{ kind: "expire-after", ms }] });
+    return this.#start("mutate", key, mutation, options);
+  }
+
+  /** Starts the write of an `Update`, which is a delete if there is no value. */
+  writeForUpdate(
+    key: string,
+    value: string | undefined,
     update: UpdateRequest,
     options: OperationOptions,
   ): ClientOperation {
-    const { key, value } = target;
+    const operation = value === undefined ? "delete" : "put";
     const merged = { ...this.#defaults, ...options };
     return this.#clients.start(this, operation, { key, value, options: merged, update });
   }

@@ -75,6 +75,8 @@ export interface OperationOptions {
   readonly timeoutMs?: number;
   /** The maximum number of retries after retryable failures. Defaults to 0. */
   readonly retries?: number;
+  /** The outcome of a get also has the siblings that `lww` hides. The history does not. */
+  readonly withHiddenSiblings?: boolean;
   /** Disables throttling of overloaded nodes for the whole client. Liveness probes use this. */
   readonly bypassThrottle?: boolean;
 }
@@ -154,13 +156,14 @@ export class Clients {
     const entry = this.#entry(client.name, operation, key, { host, value: text, options });
     const { mode, r, w, session, ttlMs } = entry;
     const fields = { operation, key, value: bytes, context, mode, r, w, session, ttlMs, timeoutMs };
+    const hasHiddenSiblings = mode === "lww" && options.withHiddenSiblings === true;
     const request = clientRequest(
       update === undefined
-        ? fields
-        : { ...fields, operation: update.operation, value: update.value, context: EMPTY_BYTES },
+        ? { ...fields, mode: hasHiddenSiblings ? "siblings" : mode }
+        : { ...fields, operation: "batch", value: update.batch, context: EMPTY_BYTES },
     );
     const started = new ClientOperation(client, entry, request, retries);
-    started.update = update;
+    started.hasHiddenSiblings = hasHiddenSiblings;
     if (operation === "range") entry.range = decodeRangeQuery(bytes);
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
@@ -302,8 +305,8 @@ export class Clients {
   }
 
   #onOutcome(operation: ClientOperation, outcome: CallOutcome): void {
-    if (outcome.kind === "parts" && operation.update !== undefined) {
-      return this.#finish(operation, operation.update.interpret(outcome, operation.entry));
+    if (outcome.kind === "result" && operation.entry.expectedValues !== undefined) {
+      return this.#finish(operation, outcomeOfItem(outcome, operation.entry, 0));
     }
     if (outcome.kind !== "failed") return this.#finish(operation, outcome);
     const { client, entry, retries } = operation;
@@ -326,9 +329,11 @@ export class Clients {
     this.#attempt(operation, this.#preferredCoordinator(entry), request);
   }
 
-  #finish(operation: ClientOperation, outcome: CallOutcome): void {
-    const { entry } = operation;
-    operation.outcome = outcome;
+  #finish(operation: ClientOperation, whole: CallOutcome): void {
+    const { entry, hasHiddenSiblings } = operation;
+    operation.outcome = whole;
+    const isTrimmed = hasHiddenSiblings && whole.kind === "found";
+    const outcome = isTrimmed ? { ...whole, siblings: whole.siblings.slice(0, 1) } : whole;
     this.#complete(entry, outcome);
     if (entry.batch === undefined) this.#deps.recorder.reply(entry, outcome);
     for (const [index, item] of entry.batch?.entries() ?? []) {

@@ -8,7 +8,13 @@ import { partPath } from "../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { decodeBatchResults, encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import {
+  type AtomicItem,
+  type BatchCheck,
+  decodeBatchResults,
+  decodePreviewResult,
+  encodeBatch,
+} from "../../core/protocol/atomic-batch.ts";
 import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "../../core/protocol/range.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
@@ -21,7 +27,9 @@ import {
   type NamedValue,
   type Query,
   type Reply,
+  type PlainWrite,
   selectorOf,
+  versionedKeyOf,
   type Step,
 } from "./commands.ts";
 import { encodeScript, outcomesOf } from "./script.ts";
@@ -30,13 +38,14 @@ import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import type { Answer } from "../../core/model/crdt/answer.ts";
 import { plainOrOwnKey } from "../../core/model/ring/key.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
+import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
 export type SequentialMode = "overwrite" | "lww";
 
 type RequestOptions = Partial<Pick<ClientRequest, "r" | "w" | "ignoresContext">>;
 
 const RETRIES = 3;
-const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER"]);
+const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER", "CONFLICT"]);
 
 export class CommandClient {
   readonly #sim: Simulation;
@@ -44,8 +53,8 @@ export class CommandClient {
   readonly #mode: BucketMode;
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
-  /** The version that the last query of each whole text returned. */
-  readonly #versions: Map<string, Uint8Array> = new Map();
+  /** For each key and prefix, the check that follows from its last versioned read. */
+  readonly #checks: Map<string, BatchCheck> = new Map();
 
   constructor(sim: Simulation, mode: BucketMode = "overwrite") {
     this.#sim = sim;
@@ -76,9 +85,8 @@ export class CommandClient {
         sentAt,
         token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
       };
-      if (outcome.kind === "parts" && command.kind === "query" && command.type === "text") {
-        this.#versions.set(command.key, outcome.version);
-      }
+      const versioned = entry.reply && versionedKeyOf(command, entry.reply);
+      if (versioned !== undefined) this.#remember(versioned, command, outcome);
       this.#sim.commandHistory.push(entry);
       onDone(entry);
     };
@@ -94,9 +102,9 @@ export class CommandClient {
     return ended;
   }
 
-  /** Whether a mutation of the key can have a `require-unchanged` step. */
-  hasVersionOf(key: string): boolean {
-    return this.#versions.has(key);
+  /** The keys and prefixes that a batch can check. */
+  get checkable(): readonly string[] {
+    return [...this.#checks.keys()];
   }
 
   keyOf(name: string): Key {
@@ -118,9 +126,30 @@ export class CommandClient {
     return this.#sim.nodes.map((node) => this.#sim.node(node).clockMs);
   }
 
+  #remember(name: string, { kind }: Command, outcome: CallOutcome): void {
+    const key = this.keyOf(name);
+    if (outcome.kind === "result" && kind === "range") {
+      const { entries } = decodeRangeResult(outcome.result)!;
+      const version = entries.reduce((sum, each) => addVersions(sum, each.version), ABSENT_VERSION);
+      this.#checks.set(name, { key, version, bounds: { from: "", to: RANGE_END } });
+    } else if (outcome.kind === "result") {
+      this.#checks.set(name, { key, version: decodePreviewResult(outcome.result)!.version });
+    } else {
+      const version = outcome.kind === "found" ? outcome.version : ABSENT_VERSION;
+      // A get that ignores its context has no version.
+      if (version === undefined) this.#checks.delete(name);
+      else this.#checks.set(name, { key, version });
+    }
+  }
+
   #requestOf(command: Command): ClientRequest {
     const key = this.keyOf("commands" in command ? command.commands[0]!.key : command.key);
-    const operation = command.kind === "script" ? "transaction" : command.kind;
+    const operation =
+      command.kind === "script"
+        ? "transaction"
+        : command.kind === "preview"
+          ? "batch"
+          : command.kind;
     const ttlMs = command.kind === "put" ? (command.ttlMs ?? 0) : 0;
     const value = this.#valueOf(command);
     return clientRequest({ operation, key, value, ttlMs, mode: this.#mode });
@@ -144,14 +173,17 @@ export class CommandClient {
       }
       case "range":
         return encodeRangeQuery({ ...command, from: "", to: RANGE_END });
-      case "batch":
-        return encodeBatch({
-          checks: [],
-          items: command.commands.map((each) => ({
-            ...this.#requestOf(each),
-            operation: each.kind,
-          })),
-        });
+      case "batch": {
+        const checks = (command.checks ?? []).map((name) => this.#checks.get(name)!);
+        return encodeBatch({ checks, items: command.commands.map((each) => this.#itemOf(each)) });
+      }
+      case "preview": {
+        const items = command.commands.flatMap((each) =>
+          each.kind === "query" ? [] : this.#itemOf(each),
+        );
+        const { key, value: query } = this.#requestOf(command.commands.at(-1)!);
+        return encodeBatch({ checks: [], items, preview: { key, query } });
+      }
       case "script": {
         const requests = command.commands.map((each) => this.#requestOf(each));
         return encodeScript(requests, command.commits);
@@ -159,10 +191,11 @@ export class CommandClient {
     }
   }
 
-  #stepOf({ key, type }: Mutation, step: Step): MutationStep {
-    if (step.kind === "require-unchanged") {
-      return { ...step, version: this.#versions.get(key)! };
-    }
+  #itemOf(command: PlainWrite | Mutation): AtomicItem {
+    return { ...this.#requestOf(command), operation: command.kind };
+  }
+
+  #stepOf({ type }: Mutation, step: Step): MutationStep {
     return {
       ...step,
       ...("name" in step && { path: partPath(type!, step.name) }),
@@ -180,6 +213,10 @@ export class CommandClient {
       const { dataType: type = "none", size, expiresAtMs, count, rank } = outcome.summary;
       const isOrdered = selectorOf(command as Query | Mutation)?.kind === "range";
       return { type, size, expiresAtMs, count, rank, parts: namedValuesOf(outcome, isOrdered) };
+    }
+    if (command.kind === "preview") {
+      const { answer } = decodePreviewResult(outcome.result)!;
+      return this.#replyOf(command.commands.at(-1)!, { ...outcome, ...answer, kind: "parts" });
     }
     if (command.kind === "batch") {
       return { replies: decodeBatchResults(outcome.result)!.map(({ existed }) => ({ existed })) };

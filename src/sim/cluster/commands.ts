@@ -51,8 +51,6 @@ export type Step =
   | { readonly kind: "expire-at"; readonly untilMs: number }
   | { readonly kind: "expire-after"; readonly ms: number }
   | { readonly kind: "require"; readonly when: Condition }
-  /** Refers to the last successful query of the whole text, outside of scripts. */
-  | { readonly kind: "require-unchanged" }
   | { readonly kind: "replace"; readonly value: string; readonly ttlMs: number | undefined }
   | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: string }
   /** A claim must outlast the run, because the model never returns a claimed element. */
@@ -88,7 +86,14 @@ export type KeyCommand =
 
 export type Command =
   | KeyCommand
-  | { readonly kind: "batch"; readonly commands: readonly PlainWrite[] }
+  | {
+      readonly kind: "batch";
+      readonly commands: readonly (PlainWrite | Mutation)[];
+      /** The keys and prefixes that must be unchanged since their last versioned read. */
+      readonly checks?: readonly string[];
+    }
+  /** Mutations of one key and then its query, which is the only command with a reply. */
+  | { readonly kind: "preview"; readonly commands: readonly [...Mutation[], Query] }
   | { readonly kind: "script"; readonly commands: readonly KeyCommand[]; readonly commits: boolean }
   /** Reads the first page of the tuples that start with `key`, a tuple of one part. */
   | {
@@ -103,7 +108,7 @@ export type NamedValue = readonly [name: string, value: string];
 
 /** A reply has the fields that apply to its command. Those of a mutation describe the old state. */
 export interface Reply {
-  /** An error that depends only on the data: `WRONG_TYPE` or `NOT_A_NUMBER`. */
+  /** An error that depends only on the data: `WRONG_TYPE`, `NOT_A_NUMBER` or `CONFLICT`. */
   readonly error?: string;
   /** The siblings that a get has found. */
   readonly values?: readonly string[];
@@ -153,9 +158,18 @@ export function isMarker(key: string): boolean {
 }
 
 export function writtenKeysOf(command: Command): readonly string[] {
-  if (command.kind === "script" && !command.commits) return [];
+  if (command.kind === "preview" || (command.kind === "script" && !command.commits)) return [];
   if ("commands" in command) return command.commands.flatMap(writtenKeysOf);
   return ["put", "delete", "mutate"].includes(command.kind) ? [command.key] : [];
+}
+
+/**
+ * Returns the key, or the prefix of a whole range, whose version this reply has given the client.
+ */
+export function versionedKeyOf(command: Command, { error, lastKey }: Reply): string | undefined {
+  if (error !== undefined || lastKey !== undefined) return undefined;
+  if (command.kind === "preview") return command.commands[0].key;
+  return command.kind === "get" || command.kind === "range" ? command.key : undefined;
 }
 
 /** Returns the selector of a query, or that of the pop in a mutation. */

@@ -86,7 +86,7 @@ export interface HistoryEntry {
   status: OperationStatus;
   /** The failure code, if the operation did not succeed. */
   code: FailureCode | undefined;
-  /** The values that a get or a conflict returned, newest first. Empty if the key was not found. */
+  /** The values that a get returned, newest first. Empty if the key was not found. */
   returned: readonly string[] | undefined;
   /** The decoded context of the response. */
   context: CausalContext | undefined;

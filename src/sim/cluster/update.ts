@@ -1,23 +1,18 @@
 /**
  * The client library's `update` in virtual time: read, modify, and write if the key is unchanged.
  *
- * The library's own rules decide which write to send and when to start over. Each read and write is
- * a separate operation in the history and may be retried.
+ * The library's own policy decides when to start over. Each read and write is a separate operation
+ * in the history and may be retried. Unlike the library, it reads again after every conflict,
+ * because the checkers need the causal context of the values that a write replaces.
  */
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import type { Answer } from "../../core/model/crdt/answer.ts";
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
-import { failed, type Outcome, type PartsOutcome } from "../../core/protocol/outcomes.ts";
-import {
-  UpdateRetries,
-  valuesToUpdate,
-  updateSteps,
-  wasApplied,
-} from "../../core/retry/update-retries.ts";
-import type { RecordedEntry } from "./history.ts";
+import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
+import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
+import { encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
 import type { OperationOptions } from "./clients.ts";
@@ -42,53 +37,52 @@ export interface UpdateClock {
 
 export class Update {
   readonly #deps: UpdateDeps;
-  readonly #rounds: UpdateRetries;
+  readonly #rounds: ConflictRetries;
   readonly #deadlineAt: Instant;
   #round = 0;
-  /** The state of the key according to the last read or conflict. */
-  #seen: Answer | undefined = undefined;
 
   constructor(deps: UpdateDeps) {
     const { options, clock } = deps;
     const { retries = 0, timeoutMs = 0 } = options;
     this.#deps = deps;
-    this.#rounds = new UpdateRetries(retries);
+    this.#rounds = new ConflictRetries(retries);
     this.#deadlineAt = timeoutMs === 0 ? Infinity : clock.now + timeoutMs;
   }
 
   start(): void {
     const { client, key } = this.#deps;
-    const query = {
-      operation: "query",
-      value: encodeQuery({ dataType: "text", paths: undefined }),
-      interpret: (outcome: PartsOutcome, entry: RecordedEntry) => this.#asGet(outcome, entry),
-    } as const;
-    const read = client.sendForUpdate("get", { key }, query, this.#options());
+    const read = client.get(key, { ...this.#options(), withHiddenSiblings: true });
     this.#whenDone(read, () => {
       if (read.entry.status === "ok") this.#write(read);
       else this.#deps.onDone(read);
     });
   }
 
-  /** `source` is the read or the conflict that returned the state to update. */
-  #write(source: ClientOperation): void {
+  #write(read: ClientOperation): void {
     const { client, key, change } = this.#deps;
-    if (this.#isExpired) return this.#deps.onDone(source);
-    const value = change(++this.#round, source.entry.returned!);
+    if (this.#isExpired) return this.#deps.onDone(read);
+    const { entry, outcome } = read;
+    const value = change(++this.#round, entry.returned!);
+    if (value === undefined && outcome!.kind !== "found") return this.#deps.onDone(read);
+    const version = outcome!.kind === "found" ? outcome!.version! : ABSENT_VERSION;
+    const siblings = outcome!.kind === "found" ? outcome!.siblings : [];
+    const expectedValues = siblings.map((sibling) => utf8Decode(sibling.value) ?? "(not text)");
     // The checkers take the expiry of a value from its own history entry, so none is inherited.
-    const seen = this.#seen!;
-    const steps = updateSteps(seen, value === undefined ? undefined : utf8Encode(value), Infinity);
-    if (steps === undefined) return this.#deps.onDone(source);
-    const mutation = {
+    const step: MutationStep =
+      value === undefined
+        ? { kind: "clear" }
+        : { kind: "replace", value: utf8Encode(value), ttlMs: Infinity };
+    const mutation = encodeMutation({ dataType: undefined, steps: [step] });
+    const item = {
       operation: "mutate",
-      value: encodeMutation({ dataType: "text", steps }),
-      expectedValues: valuesToUpdate(seen, "siblings").map(textOf),
-      interpret: (outcome: PartsOutcome, entry: RecordedEntry) =>
-        this.#asWrite(seen, outcome, entry),
+      key: entry.key,
+      value: mutation,
+      context: EMPTY_BYTES,
+      ttlMs: 0,
     } as const;
-    const options = { ...this.#options(), context: source.context };
-    const operation = value === undefined ? "delete" : "put";
-    const sent = client.sendForUpdate(operation, { key, value }, mutation, options);
+    const batch = encodeBatch({ checks: [{ key: entry.key, version }], items: [item] });
+    const options = { ...this.#options(), context: read.context };
+    const sent = client.writeForUpdate(key, value, { batch, expectedValues }, options);
     this.#whenDone(sent, () => this.#onWritten(sent));
   }
 
@@ -97,25 +91,7 @@ export class Update {
     if (write.entry.code !== "CONFLICT") return onDone(write);
     const wait = this.#rounds.afterConflict(random.fraction());
     if (wait === undefined) return onDone(write);
-    if (wait === "now") return this.#write(write);
-    clock.after(wait, () => (this.#isExpired ? onDone(write) : this.start()));
-  }
-
-  #asGet(outcome: PartsOutcome, { mode }: RecordedEntry): Outcome {
-    const { context, receipt } = (this.#seen = outcome);
-    const siblings = valuesToUpdate(outcome, mode).map((value) => ({ value, writtenMs: 0 }));
-    if (siblings.length === 0) return { kind: "not-found", context, receipt };
-    return { kind: "found", siblings, context, receipt };
-  }
-
-  #asWrite(seen: Answer, outcome: PartsOutcome, entry: RecordedEntry): Outcome {
-    const { context, receipt } = (this.#seen = outcome);
-    if (wasApplied(seen, outcome)) {
-      if (entry.operation === "put") return { kind: "stored", context, receipt };
-      return { kind: "deleted", existed: true, context, receipt };
-    }
-    entry.returned = valuesToUpdate(this.#seen, entry.mode).map(textOf);
-    return failed("CONFLICT", "the key has changed since the read", { context });
+    clock.after(wait === "now" ? 0 : wait, () => (this.#isExpired ? onDone(write) : this.start()));
   }
 
   /** True if the client is closed or the update's deadline has passed. */
@@ -133,8 +109,4 @@ export class Update {
     if (operation.isDone) next();
     else operation.onDone = () => this.#deps.clock.after(0, next);
   }
-}
-
-function textOf(value: Uint8Array): string {
-  return utf8Decode(value) ?? "(not text)";
 }

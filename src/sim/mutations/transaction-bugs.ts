@@ -4,6 +4,9 @@ import { Draft } from "../../core/replication/coordinator/draft.ts";
 import { withTransactions } from "../runner/transaction-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
+import { BatchPlan } from "../../core/replication/coordinator/batch-plan.ts";
+import { PreparedRange } from "../../core/replication/coordinator/prepared-range.ts";
+import { withSequentialClient } from "../runner/sequential-run.ts";
 
 export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -13,6 +16,34 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       checker: "S53",
       apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
       provoke: withTransactions,
+    },
+  ],
+  [
+    "batch-ignores-checks",
+    {
+      description: "an atomic batch commits although one of its checks has failed",
+      checker: "S58",
+      apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
+      provoke: withSequentialClient,
+    },
+  ],
+  [
+    "range-check-trusts-local-rows",
+    {
+      description: "a range is checked against the rows of the coordinator alone",
+      checker: "S58",
+      apply: () =>
+        patchMethod(PreparedRange.prototype, "records", (original) => {
+          return function (this: PreparedRange, partition) {
+            this.open.known.clear();
+            return original.call(this, partition);
+          };
+        }),
+      provoke: (base) => {
+        const run = withSequentialClient(base);
+        const config = { ...run.simulation.config, readRepair: false };
+        return { ...run, simulation: { ...run.simulation, config } };
+      },
     },
   ],
   [

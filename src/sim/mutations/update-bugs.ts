@@ -1,8 +1,8 @@
 /** Injected bugs in conditional writes. */
 import type { CausalRecord } from "../../core/model/causality/record.ts";
-import { keyVersionOf } from "../../core/model/crdt/key-version.ts";
+import { valueVersionOf } from "../../core/model/crdt/key-version.ts";
 import { KeyView } from "../../core/model/crdt/key-view.ts";
-import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
+import { BatchPlan } from "../../core/replication/coordinator/batch-plan.ts";
 import { WriteOperation } from "../../core/replication/coordinator/write.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -21,23 +21,23 @@ export const UPDATE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
 ]);
 
 function checkAgainstEarlierRow(): Undo {
-  const earlier = new WeakMap<MutationPlan, CausalRecord>();
+  const earlier = new WeakMap<BatchPlan, CausalRecord>();
   return undoAll([
     patchMethod(WriteOperation.prototype, "start", (original) => {
       return function (this: WriteOperation, now) {
         const row = this.keys.row(this.admitted.rowId.key);
-        if (row !== DAMAGED && this.plan instanceof MutationPlan) {
+        if (row !== DAMAGED && this.plan instanceof BatchPlan) {
           earlier.set(this.plan, row.record);
         }
         original.call(this, now);
       };
     }),
-    patchMethod(MutationPlan.prototype, "run", (original) => {
-      return function (this: MutationPlan, now, write) {
+    patchMethod(BatchPlan.prototype, "run", (original) => {
+      return function (this: BatchPlan, now, write) {
         const record = earlier.get(this);
         if (record === undefined) return original.call(this, now, write);
-        const undo = patchGetter(KeyView.prototype, "version", function () {
-          return keyVersionOf(record, this.wallMs);
+        const undo = patchGetter(KeyView.prototype, "storedVersion", function () {
+          return valueVersionOf(record, this.wallMs);
         });
         const result = original.call(this, now, write);
         undo();

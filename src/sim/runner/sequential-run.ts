@@ -14,7 +14,9 @@ import {
   type CommandEntry,
   type KeyCommand,
   keysOf,
+  type Mutation,
   type PlainWrite,
+  selectorOf,
   readAll,
   type PartSelection,
   type Span,
@@ -211,14 +213,52 @@ export class SequentialWorkload {
     if (draw < 10) return this.#drawPlainWrite(random.pick(this.#tuples).key);
     if (draw < 15) {
       const keys = new Set(this.#several(() => random.pick(this.#tuples).key));
-      return { kind: "batch", commands: [...keys].map((key) => this.#drawPlainWrite(key)) };
+      const commands = [...keys].map((key) => this.#drawPlainWrite(key));
+      return { kind: "batch", commands, checks: this.#drawChecks((name) => name.startsWith("[")) };
     }
+    if (draw >= 92) return this.#drawPreview(random.pick(slot));
+    if (draw >= 82) return this.#drawBatch(slot);
     if (draw >= 30) return this.#drawKeyCommand(random.pick(slot));
     const targets = this.#several(() => random.pick(slot));
     const commands = targets.flatMap(() => {
       return this.#several(() => this.#drawKeyCommand(random.pick(targets)));
     });
     return { kind: "script", commands, commits: random.chance(0.95) };
+  }
+
+  #drawBatch(slot: readonly Target[]): Command {
+    const targets = new Set(this.#several(() => this.#random.pick(slot)));
+    const commands = [...targets].flatMap((target): readonly (PlainWrite | Mutation)[] => {
+      const isPlain =
+        target.hasWrongType || this.#random.chance(target.type === "text" ? 0.5 : 0.05);
+      return isPlain
+        ? [this.#drawPlainWrite(target.key)]
+        : this.#several(() => this.#drawMutation(target));
+    });
+    return {
+      kind: "batch",
+      commands,
+      checks: this.#drawChecks((name) => slot.some(({ key }) => key === name)),
+    };
+  }
+
+  #drawPreview(target: Target): Command {
+    const mutations = this.#random.chance(0.5)
+      ? []
+      : this.#several(() => this.#drawMutation(target));
+    return { kind: "preview", commands: [...mutations, readAll(target.key)] };
+  }
+
+  #drawChecks(isTogether: (name: string) => boolean): readonly string[] {
+    return this.#client.checkable.filter((name) => isTogether(name) && this.#random.chance(0.3));
+  }
+
+  /** A batch does not return the parts that it pops, so the model could not follow a sample. */
+  #drawMutation(target: Target): Mutation {
+    for (;;) {
+      const command = this.#drawKeyCommand(target);
+      if (command.kind === "mutate" && selectorOf(command)?.kind !== "sample") return command;
+    }
   }
 
   #drawPlainWrite(key: string): PlainWrite {
@@ -253,9 +293,7 @@ export class SequentialWorkload {
     if (random.chance(0.1)) steps.push(this.#drawExpiry());
     // A `put-score` compares with the score from before the mutation, even after a clear.
     if (random.chance(0.04) && steps[0]!.kind !== "put-score") steps.unshift({ kind: "clear" });
-    if (isReplace && this.#client.hasVersionOf(key) && random.chance(0.3)) {
-      steps.unshift({ kind: "require-unchanged" });
-    } else if (random.chance(0.15)) {
+    if (random.chance(0.15)) {
       steps.unshift({ kind: "require", when: random.pick(CONDITIONS.slice(-2)) });
     } else if (isReplace) return { kind: "mutate", key, type: undefined, steps };
     return { kind: "mutate", key, type, steps };

@@ -12,7 +12,6 @@ import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
-import type { OperationKind } from "../../../core/protocol/requests.ts";
 import {
   type AnyOptions,
   type ChangeOptions,
@@ -22,7 +21,6 @@ import {
   invalidOption,
 } from "../../request/call-options.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
-import { type KeyRef, sendRequest } from "../key-request.ts";
 import {
   type CollectionPage,
   encodeCursor,
@@ -34,11 +32,16 @@ import {
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
 import { ENTRIES, readableEntries, section } from "./stream-entries.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { isTupleKey, type UserKey } from "../../request/user-key.ts";
+import { type KeyRef, sendRequest } from "../key-request.ts";
 
-export interface CollectionRef extends KeyRef {
-  /** Undefined for a handle that only reads, and accepts any type. */
-  readonly shape: DataType | undefined;
-}
+/** Sends an encoded query or mutation of one key. */
+export type SendParts = (
+  operation: "query" | "mutate",
+  value: Uint8Array,
+  options: AnyOptions,
+) => Promise<Answer>;
 
 export interface PartsPage {
   readonly parts: readonly Part[];
@@ -46,10 +49,13 @@ export interface PartsPage {
 }
 
 export class CollectionHandle {
-  readonly #ref: CollectionRef;
+  /** Undefined for a handle that only reads, and accepts any type. */
+  readonly #shape: DataType | undefined;
+  readonly #send: SendParts;
 
-  constructor(ref: CollectionRef) {
-    this.#ref = ref;
+  constructor(shape: DataType | undefined, send: SendParts) {
+    this.#shape = shape;
+    this.#send = send;
   }
 
   /** Returns the names and values of the requested parts that exist, or the value of a text. */
@@ -57,7 +63,7 @@ export class CollectionHandle {
     options: GetOptions | undefined,
     names?: readonly string[],
   ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const { shape: dataType } = this.#ref;
+    const dataType = this.#shape;
     const paths = names?.map((name) => this.path(name));
     const checked = checkOptions("get", options);
     return this.#visible(await this.#send("query", encodeQuery({ dataType, paths }), checked));
@@ -68,7 +74,7 @@ export class CollectionHandle {
     steps: readonly MutationStep[],
     options: ChangeOptions | undefined,
   ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const { shape: dataType } = this.#ref;
+    const dataType = this.#shape;
     const checked = checkOptions("mutate", options);
     return this.#visible(await this.#send("mutate", encodeMutation({ dataType, steps }), checked));
   }
@@ -78,17 +84,15 @@ export class CollectionHandle {
     steps: readonly MutationStep[],
     options: ChangeOptions | undefined,
   ): Promise<PartsPage> {
-    const value = encodeMutation({ dataType: this.#ref.shape, steps });
+    const value = encodeMutation({ dataType: this.#shape, steps });
     const checked = checkOptions("mutate", options);
-    return sendRequest(this.#ref, { operation: "mutate", value }, checked, answerOf);
+    return this.#send("mutate", value, checked);
   }
 
   async select(select: Selection, options: GetOptions | undefined): Promise<PartsPage> {
     const range = select.kind === "range" ? select.range : undefined;
-    const dataType = this.#ref.shape ?? (range?.by === "score" ? "sorted-set" : undefined);
-    const query = { operation: "query", value: encodeQuery({ dataType, select }) } as const;
-    const checked = checkOptions("get", options);
-    return sendRequest(this.#ref, query, checked, answerOf);
+    const dataType = this.#shape ?? (range?.by === "score" ? "sorted-set" : undefined);
+    return this.#send("query", encodeQuery({ dataType, select }), checkOptions("get", options));
   }
 
   async size(options: GetOptions | undefined): Promise<number> {
@@ -99,7 +103,7 @@ export class CollectionHandle {
     selector: Selector,
     options: GetOptions | undefined,
   ): Promise<PartsPage & { readonly cursor: string | undefined }> {
-    let range = pageRangeOf(selector, this.#ref.shape);
+    let range = pageRangeOf(selector, this.#shape);
     let { parts, summary } = await this.select({ kind: "range", range }, options);
     const isStream = summary.dataType === "stream";
     if (isStream) {
@@ -134,7 +138,7 @@ export class CollectionHandle {
     options: GetOptions | undefined,
     toItem: (part: Part) => Item,
   ): AsyncGenerator<Item, undefined> {
-    const { shape } = this.#ref;
+    const shape = this.#shape;
     const names = shape === "sorted-set" ? [...ORDER_OPTIONS, ...SCORE_OPTIONS] : ORDER_OPTIONS;
     let range: PartRange | undefined = rangeOf(selector, names);
     while (range !== undefined) {
@@ -161,15 +165,11 @@ export class CollectionHandle {
 
   path(name: string): string {
     if (typeof name !== "string") throw invalidOption("a member or field name", "a string", name);
-    return partPath(this.#ref.shape!, toBinary(name));
+    return partPath(this.#shape!, toBinary(name));
   }
 
   #visible({ parts }: Answer): ReadonlyMap<string, Uint8Array> {
     return new Map(parts.map(([name, value]) => [fromBinary(name), value]));
-  }
-
-  #send(operation: OperationKind, value: Uint8Array, options: AnyOptions): Promise<Answer> {
-    return requestParts(this.#ref, operation, value, options);
   }
 }
 
@@ -180,14 +180,28 @@ export function expiryStep(ttlMs: number): MutationStep {
   return { kind: "expire-after", ms: ttlMs };
 }
 
-/** Sends an encoded query or mutation, and returns the parts in the response. */
-export function requestParts(
-  ref: KeyRef,
-  operation: OperationKind,
-  value: Uint8Array,
-  options: AnyOptions,
-): Promise<Answer> {
-  return sendRequest(ref, { operation, value }, options, answerOf);
+/** Returns a handle that sends each query and mutation as a request. */
+export function requestHandle(ref: KeyRef, shape: DataType | undefined): CollectionHandle {
+  return new CollectionHandle(shape, (operation, value, options) => {
+    return sendRequest(ref, { operation, value }, options, answerOf);
+  });
+}
+
+/** Throws unless the arguments of a method such as `set` name a key that can have this type. */
+export function checkCollectionKey(
+  shape: DataType | undefined,
+  key: UserKey,
+  extra: readonly unknown[],
+): void {
+  if (extra.length > 0) {
+    const problem = "counter, set, map, sortedSet and list return a handle and take only a key";
+    const hint = "Use put(key, value) to store a value, or call a method of the handle";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  }
+  if (shape !== "text" && isTupleKey(key)) {
+    const hint = "Use a plain key, or store each member under a tuple key and read them as a range";
+    throw new GrammeError("INVALID_ARGUMENT", "a collection cannot have a tuple key", { hint });
+  }
 }
 
 /** Returns the answer to a query or a mutation. */

@@ -173,7 +173,7 @@ test("collections: expiry follows the node's clock, not the client's", async () 
     kind: "parts",
     parts: [["a", EMPTY_BYTES]],
     summary: { dataType: "set", size: 1, expiresAtMs: 1, count: 1, rank: -1, cursor: 0 },
-    version: EMPTY_BYTES,
+    history: EMPTY_BYTES,
     context: EMPTY_BYTES,
     receipt,
   }));

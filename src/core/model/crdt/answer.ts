@@ -2,7 +2,7 @@
  * The answer to a query or a mutation: plain names and values, and a summary of the whole key. For
  * a mutation, it describes the key before the change.
  *
- *     data type u8 │ size │ expiry │ count │ rank + 1 │ cursor │ version blob
+ *     data type u8 │ size │ expiry │ count │ rank + 1 │ cursor │ history blob
  *     part count │ then each: name (varint length, bytes) │ count of older values │ value blobs
  */
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -40,8 +40,8 @@ export interface Answer {
   /** The selected or popped parts in the order of their selection, followed by the named ones. */
   readonly parts: readonly Part[];
   readonly summary: KeySummary;
-  /** The key's version, if the whole key was read or compared. Otherwise it is empty. */
-  readonly version: Uint8Array;
+  /** The key's history (`key-version.ts`), if the whole key was read. Otherwise it is empty. */
+  readonly history: Uint8Array;
 }
 
 export interface MutationError {
@@ -64,14 +64,14 @@ export function partsBytes(parts: readonly Part[]): number {
   return bytes;
 }
 
-export function writeAnswer(writer: ByteWriter, { parts, summary, version }: Answer): void {
+export function writeAnswer(writer: ByteWriter, { parts, summary, history }: Answer): void {
   writeDataType(writer, summary.dataType);
   writer.varint(summary.size);
   writer.varint(summary.expiresAtMs === Infinity ? 0 : summary.expiresAtMs);
   writer.varint(summary.count);
   writer.varint(summary.rank + 1);
   writer.varint(summary.cursor);
-  writer.blob(version);
+  writer.blob(history);
   writer.varint(parts.length);
   for (const [name, value, older] of parts) {
     writer.binary(name);
@@ -93,7 +93,7 @@ export function readAnswer(reader: ByteReader): Answer {
     rank: reader.varint() - 1,
     cursor: reader.varint(),
   };
-  const version = reader.blob();
+  const history = reader.blob();
   const parts: Part[] = [];
   for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
     const name = reader.binary();
@@ -103,5 +103,5 @@ export function readAnswer(reader: ByteReader): Answer {
     for (; olderCount > 0 && !reader.failed; olderCount--) older.push(reader.blob());
     parts.push(older.length === 0 ? [name, value] : [name, value, older]);
   }
-  return { parts, summary, version };
+  return { parts, summary, history };
 }

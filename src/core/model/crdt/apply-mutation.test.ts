@@ -9,7 +9,7 @@ import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
 import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
 import { isDead } from "../causality/register.ts";
 import type { DataType } from "./data-type.ts";
-import { keyVersionOf, historyOf } from "./key-version.ts";
+import { historyOf } from "./key-version.ts";
 import { type Arithmetic, decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
 import { effectiveExpiryOf, visibleParts, visibleText } from "./stored-parts.ts";
 import { applyMutation } from "./single-row.test.ts";
@@ -250,7 +250,7 @@ test("crdt: adding a member again keeps the key's version, and wins over a concu
   const member = (path: string): MutationStep => {
     return { kind: "put-member", path, value: utf8Encode(""), when: "always" };
   };
-  const version = (): unknown => historyOf(keyVersionOf(copies.records[0]!, NOW));
+  const version = (): unknown => historyOf(copies.records[0]!, NOW);
   copies.change(0, "set", member("ma"), member("mb"));
   copies.sync();
   const first = version();

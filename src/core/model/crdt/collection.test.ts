@@ -350,7 +350,7 @@ test("collection: large removals take bounded writes and leave no chunks or mark
 test("collection: every change to a chunk changes the version of the whole key", () => {
   const replica = filled(1000);
   const version = (): string => {
-    return new KeyView(replica.index, replica.wallMs).version.join(",");
+    return new KeyView(replica.index, replica.wallMs).history.join(",");
   };
   const before = version();
   replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "missing") });

@@ -35,13 +35,13 @@ import {
   ABSENT_VERSION,
   addVersions,
   type KeyVersion,
-  rowVersionOf,
+  valueVersionOf,
   versionOfDots,
 } from "./key-version.ts";
 import { isClaim } from "./list-positions.ts";
 import { PartOrder } from "./part-order.ts";
 import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
-import { NO_EXPIRY_CHECK } from "./stored-parts.ts";
+import { liveRecord, NO_EXPIRY_CHECK } from "./stored-parts.ts";
 
 export const HEADER_ROW = 0;
 
@@ -176,8 +176,8 @@ export class Collection {
   version(wallMs: number): KeyVersion {
     const dataType = this.dataType(wallMs);
     if (dataType === undefined) return ABSENT_VERSION;
-    const header = rowVersionOf(this.header, wallMs);
-    return dataType === "text" ? header : addVersions(header, this.#chunksVersion);
+    if (dataType === "text") return valueVersionOf(this.header, wallMs);
+    return addVersions(versionOfDots(liveRecord(this.header, wallMs)), this.#chunksVersion);
   }
 
   /** Returns the ids of the rows that have a part, ascending. */

@@ -1,26 +1,26 @@
 /**
- * The version of a whole key.
+ * The two digests that show whether a whole key has changed.
  *
- *     digest of the live dots u64 │ digest of the history u64
+ *     version   covers the live dots. Checks compare it, so tombstone GC does not count as a change
+ *     history   covers the context too. `WATCH` compares it, because it must notice a member that
+ *               was added and removed again
  *
- * `WATCH` compares the history, because it must notice a member that was added and removed again. A
- * conditional write compares only the live dots, so that tombstone GC does not count as a change.
- *
- * A renewal adds members that exist already, and keeps the history part. It must create dots,
+ * A renewal adds members that exist already, and keeps the history. It must create dots,
  * because they let the add win over a concurrent removal. One of those dots therefore carries the
- * previous version, together with 32 bits of the new digest. The carried version is valid until the
+ * previous history, together with 32 bits of the new digest. The carried history is valid until the
  * digest changes.
  */
-import { ByteReader, ByteWriter, bytesEqual } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { hash32OfWords } from "../../base/hash.ts";
 import { contextOf } from "../causality/context.ts";
 import { TIME_ZERO } from "../causality/hybrid-time.ts";
 import { digestOf, encodeRecord, type RecordDigest } from "../causality/record-codec.ts";
 import { CausalRecord, compareResets, COUNT, MARKER } from "../causality/record.ts";
-import { distinctPayload, originOf, registerPayload, isDead } from "../causality/register.ts";
+import { distinctPayload, originOf, registerPayload, siblingsOf } from "../causality/register.ts";
 import { liveRecord } from "./stored-parts.ts";
 
 const DIGEST_BYTES = 8;
+const HEX_BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 const SEEDS = { high: 0x4b657956, low: 0x65727369 };
 
 /**
@@ -37,12 +37,14 @@ export interface KeyVersion {
 /** The version of a key that does not exist, and of an empty range. */
 export const ABSENT_VERSION: KeyVersion = { high: 0, low: 0 };
 
-/** Returns the version of a key that has only this row. */
-export function rowVersionOf(record: CausalRecord, wallMs: number): KeyVersion {
+/** Returns the version of a key that holds a value or a counter, or nothing. */
+export function valueVersionOf(record: CausalRecord, wallMs: number): KeyVersion {
+  // A reset can hide a count whose dot is still live.
+  if (record.resets.length > 0 && siblingsOf(record, wallMs).length === 0) return ABSENT_VERSION;
   return versionOfDots(liveRecord(record, wallMs));
 }
 
-/** Like `rowVersionOf`, without regard to expiry. */
+/** Returns the version of all dots of a row, whether or not they have expired. */
 export function versionOfDots({ dots, resets }: CausalRecord): KeyVersion {
   let [high, low] = [0, 0];
   for (const dot of dots) {
@@ -74,39 +76,42 @@ export function readVersion(reader: ByteReader): KeyVersion {
   return { high: reader.u32(), low: reader.u32() };
 }
 
+export function writeOptionalVersion(writer: ByteWriter, version: KeyVersion | undefined): void {
+  writer.u8(version === undefined ? 0 : 1);
+  if (version !== undefined) writeVersion(writer, version);
+}
+
+export function readOptionalVersion(reader: ByteReader): KeyVersion | undefined {
+  const flag = reader.u8();
+  if (flag > 1) reader.fail();
+  return flag === 1 ? readVersion(reader) : undefined;
+}
+
+/** Returns the 16 hexadecimal digits in which clients see a version. */
+export function formatVersion({ high, low }: KeyVersion): string {
+  return hexOf(high) + hexOf(low);
+}
+
+/** Every put and get formats a version, and `toString(16)` is several times slower than this. */
+function hexOf(word: number): string {
+  const hex = HEX_BYTES;
+  return (
+    hex[word >>> 24]! + hex[(word >>> 16) & 0xff]! + hex[(word >>> 8) & 0xff]! + hex[word & 0xff]!
+  );
+}
+
 /**
- * Returns the version of a key with this header, after `changeCount` changes that the header does
- * not have yet. `exists` is the state after those.
+ * Returns the history of a key with this header, after changes that the header does not have yet.
  */
-export function keyVersionOf(
-  header: CausalRecord,
-  wallMs: number,
-  changeCount = 0,
-  exists: boolean = !isDead(header, wallMs),
-): Uint8Array {
-  const live = liveRecord(header, wallMs);
-  const dots = exists ? live.dots : [];
-  const state = digestOf(encodeRecord(new CausalRecord(contextOf(dots), [])));
-  const history = versionOf(live);
-  const writer = new ByteWriter(2 * DIGEST_BYTES);
-  writer.u32(state.high);
-  writer.u32(state.low + (exists ? changeCount : 0));
-  writer.u32(history.high);
-  writer.u32(history.low + changeCount);
+export function historyOf(header: CausalRecord, wallMs: number, changeCount = 0): Uint8Array {
+  const { high, low } = historyDigestOf(liveRecord(header, wallMs));
+  const writer = new ByteWriter(DIGEST_BYTES);
+  writer.u32(high);
+  writer.u32(low + changeCount);
   return writer.finishExact();
 }
 
-/** Returns a copy of the part of a version that changes with every write except a renewal. */
-export function historyOf(version: Uint8Array): Uint8Array {
-  return Uint8Array.from(version.subarray(DIGEST_BYTES));
-}
-
-/** Whether two versions of a key have the same live dots. */
-export function hasSameDots(one: Uint8Array, other: Uint8Array): boolean {
-  return bytesEqual(one.slice(0, DIGEST_BYTES), other.slice(0, DIGEST_BYTES));
-}
-
-function versionOf(record: CausalRecord): RecordDigest {
+function historyDigestOf(record: CausalRecord): RecordDigest {
   const digest = keyDigestOf(record);
   for (const dot of record.dots) {
     const origin = dot.path === "" ? undefined : originOf(dot);
@@ -118,11 +123,11 @@ function versionOf(record: CausalRecord): RecordDigest {
   return { high: digest.high | 0, low: digest.low | 0 };
 }
 
-/** Changes the delta of a renewal so that the header keeps its version. */
+/** Changes the delta of a renewal so that the header keeps its history. */
 export function keepingVersion(header: CausalRecord, delta: CausalRecord): CausalRecord {
   const [dot, ...others] = delta.dots;
   if (dot === undefined) return delta;
-  const origin = { ...versionOf(header), n: keyDigestOf(header.join(delta)).low >>> 0 };
+  const origin = { ...historyDigestOf(header), n: keyDigestOf(header.join(delta)).low >>> 0 };
   const plain = dot.kind === MARKER ? registerPayload(TIME_ZERO, dot.payload) : dot.payload;
   const dots = [{ ...dot, payload: distinctPayload(plain, origin) }, ...others];
   return new CausalRecord(delta.context, dots, delta.resets);

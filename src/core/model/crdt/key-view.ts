@@ -13,7 +13,7 @@ import { EXPIRY_MS_MAX, keyExpiryOf, type Sibling, siblingsOf } from "../causali
 import type { Part } from "./answer.ts";
 import type { Collection } from "./collection.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, hasMarker, partName } from "./data-type.ts";
-import { type KeyVersion, keyVersionOf } from "./key-version.ts";
+import { historyOf, type KeyVersion } from "./key-version.ts";
 import { isClaimed } from "./list-positions.ts";
 import type { MutationStep } from "./mutation.ts";
 import { PartOrder } from "./part-order.ts";
@@ -92,9 +92,8 @@ export class KeyView {
     return this.stored.version(this.wallMs);
   }
 
-  get version(): Uint8Array {
-    const { stored, wallMs, changeCount, dataType } = this;
-    return keyVersionOf(stored.header, wallMs, changeCount, dataType !== undefined);
+  get history(): Uint8Array {
+    return historyOf(this.stored.header, this.wallMs, this.changeCount);
   }
 
   get(path: string): Uint8Array | undefined {
@@ -187,7 +186,7 @@ export class KeyView {
 
   /**
    * Sets a part, whose type must be that of the key if it exists. With `mayRenew`, storing the same
-   * value again keeps the key's version.
+   * value again keeps the key's history.
    */
   put(path: string, value: Uint8Array, mayRenew = false): void {
     const before = this.#set(path, value);

@@ -13,13 +13,12 @@
  *     4 expire-at          until varint                     sets the key TTL; 0 clears it
  *     5 expire-after       ms varint                        sets it from the coordinator's clock
  *     6 require            when u8                          stops unless the key meets `when`
- *     7 require-unchanged  version                          stops if the key has another version
- *     8 replace            ttl varint │ value               replaces the key with a plain value
- *     9 push               last u8 │ value                  adds an element at an end of a list
- *    10 pop                claim varint │ selection         removes and returns the selected parts
- *    11 remove-range       range                            removes and counts a range of parts
- *    12 put-score          less u8 │ when u8 │ path │ value puts a score if it is greater or less
- *    13 put-member         when u8 │ path │ value           a put that may keep the key's version
+ *     7 replace            ttl varint │ value               replaces the key with a plain value
+ *     8 push               last u8 │ value                  adds an element at an end of a list
+ *     9 pop                claim varint │ selection         removes and returns the selected parts
+ *    10 remove-range       range                            removes and counts a range of parts
+ *    11 put-score          less u8 │ when u8 │ path │ value puts a score if it is greater or less
+ *    12 put-member         when u8 │ path │ value           a put that may keep the key's history
  *
  *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
  *
@@ -74,7 +73,6 @@ export type MutationStep =
   | { readonly kind: "expire-at"; readonly untilMs: number }
   | { readonly kind: "expire-after"; readonly ms: number }
   | { readonly kind: "require"; readonly when: MutationCondition }
-  | { readonly kind: "require-unchanged"; readonly version: Uint8Array }
   /** A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
   | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined }
   | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: Uint8Array }
@@ -112,7 +110,6 @@ const KINDS = [
   "expire-at",
   "expire-after",
   "require",
-  "require-unchanged",
   "replace",
   "push",
   "pop",
@@ -129,9 +126,8 @@ export const NAMED_PARTS_MAX = 65_536;
 const COSTLY_STEPS_MAX = 64;
 /** What a valid mutation looks like, for the error about one that `decodeMutation` rejects. */
 export const MUTATION_RULES: string =
-  `it may name at most ${NAMED_PARTS_MAX} members and have ${COSTLY_STEPS_MAX} other steps ` +
-  "with one version check, its numbers must be finite, and a claim must be shorter than " +
-  "2^48 ms";
+  `it may name at most ${NAMED_PARTS_MAX} members and have ${COSTLY_STEPS_MAX} other steps, ` +
+  "its numbers must be finite, and a claim must be shorter than 2^48 ms";
 const PART_STEPS: ReadonlySet<MutationStep["kind"]> = new Set([
   "put",
   "put-score",
@@ -163,7 +159,6 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
     else if (step.kind === "expire-at") writer.varint(step.untilMs);
     else if (step.kind === "expire-after") writer.varint(step.ms);
     else if (step.kind === "require") writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
-    else if (step.kind === "require-unchanged") writer.blob(step.version);
     else if (step.kind === "replace") {
       const { ttlMs } = step;
       writer.varint(ttlMs === undefined ? 0 : ttlMs === Infinity ? 1 : 1 + ttlMs);
@@ -204,12 +199,11 @@ export function decodeMutation(
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   if (count > stepsMax) return undefined;
   const steps: MutationStep[] = [];
-  let [costlySteps, versionChecks] = [0, 0];
+  let costlySteps = 0;
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);
     if (step === undefined || reader.failed) return undefined;
     if (!isPartStep(step) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
-    if (step.kind === "require-unchanged" && ++versionChecks > 1) return undefined;
     steps.push(step);
   }
   if (count - costlySteps > NAMED_PARTS_MAX) return undefined;
@@ -245,8 +239,6 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       const when = MUTATION_CONDITIONS[reader.u8()];
       return when === undefined ? undefined : { kind: "require", when };
     }
-    case "require-unchanged":
-      return { kind: "require-unchanged", version: reader.blob() };
     case "replace": {
       const ttl = reader.varint();
       const ttlMs = ttl === 0 ? undefined : ttl === 1 ? Infinity : ttl - 1;

@@ -9,19 +9,10 @@ import type { Answer, MutationError, Part } from "./answer.ts";
 import { dataTypeOfPath, partName, partPath, typeMismatch } from "./data-type.ts";
 import { withDefaultTtl } from "./default-ttl.ts";
 import { increment } from "./increment.ts";
-import { hasSameDots } from "./key-version.ts";
 import type { KeyView } from "./key-view.ts";
 import { claimed, positionBetween } from "./list-positions.ts";
 import type { CrdtMutation, MutationStep } from "./mutation.ts";
-import {
-  viewAnswer,
-  checkType,
-  partsAt,
-  type RankSpan,
-  select,
-  spanOf,
-  wholeKey,
-} from "./run-query.ts";
+import { viewAnswer, checkType, partsAt, type RankSpan, select, spanOf } from "./run-query.ts";
 import { scoreOf } from "./score.ts";
 import type { PartRange } from "./selection.ts";
 
@@ -45,7 +36,7 @@ type Step<Kind> = Extract<MutationStep, { kind: Kind }>;
 
 /** A step that no longer depends on the state before the mutation. */
 type ResolvedStep =
-  | Exclude<MutationStep, Step<"require" | "require-unchanged" | "push" | "pop" | "remove-range">>
+  | Exclude<MutationStep, Step<"require" | "push" | "pop" | "remove-range">>
   | { readonly kind: "remove-span"; readonly span: RankSpan; paths: readonly string[] };
 
 export function runMutation(
@@ -83,8 +74,6 @@ function resolve(
   for (const step of mutation.steps) {
     if (step.kind === "require") {
       if (step.when === (exists ? "if-absent" : "if-present")) break;
-    } else if (step.kind === "require-unchanged") {
-      if (!hasSameDots(step.version, view.version)) break;
     } else if (step.kind === "push") {
       const { end, value } = step;
       const outermost = (ends[end] ??= view.listEnd(end)?.slice(1));
@@ -112,9 +101,11 @@ function resolve(
       steps.push({ kind: "remove-span", span, paths: [] });
     } else steps.push(step);
   }
-  const answer = mutation.steps.some(({ kind }) => kind === "require-unchanged")
-    ? wholeKey(view)
-    : viewAnswer(view, { parts: [...popped, ...namedParts(view, mutation)], count, cursor });
+  const answer = viewAnswer(view, {
+    parts: [...popped, ...namedParts(view, mutation)],
+    count,
+    cursor,
+  });
   if (defaultTtlMs === undefined) return { steps, answer };
   return { steps: withDefaultTtl<ResolvedStep>(steps, exists, defaultTtlMs), answer };
 }
@@ -283,7 +274,7 @@ function add(view: KeyView, step: Step<"add">): MutationError | undefined {
   const result = increment(before, step, view.stored.isMergedCounter(path));
   if ("code" in result) return result;
   const { value, amount } = result;
-  // A score that stays the same must not change the key's version, which would abort a `WATCH`.
+  // A score that stays the same must not change the key's history, which would abort a `WATCH`.
   if (arithmetic === "score" && before !== undefined && scoreOf(before) === scoreOf(value)) return;
   if (amount === undefined) view.put(path, value);
   else view.add({ kind: "add", path, amount, arithmetic: "exact" }, value);

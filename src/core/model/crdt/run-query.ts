@@ -43,7 +43,7 @@ export function runQuery(view: KeyView, query: CrdtQuery): Answer | MutationErro
     return paths === undefined ? wholeKey(view) : viewAnswer(view, { parts: partsAt(view, paths) });
   }
   const selected = select(view, query.select);
-  if (query.select.kind === "record") return viewAnswer(view, selected, view.version);
+  if (query.select.kind === "record") return viewAnswer(view, selected, view.history);
   if (paths === undefined) return viewAnswer(view, selected);
   const names = new Set(selected.parts.map(([name]) => name));
   const named = partsAt(view, paths).filter(([name]) => !names.has(name));
@@ -58,22 +58,22 @@ export function checkType(
   return detail === undefined ? undefined : { code: "WRONG_TYPE", detail };
 }
 
-/** Returns the key's version and the parts of its first rows, by name. Cursor 0 means all parts. */
+/** Returns the key's history and the parts of its first rows, by name. Cursor 0 means all parts. */
 export function wholeKey(view: KeyView): Answer {
   if (view.dataType === "text") {
-    return viewAnswer(view, { parts: partsAt(view, [""]) }, view.version);
+    return viewAnswer(view, { parts: partsAt(view, [""]) }, view.history);
   }
   const { parts, cursor = 0 } = select(view, FIRST_ROWS);
   const sorted = parts.toSorted(([one], [other]) => (one < other ? -1 : 1));
-  return viewAnswer(view, { parts: sorted, cursor }, view.version);
+  return viewAnswer(view, { parts: sorted, cursor }, view.history);
 }
 
 export function viewAnswer(
   { dataType, size, expiresAtMs }: KeyView,
   { parts, count = 0, rank = -1, cursor = 0 }: Selected,
-  version: Uint8Array = EMPTY_BYTES,
+  history: Uint8Array = EMPTY_BYTES,
 ): Answer {
-  return { parts, summary: { dataType, size, expiresAtMs, count, rank, cursor }, version };
+  return { parts, summary: { dataType, size, expiresAtMs, count, rank, cursor }, history };
 }
 
 /** Returns each of these parts that exists, once. */

@@ -25,7 +25,8 @@ import {
   addVersions,
   isSameVersion,
   type KeyVersion,
-  rowVersionOf,
+  valueVersionOf,
+  versionOfDots,
 } from "../../model/crdt/key-version.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -252,7 +253,7 @@ function rangeVersionOf(
   const wallMs = planTimeOf(env, admitted);
   let version = ABSENT_VERSION;
   for (const record of records.values()) {
-    version = addVersions(version, rowVersionOf(record, wallMs));
+    version = addVersions(version, valueVersionOf(record, wallMs));
   }
   return version;
 }
@@ -286,7 +287,7 @@ function viewResultOf(
   if (view.dataType === undefined) return { context, version: ABSENT_VERSION };
   return {
     context,
-    version: view.dataType === "text" ? rowVersionOf(header, view.wallMs) : undefined,
+    version: view.dataType === "text" ? valueVersionOf(header, view.wallMs) : undefined,
   };
 }
 
@@ -296,7 +297,7 @@ function planValue(
   item: OpenedItem,
   time: HybridTime,
 ): { readonly change: RowChange; readonly result: AtomicItemResult } | Failed {
-  const { env, admitted, keys } = write;
+  const { env, keys } = write;
   const { key, operation, context } = item;
   const row: PreparedRow | typeof DAMAGED = keys.row(key);
   if (row === DAMAGED) return damagedRow(env);
@@ -305,7 +306,7 @@ function planValue(
       ? { delta: putDeltaOf(write, item, row, time), existed: false }
       : tombstoneOf(row.record, context!, env.wall.ms);
   if ("kind" in delta) return delta;
-  const version = rowVersionOf(delta, planTimeOf(env, admitted));
+  const version = versionOfDots(delta);
   return {
     change: { key, delta, isMinted: operation === "put" },
     result: { existed, context: sealContext(env.secret, key, delta.context), version },

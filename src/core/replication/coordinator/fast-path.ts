@@ -41,6 +41,7 @@ import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
 import { valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
+import { versionOfDots } from "../../model/crdt/key-version.ts";
 
 /** The coordinator's table of open requests, which holds slots and operations alike. */
 export interface OpenRequests {
@@ -532,7 +533,8 @@ function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outco
   }
   if (!slot.isWrite) return valueOutcome(env, request, slot.record, receipt);
   if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  return { kind: "stored", context: contextFor(env, request, slot.record.context), receipt };
+  const context = contextFor(env, request, slot.record.context);
+  return { kind: "stored", context, receipt, version: versionOfDots(slot.record) };
 }
 
 /** Whether the request is small and has no options that a slot cannot handle. */

@@ -40,6 +40,7 @@ import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts
 import { type Reads, NO_READS } from "./prepare.ts";
 import { bitCount } from "./quorum.ts";
 import { checkAnswerSize, partsOutcome } from "./read-outcomes.ts";
+import { versionOfDots } from "../../model/crdt/key-version.ts";
 
 export const UNDECODABLE_MUTATION: Failed = failed(
   "INVALID_REQUEST",
@@ -105,7 +106,8 @@ export class MutationPlan implements Plan {
     const context =
       opened.collection && admitted.request.operation === "mutate" ? undefined : header.context;
     const onQuorum = (receipt: CoreReceipt): Outcome => {
-      return outcomeOf(env, admitted.request, this.#answer!, context, receipt);
+      const outcome = outcomeOf(env, admitted.request, this.#answer!, context, receipt);
+      return outcome.kind === "stored" ? { ...outcome, version: versionOfDots(header) } : outcome;
     };
     return changes.length > 0
       ? { kind: "commit", changes, onQuorum }

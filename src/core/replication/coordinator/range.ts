@@ -6,6 +6,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { ABSENT_DIGEST, encodeRecord } from "../../model/causality/record-codec.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
+import { valueVersionOf } from "../../model/crdt/key-version.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type ReplicationMessage, readRepair } from "../../protocol/messages.ts";
@@ -77,7 +78,7 @@ export function rangeResultOf(
     if (entries.length === limit || (bytes > RANGE_BYTES_MAX && entries.length > 0)) {
       return { entries, next: entries.at(-1)!.suffix };
     }
-    entries.push({ suffix, values });
+    entries.push({ suffix, values, version: valueVersionOf(record, wallMs) });
   }
   return { entries, next: isFull ? rows.at(-1)!.suffix : undefined };
 }

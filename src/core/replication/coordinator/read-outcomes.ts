@@ -21,6 +21,7 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { contextFor } from "./operation.ts";
 import { readsNewest } from "../../protocol/requests.ts";
+import { type KeyVersion, valueVersionOf } from "../../model/crdt/key-version.ts";
 
 const UNDECODABLE_QUERY: Failed = failed(
   "INVALID_REQUEST",
@@ -40,7 +41,8 @@ export function valueOutcome(
   const problem = siblings.length === 0 ? checkDataType(record, "text", wallMs) : undefined;
   if (problem !== undefined) return failed("WRONG_TYPE", problem);
   const context = contextFor(env, request, clientContextOf(record));
-  return siblingsOutcome(env, request, siblings, context, counts);
+  const version = request.ignoresContext ? undefined : valueVersionOf(record, wallMs);
+  return siblingsOutcome(env, request, siblings, context, counts, version);
 }
 
 /** Like `valueOutcome`, for the live values of a text. It sets their number in the receipt. */
@@ -50,6 +52,7 @@ export function siblingsOutcome(
   all: readonly Sibling[],
   context: Uint8Array,
   counts: CoreReceipt,
+  version?: KeyVersion,
 ): Outcome {
   const siblings = all.length > 1 && readsNewest(request.mode) ? all.slice(0, 1) : all;
   const count = siblings.length;
@@ -59,9 +62,10 @@ export function siblingsOutcome(
   }
   const receipt = count === counts.siblings ? counts : { ...counts, siblings: count };
   if (count > 1) env.effects.emit({ kind: "siblings-seen", key: request.key, count });
-  return count === 0
-    ? { kind: "not-found", context, receipt }
-    : { kind: "found", siblings, context, receipt };
+  if (count === 0) return { kind: "not-found", context, receipt };
+  return version === undefined
+    ? { kind: "found", siblings, context, receipt }
+    : { kind: "found", siblings, context, receipt, version };
 }
 
 /** Runs the request's query on a view. */
@@ -83,12 +87,12 @@ export function queryOutcome(
 export function partsOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
-  { parts, summary, version }: Answer,
+  { parts, summary, history }: Answer,
   seen: CausalContext | undefined,
   receipt: CoreReceipt,
 ): Outcome {
-  const context = seen && version.length > 0 ? contextFor(env, request, seen) : EMPTY_BYTES;
-  return { kind: "parts", parts, summary, version, context, receipt };
+  const context = seen && history.length > 0 ? contextFor(env, request, seen) : EMPTY_BYTES;
+  return { kind: "parts", parts, summary, history, context, receipt };
 }
 
 /** Limits the parts of a collection that a request names, because its response contains them. */

@@ -51,6 +51,7 @@ import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
 import { readsNewest } from "../../protocol/requests.ts";
+import { versionOfDots } from "../../model/crdt/key-version.ts";
 
 export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
@@ -147,6 +148,7 @@ export class ValuePlan implements Plan {
           kind: "stored",
           context: contextFor(env, request, delta.context),
           receipt,
+          version: versionOfDots(delta),
         } as const;
         if (!hasConflict) return outcome;
         this.#conflict = { dot: delta.dots[0]!, outcome };

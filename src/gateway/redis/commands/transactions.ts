@@ -14,7 +14,7 @@ import { CHANNELS, channelName } from "../session/pubsub.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { Program, ProgramBatch } from "../session/program.ts";
 import type { RedisSession } from "../session/session.ts";
-import { Transaction } from "../session/transaction.ts";
+import { MultiBlock } from "../session/transaction.ts";
 import { watchVersions } from "../session/watch-version.ts";
 import type { RedisCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
@@ -39,7 +39,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
       if (session.transaction !== undefined) {
         throw new RedisError("ERR MULTI calls can not be nested");
       }
-      session.transaction = new Transaction();
+      session.transaction = new MultiBlock();
       return OK;
     },
   },
@@ -92,7 +92,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
 /** Queues a command for `EXEC`. As in Redis, a command that is refused discards the block. */
 export function enqueue(
   session: RedisSession,
-  transaction: Transaction<RedisSession>,
+  transaction: MultiBlock<RedisSession>,
   invocation: Queued,
 ): RespReply {
   try {

@@ -29,7 +29,7 @@ import { RedisError } from "../resp/redis-error.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { SlotMap } from "./slot-map.ts";
-import type { Transaction } from "./transaction.ts";
+import type { MultiBlock } from "./transaction.ts";
 import type { ChannelKind, PubSub } from "./pubsub.ts";
 import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
@@ -120,7 +120,7 @@ export class RedisSession implements IsolatingSession {
   boundBucket: string | undefined = undefined;
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
   readonly keyspace: SessionKeyspace = new SessionKeyspace(this);
-  transaction: Transaction<RedisSession> | undefined = undefined;
+  transaction: MultiBlock<RedisSession> | undefined = undefined;
   /** The hash of each watched key's record at the time of `WATCH`. */
   readonly watched: Map<Key, Uint8Array> = new Map();
   suppression: ReplySuppression = "none";

@@ -5,7 +5,7 @@ import { RedisError } from "../resp/redis-error.ts";
 const ARG_OVERHEAD_BYTES = 64;
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 
-export class Transaction<S> {
+export class MultiBlock<S> {
   readonly queued: Invocation<RunnableCommand<S>>[] = [];
   #bytes = 0;
   /** Set if a command was rejected while queuing. `EXEC` then runs none of the commands. */

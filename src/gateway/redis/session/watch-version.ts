@@ -1,6 +1,5 @@
 /** The versions of keys that `WATCH` records and `EXEC` compares. */
 import { answerOf } from "../../../client/api/collections/collection-handle.ts";
-import { historyOf } from "../../../core/model/crdt/key-version.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { DataSession } from "./data-session.ts";
 import { queryRequest } from "./key-snapshot.ts";
@@ -18,5 +17,5 @@ export function watchVersions(
 
 /** `done` is the outcome of a query of the whole key. */
 export function versionIn(done: SuccessOutcome): Uint8Array {
-  return historyOf(answerOf(done).version);
+  return Uint8Array.from(answerOf(done).history);
 }

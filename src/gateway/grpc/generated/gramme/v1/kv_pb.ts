@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiagoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQiuwEKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhEKCWlmX2Fic2VudBgFIAEoCBIOCgZ0dGxfbXMYBiABKAQSKgoHb3B0aW9ucxgHIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgIIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0IloKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQijAEKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMSIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIpIBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IpIBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIAEIICgZyZXN1bHQihQEKEkF0b21pY0JhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIj4KE0F0b21pY0JhdGNoUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmdyYW1tZS52MS5CYXRjaFJlc3VsdCKPAQoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVsaW1pdBgDIAEoDRISCgpwYWdlX3Rva2VuGAQgASgJEhEKCWtleXNfb25seRgFIAEoCBIqCgdvcHRpb25zGAYgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIkoKDFNjYW5SZXNwb25zZRIhCgdlbnRyaWVzGAEgAygLMhAuZ3JhbW1lLnYxLkVudHJ5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJGCgVFbnRyeRILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwSIQoFdHVwbGUYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydCLmAQoMUmFuZ2VSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIiCgZwcmVmaXgYAiADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIhCgVzdGFydBgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eh8KA2VuZBgEIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3JldmVyc2UYBSABKAgSDQoFbGltaXQYBiABKA0SEgoKcGFnZV90b2tlbhgHIAEoCRIqCgdvcHRpb25zGAggASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIksKDVJhbmdlUmVzcG9uc2USIQoHZW50cmllcxgBIAMoCzIQLmdyYW1tZS52MS5FbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiWgoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJtCg1XYXRjaFJlc3BvbnNlEg4KBmlzX2dhcBgBIAEoCBILCgNrZXkYAiABKAwSEgoFdmFsdWUYAyABKAxIAIgBARIhCgV0dXBsZRgEIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0QggKBl92YWx1ZTL1AwoCS1YSOQoDR2V0EhUuZ3JhbW1lLnYxLkdldFJlcXVlc3QaFi5ncmFtbWUudjEuR2V0UmVzcG9uc2UiA5ACARI0CgNQdXQSFS5ncmFtbWUudjEuUHV0UmVxdWVzdBoWLmdyYW1tZS52MS5QdXRSZXNwb25zZRI9CgZEZWxldGUSGC5ncmFtbWUudjEuRGVsZXRlUmVxdWVzdBoZLmdyYW1tZS52MS5EZWxldGVSZXNwb25zZRI6CgVCYXRjaBIXLmdyYW1tZS52MS5CYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuQmF0Y2hSZXNwb25zZRJMCgtBdG9taWNCYXRjaBIdLmdyYW1tZS52MS5BdG9taWNCYXRjaFJlcXVlc3QaHi5ncmFtbWUudjEuQXRvbWljQmF0Y2hSZXNwb25zZRI5CgRTY2FuEhYuZ3JhbW1lLnYxLlNjYW5SZXF1ZXN0GhcuZ3JhbW1lLnYxLlNjYW5SZXNwb25zZTABEjwKBVJhbmdlEhcuZ3JhbW1lLnYxLlJhbmdlUmVxdWVzdBoYLmdyYW1tZS52MS5SYW5nZVJlc3BvbnNlMAESPAoFV2F0Y2gSFy5ncmFtbWUudjEuV2F0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLldhdGNoUmVzcG9uc2UwAWIGcHJvdG8z", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiewoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSDwoHdmVyc2lvbhgFIAEoCSLjAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAggAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSFwoKaWZfdmVyc2lvbhgJIAEoCUgAiAEBQg0KC19pZl92ZXJzaW9uImsKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSDwoHdmVyc2lvbhgEIAEoCSK0AQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgFIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhcKCmlmX3ZlcnNpb24YBiABKAlIAIgBAUINCgtfaWZfdmVyc2lvbiIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIqEBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASDQoDYWRkGAYgASgBSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IrgBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIABIkCgNhZGQYBCABKAsyFS5ncmFtbWUudjEuQmF0Y2hBZGRlZEgAQggKBnJlc3VsdCIMCgpCYXRjaEFkZGVkIqcBChJBdG9taWNCYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiMKBWl0ZW1zGAIgAygLMhQuZ3JhbW1lLnYxLkJhdGNoSXRlbRIOCgZ0dGxfbXMYAyABKAQSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIgCgZjaGVja3MYBSADKAsyEC5ncmFtbWUudjEuQ2hlY2simgEKBUNoZWNrEgsKA2tleRgBIAEoDBIhCgV0dXBsZRgCIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhQKCmlmX3ZlcnNpb24YAyABKAlIABITCglpZl9hYnNlbnQYBCABKAhIABIpCghpZl9yYW5nZRgFIAEoCzIVLmdyYW1tZS52MS5SYW5nZUNoZWNrSABCCwoJY29uZGl0aW9uIoYBCgpSYW5nZUNoZWNrEiIKBnByZWZpeBgBIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EiEKBXN0YXJ0GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSHwoDZW5kGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEAoIdmVyc2lvbnMYBCADKAkiPgoTQXRvbWljQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0Io8BCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlcKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIhCgV0dXBsZRgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3ZlcnNpb24YBCABKAki+AEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIQCgh2ZXJzaW9ucxgJIAEoCCJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIloKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMibQoNV2F0Y2hSZXNwb25zZRIOCgZpc19nYXAYASABKAgSCwoDa2V5GAIgASgMEhIKBXZhbHVlGAMgASgMSACIAQESIQoFdHVwbGUYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydEIICgZfdmFsdWUy9QMKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USTAoLQXRvbWljQmF0Y2gSHS5ncmFtbWUudjEuQXRvbWljQmF0Y2hSZXF1ZXN0Gh4uZ3JhbW1lLnYxLkF0b21pY0JhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVSYW5nZRIXLmdyYW1tZS52MS5SYW5nZVJlcXVlc3QaGC5ncmFtbWUudjEuUmFuZ2VSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
 
 /**
  * A part of a tuple key. The first part selects the replicas. Keys with the same first part are
@@ -118,6 +118,13 @@ export type GetResponse = Message<"gramme.v1.GetResponse"> & {
    * @generated from field: uint64 fencing_token = 4;
    */
   fencingToken: bigint;
+
+  /**
+   * The version of the key, for if_version and checks. A key without a value also has one.
+   *
+   * @generated from field: string version = 5;
+   */
+  version: string;
 };
 
 /**
@@ -155,7 +162,7 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
   context: Uint8Array;
 
   /**
-   * For cas buckets: store the value only if the key has none.
+   * Fails with ABORTED if the key exists.
    *
    * @generated from field: bool if_absent = 5;
    */
@@ -179,6 +186,13 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
    * @generated from field: repeated gramme.v1.KeyPart tuple = 8;
    */
   tuple: KeyPart[];
+
+  /**
+   * If set, the call fails with ABORTED unless the key has this version.
+   *
+   * @generated from field: optional string if_version = 9;
+   */
+  ifVersion?: string | undefined;
 };
 
 /**
@@ -210,6 +224,13 @@ export type PutResponse = Message<"gramme.v1.PutResponse"> & {
    * @generated from field: uint64 fencing_token = 3;
    */
   fencingToken: bigint;
+
+  /**
+   * The version that the key has while this is its only value.
+   *
+   * @generated from field: string version = 4;
+   */
+  version: string;
 };
 
 /**
@@ -251,6 +272,13 @@ export type DeleteRequest = Message<"gramme.v1.DeleteRequest"> & {
    * @generated from field: repeated gramme.v1.KeyPart tuple = 5;
    */
   tuple: KeyPart[];
+
+  /**
+   * As in PutRequest.
+   *
+   * @generated from field: optional string if_version = 6;
+   */
+  ifVersion?: string | undefined;
 };
 
 /**
@@ -344,6 +372,14 @@ export type BatchItem = Message<"gramme.v1.BatchItem"> & {
      */
     value: BatchDelete;
     case: "delete";
+  } | {
+    /**
+     * Adds to a counter. Only an atomic batch accepts it.
+     *
+     * @generated from field: double add = 6;
+     */
+    value: number;
+    case: "add";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -418,6 +454,12 @@ export type BatchResult = Message<"gramme.v1.BatchResult"> & {
      */
     value: Failure;
     case: "failure";
+  } | {
+    /**
+     * @generated from field: gramme.v1.BatchAdded add = 4;
+     */
+    value: BatchAdded;
+    case: "add";
   } | { case: undefined; value?: undefined };
 };
 
@@ -429,6 +471,19 @@ export const BatchResultSchema: GenMessage<BatchResult> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 11);
 
 /**
+ * @generated from message gramme.v1.BatchAdded
+ */
+export type BatchAdded = Message<"gramme.v1.BatchAdded"> & {
+};
+
+/**
+ * Describes the message gramme.v1.BatchAdded.
+ * Use `create(BatchAddedSchema)` to create a new message.
+ */
+export const BatchAddedSchema: GenMessage<BatchAdded> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 12);
+
+/**
  * @generated from message gramme.v1.AtomicBatchRequest
  */
 export type AtomicBatchRequest = Message<"gramme.v1.AtomicBatchRequest"> & {
@@ -438,7 +493,7 @@ export type AtomicBatchRequest = Message<"gramme.v1.AtomicBatchRequest"> & {
   bucket: string;
 
   /**
-   * Each item must set tuple, and the keys must be distinct.
+   * The keys must be distinct, and in the same partition as those of the checks.
    *
    * @generated from field: repeated gramme.v1.BatchItem items = 2;
    */
@@ -455,6 +510,11 @@ export type AtomicBatchRequest = Message<"gramme.v1.AtomicBatchRequest"> & {
    * @generated from field: gramme.v1.RequestOptions options = 4;
    */
   options?: RequestOptions | undefined;
+
+  /**
+   * @generated from field: repeated gramme.v1.Check checks = 5;
+   */
+  checks: Check[];
 };
 
 /**
@@ -462,7 +522,98 @@ export type AtomicBatchRequest = Message<"gramme.v1.AtomicBatchRequest"> & {
  * Use `create(AtomicBatchRequestSchema)` to create a new message.
  */
 export const AtomicBatchRequestSchema: GenMessage<AtomicBatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 12);
+  messageDesc(file_gramme_v1_kv, 13);
+
+/**
+ * A condition of an atomic batch.
+ *
+ * @generated from message gramme.v1.Check
+ */
+export type Check = Message<"gramme.v1.Check"> & {
+  /**
+   * Set key or tuple, unless the condition is if_range.
+   *
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 2;
+   */
+  tuple: KeyPart[];
+
+  /**
+   * @generated from oneof gramme.v1.Check.condition
+   */
+  condition: {
+    /**
+     * The key has this version.
+     *
+     * @generated from field: string if_version = 3;
+     */
+    value: string;
+    case: "ifVersion";
+  } | {
+    /**
+     * The key does not exist. It must be true.
+     *
+     * @generated from field: bool if_absent = 4;
+     */
+    value: boolean;
+    case: "ifAbsent";
+  } | {
+    /**
+     * @generated from field: gramme.v1.RangeCheck if_range = 5;
+     */
+    value: RangeCheck;
+    case: "ifRange";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message gramme.v1.Check.
+ * Use `create(CheckSchema)` to create a new message.
+ */
+export const CheckSchema: GenMessage<Check> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 14);
+
+/**
+ * Requires that no key of a range was added, changed or deleted.
+ *
+ * @generated from message gramme.v1.RangeCheck
+ */
+export type RangeCheck = Message<"gramme.v1.RangeCheck"> & {
+  /**
+   * These three are as in RangeRequest.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart prefix = 1;
+   */
+  prefix: KeyPart[];
+
+  /**
+   * @generated from field: repeated gramme.v1.KeyPart start = 2;
+   */
+  start: KeyPart[];
+
+  /**
+   * @generated from field: repeated gramme.v1.KeyPart end = 3;
+   */
+  end: KeyPart[];
+
+  /**
+   * The versions of all keys in the range.
+   *
+   * @generated from field: repeated string versions = 4;
+   */
+  versions: string[];
+};
+
+/**
+ * Describes the message gramme.v1.RangeCheck.
+ * Use `create(RangeCheckSchema)` to create a new message.
+ */
+export const RangeCheckSchema: GenMessage<RangeCheck> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 15);
 
 /**
  * @generated from message gramme.v1.AtomicBatchResponse
@@ -481,7 +632,7 @@ export type AtomicBatchResponse = Message<"gramme.v1.AtomicBatchResponse"> & {
  * Use `create(AtomicBatchResponseSchema)` to create a new message.
  */
 export const AtomicBatchResponseSchema: GenMessage<AtomicBatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 13);
+  messageDesc(file_gramme_v1_kv, 16);
 
 /**
  * @generated from message gramme.v1.ScanRequest
@@ -535,7 +686,7 @@ export type ScanRequest = Message<"gramme.v1.ScanRequest"> & {
  * Use `create(ScanRequestSchema)` to create a new message.
  */
 export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 14);
+  messageDesc(file_gramme_v1_kv, 17);
 
 /**
  * @generated from message gramme.v1.ScanResponse
@@ -560,7 +711,7 @@ export type ScanResponse = Message<"gramme.v1.ScanResponse"> & {
  * Use `create(ScanResponseSchema)` to create a new message.
  */
 export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 15);
+  messageDesc(file_gramme_v1_kv, 18);
 
 /**
  * @generated from message gramme.v1.Entry
@@ -584,6 +735,13 @@ export type Entry = Message<"gramme.v1.Entry"> & {
    * @generated from field: repeated gramme.v1.KeyPart tuple = 3;
    */
   tuple: KeyPart[];
+
+  /**
+   * Set only in a range that requests versions.
+   *
+   * @generated from field: string version = 4;
+   */
+  version: string;
 };
 
 /**
@@ -591,7 +749,7 @@ export type Entry = Message<"gramme.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 16);
+  messageDesc(file_gramme_v1_kv, 19);
 
 /**
  * @generated from message gramme.v1.RangeRequest
@@ -650,6 +808,13 @@ export type RangeRequest = Message<"gramme.v1.RangeRequest"> & {
    * @generated from field: gramme.v1.RequestOptions options = 8;
    */
   options?: RequestOptions | undefined;
+
+  /**
+   * Adds the version of each key, for a RangeCheck.
+   *
+   * @generated from field: bool versions = 9;
+   */
+  versions: boolean;
 };
 
 /**
@@ -657,7 +822,7 @@ export type RangeRequest = Message<"gramme.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 17);
+  messageDesc(file_gramme_v1_kv, 20);
 
 /**
  * @generated from message gramme.v1.RangeResponse
@@ -681,7 +846,7 @@ export type RangeResponse = Message<"gramme.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 18);
+  messageDesc(file_gramme_v1_kv, 21);
 
 /**
  * @generated from message gramme.v1.WatchRequest
@@ -712,7 +877,7 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 19);
+  messageDesc(file_gramme_v1_kv, 22);
 
 /**
  * @generated from message gramme.v1.WatchResponse
@@ -750,7 +915,7 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 20);
+  messageDesc(file_gramme_v1_kv, 23);
 
 /**
  * A bucket name has 1 to 64 characters from A-Z a-z 0-9 . _ - and an empty name means "default".
@@ -798,8 +963,8 @@ export const KV: GenService<{
     output: typeof BatchResponseSchema;
   },
   /**
-   * Writes up to 100 tuple keys that have the same first part. Each replica stores all items or
-   * none, and a failure applies to the whole call. It is not available in a cas bucket.
+   * Writes up to 1,000 keys of one partition if all checks hold, and otherwise fails with ABORTED.
+   * Each replica stores all items or none. It is not available in a cas bucket.
    *
    * @generated from rpc gramme.v1.KV.AtomicBatch
    */

@@ -6,11 +6,12 @@ import { wholeKey } from "../model/crdt/run-query.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { excessValueBytes } from "../protocol/value-size.ts";
-import { UpdateRetries, valuesToUpdate, updateSteps } from "./update-retries.ts";
+import { ConflictRetries } from "./conflict-retries.ts";
+import { valuesOf } from "../model/crdt/answer.ts";
 import { applyMutation, viewOfRow } from "../model/crdt/single-row.test.ts";
 
-test("update retries: immediate retries alternate with a growing backoff, up to the limit", () => {
-  const retries = new UpdateRetries(4);
+test("conflict retries: immediate retries alternate with a growing backoff, up to the limit", () => {
+  const retries = new ConflictRetries(4);
   const waits = Array.from({ length: 5 }, () => retries.afterConflict(0.5));
   assert.deepEqual(waits, ["now", 1, "now", 2, undefined]);
 });
@@ -29,15 +30,12 @@ function valuesAfter(...mutations: readonly (readonly MutationStep[])[]): readon
       return record.join(result.delta);
     }, EMPTY_RECORD),
   );
-  return valuesToUpdate(wholeKey(viewOfRow(left!.join(right!), 0)), "overwrite");
+  return valuesOf(wholeKey(viewOfRow(left!.join(right!), 0)).parts[0]);
 }
 
 test("update: equal results on two coordinators are two siblings, unlike equal puts", () => {
   assert.deepEqual(valuesAfter(CREATE), [ONE, ONE]);
-  assert.deepEqual(
-    valuesAfter(updateSteps(wholeKey(viewOfRow(EMPTY_RECORD, 0)), ONE, undefined)!),
-    [ONE, ONE],
-  );
+  assert.deepEqual(valuesAfter([{ kind: "replace", value: ONE, ttlMs: undefined }]), [ONE, ONE]);
   assert.deepEqual(valuesAfter(CREATE, [{ kind: "expire-after", ms: 10 }]), [ONE, ONE]);
   assert.deepEqual(valuesAfter(PUT), [ONE]);
 });
@@ -53,7 +51,7 @@ test("update: concurrent touches of one result leave one sibling", () => {
     const [left, right] = [3, 4].map((low) =>
       apply(record, low, [{ kind: "expire-after", ms: 9 }]),
     );
-    return valuesToUpdate(wholeKey(viewOfRow(left!.join(right!), 0)), "overwrite");
+    return valuesOf(wholeKey(viewOfRow(left!.join(right!), 0)).parts[0]);
   };
   const created = apply(EMPTY_RECORD, 1, CREATE);
   assert.deepEqual(touchTwice(created), [ONE]);

@@ -1,0 +1,256 @@
+/**
+ * One run of a transaction's callback. It records the version of everything that the callback
+ * reads, collects its writes, and sends both as one atomic batch.
+ *
+ *     a value        a get, unless the attempt has read or replaced the key before
+ *     a collection   a batch with a preview, which applies the attempt's writes of the key first
+ *     a range        one check for each page
+ */
+import { assert } from "../../core/base/assert.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { type Answer, valuesOf } from "../../core/model/crdt/answer.ts";
+import { ABSENT_VERSION, addVersions, type KeyVersion } from "../../core/model/crdt/key-version.ts";
+import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
+import { boundAfter, type Key } from "../../core/model/ring/key.ts";
+import {
+  type AtomicItem,
+  type BatchCheck,
+  decodeConflict,
+  decodePreviewResult,
+} from "../../core/protocol/atomic-batch.ts";
+import type { RangeQuery, RangeResult } from "../../core/protocol/range.ts";
+import { readsNewest } from "../../core/protocol/requests.ts";
+import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import type { TimeBudget } from "../request/time-budget.ts";
+import { sendBatch } from "./atomic-batch.ts";
+import { hasPlainValuesOnly, readPlainValue, writeWithContext } from "./context-update.ts";
+import type { BucketRef } from "./key-request.ts";
+import { readRangePage } from "./range.ts";
+
+/** The step of a put or a delete. */
+export type WholeKeyStep = Extract<MutationStep, { kind: "replace" | "clear" }>;
+
+/** A stored value, as a get or a conflict has returned it. */
+export interface KeyRead {
+  /** The encoded siblings, newest first. */
+  readonly values: readonly Uint8Array[];
+  readonly version: KeyVersion;
+  /** Only a get has one. */
+  readonly context?: Uint8Array;
+}
+
+/** The current values of the keys whose checks have failed, as far as the response has them. */
+export type Conflict = ReadonlyMap<Key, KeyRead>;
+
+interface KeyWrites {
+  readonly items: readonly AtomicItem[];
+  /** Set if the last item is a put or a delete. */
+  readonly last: WholeKeyStep | undefined;
+}
+
+const TEXT_QUERY = encodeQuery({ dataType: "text", paths: [""] });
+
+export class TransactionAttempt {
+  readonly bucket: BucketRef;
+  readonly #options: ReadWriteOptions;
+  readonly #budget: TimeBudget;
+  readonly #known: Conflict | undefined;
+  readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
+  /** A key that was read in two versions has two checks, of which one must fail. */
+  readonly #checks: Map<string, BatchCheck> = new Map();
+  readonly #writes: Map<Key, KeyWrites> = new Map();
+  readonly #deferred: Promise<unknown>[] = [];
+  #failure: { readonly error: unknown } | undefined = undefined;
+  #hasEnded = false;
+
+  /** `known` is the conflict that has just ended the previous attempt. It saves reads. */
+  constructor(
+    bucket: BucketRef,
+    options: ReadWriteOptions,
+    budget: TimeBudget,
+    known: Conflict | undefined,
+  ) {
+    this.bucket = bucket;
+    this.#options = options;
+    this.#budget = budget;
+    this.#known = known;
+  }
+
+  get hasWrites(): boolean {
+    return this.#writes.size > 0;
+  }
+
+  /** Returns the siblings of a key, after the writes of this attempt. */
+  async values(key: Key): Promise<readonly Uint8Array[]> {
+    this.#assertRunning();
+    const writes = this.#writes.get(key);
+    if (writes === undefined) return (await this.#read(key)).values;
+    if (writes.last !== undefined) return writes.last.kind === "replace" ? [writes.last.value] : [];
+    const values = valuesOf((await this.query(key, TEXT_QUERY, {})).parts[0]);
+    return readsNewest(this.bucket.mode) ? values.slice(0, 1) : values;
+  }
+
+  /** Answers an encoded query, after the writes that this attempt has made so far. */
+  query(key: Key, query: Uint8Array, options: GetOptions): Promise<Answer> {
+    const batch = {
+      checks: [],
+      items: this.#writes.get(key)?.items ?? [],
+      preview: { key, query },
+    };
+    return this.#request(options, async (merged) => {
+      const preview = await sendBatch(this.bucket, batch, merged, ({ result }) => {
+        return decodePreviewResult(result.slice());
+      });
+      assert(preview !== undefined, "the response to a preview cannot be decoded");
+      this.#addCheck({ key, version: preview.version });
+      return preview.answer;
+    });
+  }
+
+  /** Reads a page of a range. The keys that this attempt has written are listed without values. */
+  page(prefix: Key, query: RangeQuery, options: GetOptions): Promise<RangeResult> {
+    return this.#request(options, async (merged) => {
+      const { entries, next } = await readRangePage({ ...this.bucket, key: prefix }, query, merged);
+      const from = next !== undefined && query.reverse ? next : query.from;
+      const to = next !== undefined && !query.reverse ? boundAfter(next) : query.to;
+      let version = ABSENT_VERSION;
+      for (const entry of entries) {
+        const read =
+          entry.values.length > 0 ? entry : await this.#read((prefix + entry.suffix) as Key);
+        version = addVersions(version, read.version);
+      }
+      this.#addCheck({ key: prefix, bounds: { from, to }, version });
+      const bySuffix = new Map(entries.map((entry) => [entry.suffix, entry]));
+      for (const key of this.#writes.keys()) {
+        if (key < prefix + from || key >= prefix + to) continue;
+        const suffix = key.slice(prefix.length);
+        bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION });
+      }
+      const ascending = [...bySuffix.keys()].sort().map((suffix) => bySuffix.get(suffix)!);
+      return { entries: query.reverse ? ascending.reverse() : ascending, next };
+    });
+  }
+
+  /**
+   * Adds a put or a delete. It supersedes the earlier writes of the key, unless it needs their TTL.
+   */
+  replace(key: Key, step: WholeKeyStep): void {
+    this.#assertRunning();
+    if (step.kind === "clear" || step.ttlMs !== undefined) this.#writes.delete(key);
+    this.mutate(key, encodeMutation({ dataType: undefined, steps: [step] }), step);
+  }
+
+  mutate(key: Key, mutation: Uint8Array, last?: WholeKeyStep): void {
+    this.#assertRunning();
+    const item: AtomicItem = {
+      operation: "mutate",
+      key,
+      value: mutation,
+      context: EMPTY_BYTES,
+      ttlMs: 0,
+    };
+    this.#writes.set(key, { items: [...(this.#writes.get(key)?.items ?? []), item], last });
+  }
+
+  /** Calls the method of a collection that adds a write. If it rejects, the attempt fails. */
+  defer(write: () => Promise<unknown>): void {
+    this.#assertRunning();
+    this.#deferred.push(write().catch((error: unknown) => (this.#failure ??= { error })));
+  }
+
+  /**
+   * Rejects further reads and writes. Returns the first failure of a read or a deferred write,
+   * which counts even if the callback has caught it, because no check stands for a read that has
+   * failed.
+   */
+  async end(): Promise<{ readonly error: unknown } | undefined> {
+    this.#hasEnded = true;
+    await Promise.all(this.#deferred);
+    return this.#failure;
+  }
+
+  /** Sends the checks and the writes. Returns undefined if the writes have taken effect. */
+  async commit(): Promise<Conflict | undefined> {
+    const { bucket } = this;
+    if (!hasPlainValuesOnly(bucket)) {
+      return this.#send([...this.#writes.values()].flatMap(({ items }) => items));
+    }
+    // Only `update` gets here, which reads and writes one key.
+    const [key, { last }] = [...this.#writes][0]!;
+    const { context } = await this.#reads.get(key)!;
+    const options = this.#budget.withRemaining(this.#options);
+    return (await writeWithContext({ ...bucket, key }, context!, last!, options))
+      ? undefined
+      : new Map();
+  }
+
+  /**
+   * Sends only the checks. Returns undefined if everything that the attempt has read is current.
+   */
+  validate(): Promise<Conflict | undefined> {
+    return this.#send([]);
+  }
+
+  async #send(items: readonly AtomicItem[]): Promise<Conflict | undefined> {
+    const checks = [...this.#checks.values()];
+    if (checks.length + items.length === 0) return undefined;
+    const options = this.#budget.withRemaining(this.#options);
+    const readConflict = (encoded: Uint8Array): Conflict => {
+      const current = new Map<Key, KeyRead>();
+      for (const { index, version, values } of decodeConflict(encoded.slice())!) {
+        if (values !== undefined) current.set(checks[index]!.key, { values, version });
+      }
+      return current;
+    };
+    return sendBatch<Conflict | undefined>(
+      this.bucket,
+      { checks, items },
+      options,
+      () => undefined,
+      readConflict,
+    );
+  }
+
+  #read(key: Key): Promise<KeyRead> {
+    let read = this.#reads.get(key);
+    if (read !== undefined) return read;
+    read = this.#request({}, async (options) => {
+      const current = this.#known?.get(key) ?? (await this.#get(key, options));
+      this.#addCheck({ key, version: current.version });
+      return current;
+    });
+    this.#reads.set(key, read);
+    return read;
+  }
+
+  async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
+    const done = await readPlainValue({ ...this.bucket, key }, options);
+    if (done.kind !== "found") {
+      return { values: [], version: ABSENT_VERSION, context: done.context };
+    }
+    const values = done.siblings.map(({ value }) => value);
+    return { values, version: done.version ?? ABSENT_VERSION, context: done.context };
+  }
+
+  async #request<T>(own: GetOptions, send: (options: ReadWriteOptions) => Promise<T>): Promise<T> {
+    this.#assertRunning();
+    try {
+      return await send({ ...this.#budget.withRemaining(this.#options), ...own });
+    } catch (error) {
+      this.#failure ??= { error };
+      throw error;
+    }
+  }
+
+  #addCheck(check: BatchCheck): void {
+    this.#checks.set(JSON.stringify(check), check);
+  }
+
+  #assertRunning(): void {
+    if (!this.#hasEnded) return;
+    const hint = "Await every read in the callback, and do not keep tx after it returns";
+    throw new GrammeError("INVALID_ARGUMENT", "the transaction has already ended", { hint });
+  }
+}

@@ -1,0 +1,208 @@
+/** The `Transaction` class, through which the callback of `Bucket.transaction` reads and writes. */
+import type { DataType } from "../../core/model/crdt/data-type.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import {
+  checkNames,
+  checkTtl,
+  invalidOption,
+  type TransactionOptions,
+} from "../request/call-options.ts";
+import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { mapConcurrent } from "../request/map-concurrent.ts";
+import { type Resolver, resolveWith } from "../request/resolver.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
+import { checkCollectionKey, CollectionHandle } from "./collections/collection-handle.ts";
+import {
+  deferredCounter,
+  deferredList,
+  deferredMap,
+  deferredSet,
+  deferredSortedSet,
+  type DeferredHandle,
+  type TransactionCounter,
+  type TransactionList,
+  type TransactionMap,
+  type TransactionSet,
+  type TransactionSortedSet,
+} from "./collections/transaction-collections.ts";
+import { GONE } from "./scan.ts";
+import { type RangeOptions, TupleRange } from "./range.ts";
+import type { TransactionAttempt } from "./transaction-attempt.ts";
+
+/** Options for {@link Transaction.put}. By default, the value has the bucket's TTL or none. */
+export interface TransactionPutOptions {
+  /** The value's time to live in milliseconds. */
+  readonly ttlMs?: number | undefined;
+  /** Keeps the expiry of the value that is replaced. It excludes `ttlMs`. */
+  readonly keepTtl?: boolean | undefined;
+}
+
+/** How the values of a bucket are encoded, and how its siblings are merged. */
+export interface ValueRules<V> {
+  readonly name: string;
+  readonly codec: Codec<V>;
+  readonly resolver: Resolver<V> | undefined;
+  readonly merge: TransactionOptions<V>["merge"];
+}
+
+const PUT_OPTIONS: ReadonlySet<string> = new Set<keyof TransactionPutOptions>(["ttlMs", "keepTtl"]);
+const SUMMARY_QUERY = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+/** The answer to a write that has not run yet. No caller sees the result that follows from it. */
+const NO_ANSWER = {
+  parts: [],
+  summary: { dataType: undefined, size: 0, expiresAtMs: Infinity, count: 0, rank: -1, cursor: 0 },
+  history: new Uint8Array(0),
+};
+
+/**
+ * The reads and writes of one run of a {@link Bucket.transaction}. Reads return promises, and see
+ * the earlier writes of the transaction. Writes return nothing, and are sent when the callback
+ * ends.
+ */
+export class Transaction<V> {
+  readonly #attempt: TransactionAttempt;
+  readonly #rules: ValueRules<V>;
+
+  /** Used by {@link Bucket.transaction}. Call that method instead. */
+  constructor(attempt: TransactionAttempt, rules: ValueRules<V>) {
+    this.#attempt = attempt;
+    this.#rules = rules;
+  }
+
+  /**
+   * Returns the value of a key, or undefined if it has none. Siblings are merged by the `merge`
+   * option or the bucket's rule. Without either, it fails with `UNMERGED_SIBLINGS`.
+   */
+  async get(key: UserKey): Promise<V | undefined> {
+    const at = this.#key(key);
+    return mergedValue(this.#rules, await this.#attempt.values(at), at);
+  }
+
+  /** Reads several keys concurrently, and returns their values in the order of `keys`. */
+  async getMany<const Keys extends readonly UserKey[]>(
+    keys: Keys,
+  ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
+    if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
+    const values = await mapConcurrent<UserKey, V | undefined>(keys, (key) => this.get(key));
+    return values as { -readonly [Index in keyof Keys]: V | undefined };
+  }
+
+  /** Returns whether the key holds a value or a collection. */
+  async has(key: UserKey): Promise<boolean> {
+    const { summary } = await this.#attempt.query(this.#key(key), SUMMARY_QUERY, {});
+    return summary.dataType !== undefined;
+  }
+
+  /**
+   * Iterates over tuple keys like {@link Bucket.range}. The transaction conflicts with any key that
+   * is added to, changed in or deleted from the pages that it has read, so set `limit` if you need
+   * only the first entries.
+   */
+  range(options: Omit<RangeOptions, "versions">): TupleRange<V> {
+    const attempt = this.#attempt;
+    if ((options as RangeOptions | undefined)?.versions !== undefined) {
+      throw invalidOption(
+        "versions",
+        "omitted in a transaction",
+        (options as RangeOptions).versions,
+      );
+    }
+    return new TupleRange<V>(
+      {
+        bucket: this.#rules.name,
+        page: (prefix, query, pageOptions) => attempt.page(prefix, query, pageOptions),
+        resolve: (siblings, key) => mergedValue(this.#rules, siblings, key) as V,
+        get: async (key) => {
+          const values = await attempt.values(key);
+          return values.length === 0 ? GONE : { value: mergedValue(this.#rules, values, key) as V };
+        },
+      },
+      options,
+    );
+  }
+
+  /** Replaces whatever the key holds with a value, in every bucket mode. */
+  put(key: UserKey, value: V, options: TransactionPutOptions = {}): void {
+    checkNames("a put in a transaction", options, PUT_OPTIONS);
+    const { ttlMs, keepTtl = false } = options;
+    if (ttlMs !== undefined) checkTtl(ttlMs);
+    if (typeof keepTtl !== "boolean" || (keepTtl && ttlMs !== undefined)) {
+      throw invalidOption("keepTtl", "true or false, and used without ttlMs", keepTtl);
+    }
+    const at = this.#key(key);
+    const encoded = encodeWith(this.#rules.codec, value, at);
+    const expiry = keepTtl ? undefined : (ttlMs ?? Infinity);
+    this.#attempt.replace(at, { kind: "replace", value: encoded, ttlMs: expiry });
+  }
+
+  /** Deletes a value or a collection. */
+  delete(key: UserKey): void {
+    this.#attempt.replace(this.#key(key), { kind: "clear" });
+  }
+
+  /** Returns a handle to the counter at this key. */
+  counter(key: UserKey, ...extra: []): TransactionCounter {
+    return deferredCounter(this.#collection("text", key, extra));
+  }
+
+  /** Returns a handle to the set of strings at this key. */
+  set(key: UserKey, ...extra: []): TransactionSet {
+    return deferredSet(this.#collection("set", key, extra));
+  }
+
+  /** Returns a handle to the map at this key. */
+  map(key: UserKey, ...extra: []): TransactionMap<V> {
+    return deferredMap(this.#collection("hash", key, extra), this.#rules.codec);
+  }
+
+  /** Returns a handle to the sorted set at this key. */
+  sortedSet(key: UserKey, ...extra: []): TransactionSortedSet {
+    return deferredSortedSet(this.#collection("sorted-set", key, extra));
+  }
+
+  /** Returns a handle to the list at this key. */
+  list(key: UserKey, ...extra: []): TransactionList<V> {
+    return deferredList(this.#collection("list", key, extra), this.#rules.codec);
+  }
+
+  #key(key: UserKey): Key {
+    return toFullKey(this.#rules.name, key);
+  }
+
+  #collection(shape: DataType, key: UserKey, extra: readonly unknown[]): DeferredHandle {
+    checkCollectionKey(shape, key, extra);
+    const [attempt, at] = [this.#attempt, this.#key(key)];
+    const handle = new CollectionHandle(shape, async (operation, value, options) => {
+      if (operation === "query") return attempt.query(at, value, options);
+      attempt.mutate(at, value);
+      return NO_ANSWER;
+    });
+    return { handle, defer: (write) => attempt.defer(write) };
+  }
+}
+
+/** A write replaces all siblings, so each of them has to pass through a merge rule. */
+export function mergedValue<V>(
+  { codec, resolver, merge }: ValueRules<V>,
+  values: readonly Uint8Array[],
+  key: Key,
+): V | undefined {
+  const siblings = values.map((value) => decodeWith(codec, value, key));
+  if (siblings.length < 2) return siblings[0];
+  if (merge !== undefined) return synchronous(merge(siblings), "merge");
+  if (resolver !== undefined) return resolveWith(resolver, siblings, key);
+  const problem = `the key has ${siblings.length} concurrent values, so nothing was written`;
+  throw new GrammeError("UNMERGED_SIBLINGS", problem, { key, got: siblings.length });
+}
+
+/** Throws if a callback that must be synchronous has returned a promise. */
+export function synchronous<T>(value: T, callback: "update" | "merge"): T {
+  if (!(value instanceof Promise)) return value;
+  value.catch(() => undefined);
+  const hint = "Do asynchronous work before the call, or in the callback of a transaction";
+  throw new GrammeError("INVALID_ARGUMENT", `the ${callback} callback returned a promise`, {
+    hint,
+  });
+}

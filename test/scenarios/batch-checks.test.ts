@@ -1,0 +1,107 @@
+/** Transactions of the client API, and their batches with checks, under faults. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { GrammeError } from "gramme";
+import { checkApplication } from "gramme/sim";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import { Simulation } from "#src/sim/index.ts";
+
+const ORDER = '["ada","order"]';
+const GET: Command = { kind: "get", key: ORDER };
+
+function closeOrder(status: string): Command {
+  const commands = [ORDER, `["ada","${status}"]`].map(
+    (key) => ({ kind: "put", key, value: status }) as const,
+  );
+  return { kind: "batch", checks: [ORDER], commands };
+}
+
+/** Returns a cluster with an open order, which the client has read. */
+function withOpenOrder(seed: number, nodes: number): { sim: Simulation; client: CommandClient } {
+  const sim = new Simulation({ seed, nodes });
+  const client = new CommandClient(sim);
+  sim.runFor(100);
+  client.run({ kind: "put", key: ORDER, value: "open" }, "n1");
+  client.run(GET, "n2");
+  return { sim, client };
+}
+
+test("batch checks: a ship and a cancel through any two nodes never both commit", () => {
+  for (let seed = 0; seed < 25; seed++) {
+    const { sim, client } = withOpenOrder(seed, 5);
+    const ended: CommandEntry[] = [];
+    client.send(closeOrder("shipped"), sim.nodes[seed % 5]!, {}, (entry) => ended.push(entry));
+    client.send(closeOrder("canceled"), sim.nodes[Math.floor(seed / 5)]!, {}, (entry) =>
+      ended.push(entry),
+    );
+    sim.runFor(2_000);
+    const results = ended.map(({ status, reply }) => reply?.error ?? status);
+    assert.deepEqual(results.toSorted(), ["CONFLICT", "ok"], `seed ${seed}`);
+  }
+});
+
+test("batch checks: the next coordinator sees the commit of one that has crashed", () => {
+  const { sim, client } = withOpenOrder(1, 3);
+  const [first, second, third] = sim.replicas(client.keyOf(ORDER));
+  sim.node(second!).stop();
+  assert.equal(client.run(closeOrder("shipped"), first!)?.reply?.error, undefined);
+  sim.node(first!).crash();
+  sim.node(second!).restart();
+  sim.runFor(200);
+  assert.equal(client.run(closeOrder("canceled"), third!)?.reply?.error, "CONFLICT");
+});
+
+test("batch checks: in a network partition, the minority commits only with lower quorums, and leaves siblings", () => {
+  const { sim, client } = withOpenOrder(1, 3);
+  const [first, ...others] = sim.replicas(client.keyOf(ORDER));
+  const partition = sim.network.partition([first!], others);
+  sim.runFor(15_000);
+  assert.equal(client.run(closeOrder("shipped"), others[1]!)?.status, "ok");
+  assert.equal(client.run(closeOrder("canceled"), first!)?.status, "fail");
+  assert.equal(client.run(closeOrder("canceled"), first!, { r: 1, w: 1 })?.status, "ok");
+  partition.heal();
+  sim.runFor(60_000);
+  assert.deepEqual(client.run(GET, first!, { r: "all" })?.reply?.values?.toSorted(), [
+    "canceled",
+    "shipped",
+  ]);
+});
+
+test("transaction: through crashes and partitions, each one takes effect whole and at most once", async () => {
+  let unknown = 0;
+  const report = await checkApplication(
+    {
+      setup: () => ({ next: 0, confirmed: new Set<number>(), failed: new Set<number>() }),
+      operations: {
+        async record({ db, state }) {
+          const id = state.next++;
+          try {
+            await db.transaction(async (tx) => {
+              await tx.counter("{t}total").value();
+              tx.counter("{t}total").add();
+              tx.list("{t}log").push(id);
+            });
+            state.confirmed.add(id);
+          } catch (error) {
+            if (GrammeError.is(error, "OUTCOME_UNKNOWN")) unknown++;
+            else state.failed.add(id);
+            throw error;
+          }
+        },
+      },
+      async invariant({ db, state }) {
+        const log = (await db.list("{t}log").values()) as number[];
+        assert.equal(new Set(log).size, log.length, "a transaction was applied twice");
+        assert.equal(await db.counter("{t}total").value(), log.length);
+        for (const id of state.confirmed) assert.ok(log.includes(id), `${id} is lost`);
+        for (const id of state.failed) {
+          assert.ok(!log.includes(id), `${id} has failed, but is stored`);
+        }
+      },
+    },
+    { runs: 30 },
+  );
+  assert.ok(report.operations["record"]!.succeeded > 100);
+  assert.ok(unknown > 0, "no response was lost");
+});
