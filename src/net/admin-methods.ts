@@ -21,12 +21,11 @@ import {
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../core/model/ring/catalogue.ts";
-import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
-import { STRATEGIES } from "../core/model/ring/strategies.ts";
+import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
 import type { EmptyBucketProof } from "../core/model/ring/unsharded.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import type { EventEntry } from "../core/node/cluster-view.ts";

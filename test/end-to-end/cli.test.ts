@@ -60,7 +60,14 @@ test("cli: scan lists a bucket in a format that batch accepts", async () => {
 
 test("cli: put --json prints the context and receipt", async () => {
   const put = await dev.json(["put", "told", "v"]);
-  assert.deepEqual(Object.keys(put), ["key", "stored", "context", "version", "receipt", "elapsedMs"]);
+  assert.deepEqual(Object.keys(put), [
+    "key",
+    "stored",
+    "context",
+    "version",
+    "receipt",
+    "elapsedMs",
+  ]);
   assert.equal(put["stored"], true);
   const receipt = put["receipt"] as { needed: number; stored: string[]; answered: string[] };
   assert.equal(receipt.needed, 2);
@@ -71,7 +78,9 @@ test("cli: put --json prints the context and receipt", async () => {
 test("cli: get --json prints the same fields for present and missing keys", async () => {
   await dev.json(["put", "told", "v"]);
   const found = await dev.json(["get", "told"]);
-  const fields = "key found value values siblings encoding context receipt elapsedMs version".split(" ");
+  const fields = "key found value values siblings encoding context receipt elapsedMs version".split(
+    " ",
+  );
   assert.deepEqual(Object.keys(found), fields);
   assert.deepEqual(
     { ...found, context: "", receipt: "", elapsedMs: 0, version: "" },

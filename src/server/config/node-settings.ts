@@ -23,8 +23,12 @@ import {
   PARTITION_COUNT_MAX,
   PARTITION_COUNT_MIN,
 } from "../../core/model/ring/slot.ts";
-import { STRATEGIES, createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
-import { TOKENS_PER_NODE_DEFAULT } from "../../core/model/ring/token-placement.ts";
+import { createStrategy } from "../../core/model/ring/create-strategy.ts";
+import {
+  STRATEGIES,
+  type StrategyName,
+  TOKENS_PER_NODE_DEFAULT,
+} from "../../core/model/ring/strategies.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";

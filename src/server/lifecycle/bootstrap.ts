@@ -25,7 +25,7 @@ import {
   checkRegionSizes,
   formatReplication,
 } from "../../core/model/ring/regions.ts";
-import { createStrategy } from "../../core/model/ring/strategies.ts";
+import { createStrategy } from "../../core/model/ring/create-strategy.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { WORKERS } from "../config/member-settings.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";

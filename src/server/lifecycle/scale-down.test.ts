@@ -5,7 +5,7 @@ import { planChange, stepTowards, targetLayoutOf } from "../../core/model/ring/d
 import { Layout, type LayoutNode } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
-import { createStrategy } from "../../core/model/ring/strategies.ts";
+import { createStrategy } from "../../core/model/ring/create-strategy.ts";
 import { planScaleDown } from "./scale-down.ts";
 
 const THREE = ["db-0", "db-1", "db-2"];

@@ -18,7 +18,8 @@ import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
-import { createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
+import { createStrategy } from "../../core/model/ring/create-strategy.ts";
+import { type StrategyName } from "../../core/model/ring/strategies.ts";
 import { type NodeConfig, DEFAULT_CONFIG, findConfigProblem } from "../../core/protocol/config.ts";
 import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import {

@@ -21,7 +21,8 @@ import {
   regionsOf,
   type Replication,
 } from "./regions.ts";
-import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
+import { createStrategy } from "./create-strategy.ts";
+import { parseStrategy, type StrategyName, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
 
 /** The complete desired state of a cluster, as opposed to a difference from the current state. */
@@ -36,8 +37,6 @@ export interface TargetLayout extends Replication {
    */
   readonly isForced: boolean;
 }
-
-export const VIRTUAL_NODES_MAX = 4_096;
 
 /** Returns the planned layout, or the reason why the target is rejected. */
 export function planChange(

@@ -1,17 +1,11 @@
 /** The placement strategies, by the names used in configuration, in layouts and on the wire. */
-import { balancedPlacement } from "./balanced-placement.ts";
-import type { PlacementStrategy } from "./placement.ts";
-import { ringPlacement, TOKENS_PER_NODE_DEFAULT, xorPlacement } from "./token-placement.ts";
 
 /** The index is the wire code. Append only. */
 export const STRATEGIES = ["balanced", "ring", "xor"] as const;
 export type StrategyName = (typeof STRATEGIES)[number];
 
-/** `virtualNodes` is the number of tokens per node. The `balanced` strategy uses no tokens. */
-export function createStrategy(name: StrategyName, virtualNodes?: number): PlacementStrategy {
-  if (name === "ring") return ringPlacement(virtualNodes);
-  return name === "xor" ? xorPlacement(virtualNodes) : balancedPlacement;
-}
+export const TOKENS_PER_NODE_DEFAULT = 256;
+export const VIRTUAL_NODES_MAX = 4_096;
 
 /**
  * Parses the strategy name of a layout. For example, `ring-64` is `ring` with 64 tokens per node.

@@ -14,9 +14,8 @@ import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
 import type { LayoutNode } from "./layout.ts";
 import type { PlacementStrategy, PlacementRequest } from "./placement.ts";
+import { TOKENS_PER_NODE_DEFAULT } from "./strategies.ts";
 import { zonesOf } from "./zones.ts";
-
-export const TOKENS_PER_NODE_DEFAULT = 256;
 
 const POSITIONS = 0x1_0000_0000;
 const TOKEN_SEED = 0x746f6b65;

@@ -8,7 +8,8 @@ import { Layout, layoutFrom } from "./layout.ts";
 import { memberName, nodeId, nodeName, nodeOf } from "./node-id.ts";
 import { nodeLayoutOf, type NodeSpec } from "./node-layout.ts";
 import { planLayout } from "./placement.ts";
-import { createStrategy, STRATEGIES, type StrategyName } from "./strategies.ts";
+import { createStrategy } from "./create-strategy.ts";
+import { STRATEGIES, type StrategyName } from "./strategies.ts";
 
 function node(index: number, workers: number, zone = ""): NodeSpec {
   return { id: nodeId(`n${index}`), address: `db${index}:7400`, weight: 1, zone, workers };
