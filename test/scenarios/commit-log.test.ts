@@ -114,6 +114,26 @@ test("commit log: a new disk does not vote until the only other copy of a write 
   check();
 });
 
+test("commit log: a damaged row that is repaired from a lagging replica does not count", () => {
+  const { sim, client, first, second, third, put, get, check } = started({
+    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
+  });
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  sim.node(first).crash();
+  assert.equal(put(second, "2"), "ok");
+  sim.runFor(1_000);
+  assert.ok(sim.node(second).damage(client.keyOf(KEY)));
+  for (const node of [second, third]) sim.node(node).crash();
+  for (const node of [first, second]) sim.node(node).restart();
+  assert.ok(sim.runUntil(() => !sim.node(second).isDamaged(client.keyOf(KEY)), { within: 60_000 }));
+  assert.equal(get(first), undefined);
+  sim.node(third).restart();
+  sim.runFor(5_000);
+  assert.deepEqual(get(first), ["2"]);
+  check();
+});
+
 test("commit log: a replica takes over from a leader whose disk is full", () => {
   const { sim, first, second, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");

@@ -126,6 +126,7 @@ export class Node {
     handler: () => this.#handler,
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
+    onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
     hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);

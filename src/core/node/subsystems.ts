@@ -143,17 +143,25 @@ export interface RowAccess {
   readonly handler: () => ReplicaHandler;
   readonly hasHint: (partition: number, key: Key) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
+  /** See `LogRecovery.onRowLost`. */
+  readonly onRowLost: (partition: number) => void;
   /** See `TombstoneGcStore.onVisit`. */
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** Returns the wall-clock time. */
   readonly wallMs: () => number;
 }
 
-function antiEntropyStore({ rows }: NodeDeps, { replica, handler }: RowAccess): AntiEntropyStore {
+function antiEntropyStore(
+  { rows }: NodeDeps,
+  { replica, handler, onRowLost }: RowAccess,
+): AntiEntropyStore {
   return {
     digest: (partition, key) => replica().digest(partition, key),
     record: (partition, key) => replica().recordBytes(partition, key),
-    merge: (partition, key, record) => void handler().repair(partition, key, record),
+    merge: (partition, key, record) => {
+      if (rows.get(partition, key) === DAMAGED) onRowLost(partition);
+      handler().repair(partition, key, record);
+    },
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     rowDigest,
   };

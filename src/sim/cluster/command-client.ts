@@ -36,7 +36,6 @@ import { encodeScript, outcomesOf } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import type { Answer } from "../../core/model/crdt/answer.ts";
-import { plainOrOwnKey } from "../../core/model/ring/key.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
@@ -111,15 +110,6 @@ export class CommandClient {
     const key = keyIn(this.#mode, name);
     this.#names.set(key, name);
     return key;
-  }
-
-  /** Returns a read of each of these keys that a command has used. Only `hash` keys are hashes. */
-  readsOf(keys: readonly Key[]): readonly Command[] {
-    return [...new Set(keys.flatMap((key) => this.#names.get(plainOrOwnKey(key)) ?? []))].map(
-      (key) => {
-        return key.endsWith("hash") ? { kind: "query", key, type: "hash" } : { kind: "get", key };
-      },
-    );
   }
 
   get #clocks(): readonly number[] {

@@ -26,6 +26,9 @@ import type { Simulation } from "../cluster/simulation.ts";
 import { withCollections } from "./collection-run.ts";
 import { type RunOptions, withModel } from "./swarm.ts";
 import type { WorkloadOptions } from "./workload.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
+import { plainOrOwnKey } from "../../core/model/ring/key.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
 
 const PROBED_KEYS = 3;
 const COMMANDS_MAX = 300;
@@ -109,11 +112,19 @@ export class LinearizableWorkload {
     return failed === undefined ? [] : [`the final read of ${keysOf(failed)[0]} did not succeed`];
   }
 
-  /** Reads the keys that differ between their replicas, which detects their damaged rows. */
+  /**
+   * Reads the rows that differ between their replicas, and so detects damage as a scrub would. A
+   * linearizable read would not, because a leader trusts its own rows.
+   */
   readDivergent(): void {
     const sim = this.#sim;
-    for (const command of this.#client.readsOf(sim.keys.filter((key) => !sim.isConverged(key)))) {
-      this.#client.send(command, this.#random.pick(sim.members), {}, () => {});
+    const reader = sim.client("scrub", { bypassThrottle: true });
+    const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+    for (const key of sim.keys.filter((each) => !sim.isConverged(each))) {
+      const read = { operation: "query", key: plainOrOwnKey(key), value, forwarded: true } as const;
+      for (const node of sim.replicas(key)) {
+        for (const r of ["all", "one"] as const) reader.send(clientRequest({ ...read, r }), node);
+      }
     }
   }
 

@@ -222,7 +222,7 @@ export class Refill {
     this.#state?.remove([partition]);
   }
 
-  /** Reads the other replicas once more, because one that was skipped has returned. */
+  /** Reads the other replicas once more, because the commit log needs rows that may be missing. */
   repeat(now: Instant, partition: number): void {
     this.#state!.add(partition);
     this.#inventories.clear();

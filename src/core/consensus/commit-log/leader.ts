@@ -45,6 +45,7 @@ interface Election {
   readonly request: LogPrepare;
   readonly voters: Voters;
   readonly gcEpoch: number;
+  readonly startedAt: Instant;
   promised: number;
   tail: LogTail | undefined;
 }
@@ -205,7 +206,7 @@ export class Leader implements TermOwner, DeadlineTarget {
       return this.#backOff(now);
     }
     const { tail } = env.store.log(partition);
-    this.#election = { request, voters, gcEpoch: env.gcEpoch(), promised: 0, tail };
+    this.#election = { request, voters, gcEpoch: env.gcEpoch(), startedAt: now, promised: 0, tail };
     this.#sendPrepare(now, this.#election);
   }
 
@@ -218,11 +219,11 @@ export class Leader implements TermOwner, DeadlineTarget {
     env.deadlines.set(this.#deadline, now + RESEND_MS.min);
   }
 
-  #startTerm(now: Instant, { request, voters, tail }: Election): void {
+  #startTerm(now: Instant, { request, voters, tail, startedAt }: Election): void {
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
     this.#inherited = tail ?? { sequence: 1, entry: NO_ENTRY, previous: NO_ENTRY };
-    this.#term = new Term(this.#env, this, request.ballot, voters);
+    this.#term = new Term(this.#env, this, request.ballot, voters, now - startedAt);
     this.#term.complete(now, this.#inherited);
   }
 }

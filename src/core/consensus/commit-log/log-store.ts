@@ -113,6 +113,15 @@ export class LogStore {
   markIntact(partitions: readonly number[]): void {
     if (partitions.every((partition) => this.isIntact(partition))) return;
     for (const partition of partitions) this.#intact[partition >> 3]! |= 1 << (partition & 7);
+    this.#writeIntact();
+  }
+
+  markLost(partition: number): void {
+    this.#intact[partition >> 3]! &= ~(1 << (partition & 7));
+    this.#writeIntact();
+  }
+
+  #writeIntact(): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);
     writer.u32(this.#actor.low);

@@ -166,6 +166,18 @@ export class LogRecovery implements DeadlineTarget {
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
   }
 
+  /**
+   * Call this before a damaged row is replaced by the copy of a single replica, which may lack a
+   * chosen entry. The rows of the partition then count again only once they are refilled.
+   */
+  onRowLost(now: Instant, partition: number): void {
+    const { store } = this.#env;
+    if (store.log(partition).tail === undefined || this.#refill.isRefilling(partition)) return;
+    store.markLost(partition);
+    this.#refilled.delete(partition);
+    this.#refill.refillAgain(now, partition);
+  }
+
   /** Calls `done` once the new owners of a moving partition have its log, in this epoch. */
   move(now: Instant, partition: number, done: (now: Instant) => void): void {
     const survey = this.#newSurvey(partition);

@@ -79,6 +79,9 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly #deadline: Deadline = new Deadline(this);
   readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startNext(now) });
   #resendMs: number = RESEND_MS.min;
+  /** The time that the last entry, or else the election, has taken. */
+  #roundMs: number;
+  #sentAt: Instant = 0;
   #round: Round | undefined = undefined;
   /** The voters to which the last entry was sent. */
   #sentTo = 0;
@@ -95,7 +98,8 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly #confirmedRounds: number[];
   #isDeferred = false;
 
-  constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters) {
+  constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters, roundMs: number) {
+    this.#roundMs = roundMs;
     this.#env = env;
     this.#owner = owner;
     this.ballot = ballot;
@@ -252,8 +256,9 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#round = { sequence, entry, proposals, previous, canUseReserve, accepted: 0, full: 0 };
     const sentBefore = this.#sentTo;
     this.#sentTo = 0;
+    this.#sentAt = now;
     this.#sendRound(-1, sentBefore);
-    this.#resendMs = RESEND_MS.min;
+    this.#resendMs = this.#firstResendMs;
     this.#setResend(now);
   }
 
@@ -301,7 +306,7 @@ export class Term implements LogTerm, DeadlineTarget {
     for (let first = this.#reads[0]; first !== undefined; first = this.#reads[0]) {
       if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
       this.#reads.shift();
-      this.#resendMs = RESEND_MS.min;
+      this.#resendMs = this.#firstResendMs;
       for (const done of first.callbacks) done(now);
     }
   }
@@ -330,6 +335,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const env = this.#env;
     this.#round = undefined;
     this.sequence = sequence;
+    this.#roundMs = now - this.#sentAt;
     const changes: RowChange[] = [];
     for (const proposal of proposals) {
       for (const change of proposal.changes) changes.push(change);
@@ -367,6 +373,10 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#waiters = [];
     this.#isDraining = false;
     for (const resume of waiters) resume(now);
+  }
+
+  get #firstResendMs(): number {
+    return Math.min(RESEND_MS.min + this.#roundMs, RESEND_MS.max);
   }
 
   #setResend(now: Instant): void {

@@ -192,14 +192,18 @@ export class ForwardOperation extends CoordinatorOperation {
   /**
    * A merely slow coordinator must not be replaced, so it gets half of the remaining time.
    */
-  #pongTimeoutMs(now: Instant): number {
+  #pongTimeoutMs(now: Instant, target: NodeId): number {
     const { env, admitted } = this;
     const { fallbackDelayMs } = env.config;
     const {
       request,
       needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
     } = admitted;
-    if (!needsIndex && !this.#needsSingleCoordinator) return fallbackDelayMs;
+    // A distant leader would lose its ballot to a replica that merely has not waited for the pong.
+    const isDistantLeader =
+      request.mode === "linearizable" &&
+      env.layout().regionOf(target) !== env.layout().regionOf(env.self);
+    if (!needsIndex && !this.#needsSingleCoordinator && !isDistantLeader) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
   }
 
@@ -275,7 +279,7 @@ export class ForwardOperation extends CoordinatorOperation {
     }
     this.#pinged |= 1 << replica;
     env.effects.send(target, ping(admitted.id));
-    const nextAt = now + this.#pongTimeoutMs(now);
+    const nextAt = now + this.#pongTimeoutMs(now, target);
     env.deadlines.set(deadline, Math.min(nextAt, admitted.deadlineAt));
   }
 
