@@ -1,7 +1,7 @@
 /** Transactions and conditional writes, through three nodes in this process and a remote client. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { type Bucket, type GrammeError, json, type Transaction } from "gramme";
+import { type Bucket, type DeclaredMode, type GrammeError, json, type Transaction } from "gramme";
 import { connect } from "gramme/client";
 import { Random } from "#src/core/base/random.ts";
 import { startCluster } from "./api-cluster.ts";
@@ -14,239 +14,20 @@ after(async () => {
 });
 const stores = [...cluster.stores, remote];
 
-/** Returns the bucket as each of the four clients has it. */
-function bucketsOf<V>(name: string): [Bucket<V>, Bucket<V>, Bucket<V>, Bucket<V>] {
+/** Declares a bucket, and returns it as each of the four clients has it. */
+async function bucketsOf<V>(
+  prefix: string,
+  mode: DeclaredMode,
+  sharded = true,
+): Promise<[Bucket<V>, Bucket<V>, Bucket<V>, Bucket<V>]> {
+  const name = `${prefix}-${mode}`;
+  await remote.bucket(name, json<V>()).configure(sharded ? { mode } : { mode, sharded });
   return stores.map((store) => store.bucket(name, json<V>())) as never;
 }
 
 function times<T>(count: number, make: (index: number) => T): T[] {
   return Array.from({ length: count }, (_, index) => make(index));
 }
-
-test("transaction: of a concurrent ship and cancel, exactly one succeeds, for 20 orders", async () => {
-  const clients = bucketsOf<{ status: string }>("orders");
-  for (let id = 0; id < 20; id++) {
-    await clients[0].put(["ada", id], { status: "open" });
-    await clients[1].put(["ada", "open", id], { status: "open" });
-  }
-  const close = (client: number, id: number, status: string): Promise<string> =>
-    clients[client % 4]!.transaction(async (tx) => {
-      const order = await tx.get(["ada", id]);
-      if (order?.status !== "open") throw new Error("not open");
-      tx.put(["ada", id], { ...order, status });
-      tx.delete(["ada", "open", id]);
-      tx.put(["ada", status, id], { status });
-      return status;
-    });
-  const races = times(20, (id) => {
-    return Promise.allSettled([close(id, id, "shipped"), close(id + 1, id, "canceled")]);
-  });
-  for (const [id, race] of (await Promise.all(races)).entries()) {
-    const results = race.map((each) =>
-      each.status === "fulfilled" ? each.value : String(each.reason),
-    );
-    const status = results.find((result) => result !== "Error: not open")!;
-    assert.deepEqual(results.toSorted(), ["Error: not open", status]);
-    const keys = [
-      ["ada", id],
-      ["ada", status, id],
-      ["ada", "open", id],
-    ] as const;
-    assert.deepEqual(await clients[2].getMany(keys), [{ status }, { status }, undefined]);
-  }
-  const all = await clients[3].range({ prefix: ["ada"] }).toArray();
-  assert.equal(all.length, 40);
-});
-
-test("transaction: concurrent inserts never exceed a limit that a range read checks", async () => {
-  const clients = bucketsOf<number>("seats");
-  const booked = await Promise.all(
-    times(16, (guest) =>
-      clients[guest % 4]!.transaction(async (tx) => {
-        const seats = await tx.range({ prefix: ["table"] }).toArray();
-        if (seats.length < 5) tx.put(["table", guest], guest);
-        return seats.length < 5;
-      }),
-    ),
-  );
-  assert.equal(booked.filter(Boolean).length, 5);
-  assert.equal((await clients[0].range({ prefix: ["table"] }).toArray()).length, 5);
-});
-
-test("transaction: a range with a limit conflicts only with changes in the part that it has read", async () => {
-  const [one, other] = bucketsOf<number>("queue");
-  for (const id of [10, 20, 30, 40]) await one.put(["q", id], id);
-  const runsWith = async (id: number, reverse: boolean): Promise<number> => {
-    let runs = 0;
-    await one.transaction(async (tx) => {
-      await tx.range({ prefix: ["q"], limit: 2, reverse }).toArray();
-      if (++runs === 1) await other.put(["q", id], id);
-    });
-    await other.delete(["q", id]);
-    return runs;
-  };
-  assert.deepEqual([await runsWith(15, false), await runsWith(25, false)], [2, 1]);
-  assert.deepEqual([await runsWith(35, true), await runsWith(25, true)], [2, 1]);
-});
-
-test("transaction: neither a result nor an error comes from an inconsistent snapshot", async () => {
-  const [one, other] = bucketsOf<number>("accounts");
-  for (const throws of [false, true]) {
-    await one.put("{bank}a", 10);
-    await one.put("{bank}b", 0);
-    const seen: number[] = [];
-    const total = await one.transaction(async (tx) => {
-      const first = (await tx.get("{bank}a"))!;
-      if (seen.length === 0) {
-        await other.transaction((move) => {
-          move.put("{bank}a", 7);
-          move.put("{bank}b", 3);
-        });
-      }
-      seen.push(first + (await tx.get("{bank}b"))!);
-      if (throws && seen.at(-1) !== 10) throw new Error("money has appeared");
-      return seen.at(-1);
-    });
-    assert.deepEqual([total, seen], [10, [13, 10]]);
-  }
-});
-
-test("transaction: a callback that throws writes nothing", async () => {
-  const [bucket] = bucketsOf<number>("thrown");
-  const failing = bucket.transaction(async (tx) => {
-    tx.put("k", ((await tx.get("k")) ?? 0) + 1);
-    throw new RangeError("no");
-  });
-  await assert.rejects(failing, RangeError);
-  assert.equal(await bucket.has("k"), false);
-});
-
-test("transaction: additions that read nothing never run again", async () => {
-  const clients = bucketsOf<number>("blind");
-  let runs = 0;
-  await Promise.all(
-    times(40, (index) =>
-      clients[index % 4]!.transaction((tx) => {
-        runs++;
-        tx.counter("{s}count").add();
-        tx.set("{s}seen").add(`${index}`);
-      }),
-    ),
-  );
-  const stored = [
-    await clients[0].counter("{s}count").value(),
-    await clients[1].set("{s}seen").size(),
-  ];
-  assert.deepEqual([runs, ...stored], [40, 40, 40]);
-});
-
-test("transaction: reads of collections see its own writes, and nobody else does", async () => {
-  const [one, other] = bucketsOf<string>("collections");
-  await one.list("{c}list").pushAll(["a", "b"]);
-  await one.set("{c}large").add(times(600, String));
-  await one.transaction(async (tx) => {
-    tx.list("{c}list").push("c");
-    const taken = await Promise.all([tx.list("{c}list").shift(), tx.list("{c}list").shift()]);
-    assert.deepEqual([taken, await tx.list("{c}list").values()], [["a", "b"], ["c"]]);
-    tx.set("{c}large").delete(["0", "599"]);
-    assert.equal((await tx.set("{c}large").members()).size, 598);
-    tx.map("{c}map").set("name", "Ada");
-    assert.equal(await tx.map("{c}map").get("name"), "Ada");
-    tx.sortedSet("{c}scores").add("ada", 2);
-    tx.sortedSet("{c}scores").set("bob", 1);
-    assert.equal(await tx.sortedSet("{c}scores").rank("ada"), 1);
-    assert.deepEqual([await tx.has("{c}map"), await other.has("{c}map")], [true, false]);
-  });
-  assert.deepEqual(await other.list("{c}list").values(), ["c"]);
-  assert.equal(await other.set("{c}large").size(), 598);
-});
-
-test("transaction: a failed read or an invalid write fails it, even if the callback goes on", async () => {
-  const [bucket] = bucketsOf<number>("failures");
-  await bucket.set("{f}set").add("a");
-  const bodies: Record<string, (tx: Transaction<number>) => unknown> = {
-    WRONG_TYPE: (tx) => tx.get("{f}set").catch(() => undefined),
-    INVALID_ARGUMENT: (tx) => tx.sortedSet("{f}scores").set("ada", Number.NaN),
-    CROSS_PARTITION: (tx) => tx.put("{g}other", 1),
-  };
-  for (const [code, body] of Object.entries(bodies)) {
-    const failing = bucket.transaction(async (tx) => {
-      tx.put("{f}written", 1);
-      await body(tx);
-    });
-    await assert.rejects(failing, { code });
-  }
-  assert.equal(await bucket.has("{f}written"), false);
-  const ended = await bucket.transaction((tx) => tx);
-  assert.throws(() => ended.put("k", 1), /has already ended/);
-  assert.throws(() => ended.counter("k").add(), /has already ended/);
-  await assert.rejects(ended.list("k").shift(), /has already ended/);
-});
-
-test("transaction: it fails with CONFLICT once its retries are used up", async () => {
-  const [one, other] = bucketsOf<number>("contended");
-  let runs = 0;
-  const body = async (tx: Transaction<number>): Promise<void> => {
-    await tx.get("k");
-    await other.put("k", ++runs);
-    tx.put("k", 0);
-  };
-  await assert.rejects(one.transaction(body, { retries: 3 }), {
-    code: "CONFLICT",
-    retryable: true,
-  });
-  assert.deepEqual([runs, await one.get("k")], [4, 4]);
-});
-
-test("transaction: siblings need a merge rule, and a put replaces them and can keep the TTL", async () => {
-  const bucket = remote.bucket("siblings", json<number>(), { mode: "siblings" });
-  for (const value of [1, 2]) await bucket.put("k", value, { ttlMs: 3_600_000 });
-  const double = async (tx: Transaction<number>): Promise<void> => {
-    tx.put("k", (await tx.get("k"))! * 2, { keepTtl: true });
-  };
-  await assert.rejects(bucket.transaction(double), { code: "UNMERGED_SIBLINGS" });
-  await bucket.transaction(double, { merge: (all) => all[0]! + all[1]! });
-  assert.deepEqual((await bucket.getSiblings("k")).values, [6]);
-  assert.ok((await bucket.ttl("k"))! <= 3_600_000);
-});
-
-test("transaction: in an unsharded bucket it covers any keys", async () => {
-  const clients = bucketsOf<number>("unsharded");
-  await clients[3].configure({ sharded: false });
-  await clients[3].put("alice", 1_000);
-  await Promise.all(
-    times(40, (index) =>
-      clients[index % 4]!.transaction(async (tx) => {
-        const [alice = 0, bob = 0] = await tx.getMany(["alice", "bob"]);
-        tx.put("alice", alice - 1);
-        tx.put("bob", bob + 1);
-      }),
-    ),
-  );
-  assert.deepEqual(await clients[0].getMany(["alice", "bob"]), [960, 40]);
-});
-
-test("conditional writes: ifAbsent and ifVersion admit one writer, through any node", async () => {
-  const clients = bucketsOf<number>("locks");
-  const results = await Promise.allSettled(
-    clients.map((each, at) => each.put("k", at, { ifAbsent: true })),
-  );
-  const { value: holder, version } = await clients[0].getVersioned("k");
-  for (const [at, result] of results.entries()) {
-    assert.equal(result.status, at === holder ? "fulfilled" : "rejected");
-    const seen = result.status === "fulfilled" ? result.value : (result.reason as GrammeError);
-    assert.equal(seen.version, version);
-  }
-  assert.equal(await clients[1].delete("k", { ifVersion: version }), true);
-  const absent = await clients[2].getVersioned("k");
-  const again = await clients[3].put("k", holder!, { ifVersion: absent.version, ttlMs: 60_000 });
-  assert.notEqual(again.version, version);
-  await assert.rejects(clients[0].delete("k", { ifVersion: version }), { code: "CONFLICT" });
-  assert.ok((await clients[0].ttl("k"))! <= 60_000);
-  const plain = await clients[1].put("k", 9);
-  await clients[2].put("k", 10, { ifVersion: plain.version! });
-  await assert.rejects(clients[0].put("k", 0, { ifVersion: "17" }), { code: "INVALID_ARGUMENT" });
-});
 
 type Step = readonly [
   kind: "get" | "put" | "delete" | "add" | "range",
@@ -292,36 +73,266 @@ async function runInTransaction(
   return seen;
 }
 
-test("transaction: concurrent random transactions see what they would see one at a time on a Map", async (t) => {
-  const clients = bucketsOf<number>("model");
-  const random = new Random(1);
-  const drawStep = (): Step => [random.pick(STEP_KINDS), random.integer(12), random.integer(1_000)];
-  const programs = times(400, () => times(random.between(1, 6), drawStep));
-  const results: unknown[] = [];
-  let runs = 0;
-  await Promise.all(
-    times(8, async (worker) => {
-      for (let id = worker; id < programs.length; id += 8) {
-        results[id] = await clients[worker % 4]!.transaction(async (tx) => {
+for (const mode of ["overwrite", "linearizable"] as const) {
+  test(`transaction (${mode}): of a concurrent ship and cancel, exactly one succeeds, for 20 orders`, async () => {
+    const clients = await bucketsOf<{ status: string }>("orders", mode);
+    for (let id = 0; id < 20; id++) {
+      await clients[0].put(["ada", id], { status: "open" });
+      await clients[1].put(["ada", "open", id], { status: "open" });
+    }
+    const close = (client: number, id: number, status: string): Promise<string> =>
+      clients[client % 4]!.transaction(async (tx) => {
+        const order = await tx.get(["ada", id]);
+        if (order?.status !== "open") throw new Error("not open");
+        tx.put(["ada", id], { ...order, status });
+        tx.delete(["ada", "open", id]);
+        tx.put(["ada", status, id], { status });
+        return status;
+      });
+    const races = times(20, (id) => {
+      return Promise.allSettled([close(id, id, "shipped"), close(id + 1, id, "canceled")]);
+    });
+    for (const [id, race] of (await Promise.all(races)).entries()) {
+      const results = race.map((each) =>
+        each.status === "fulfilled" ? each.value : String(each.reason),
+      );
+      const status = results.find((result) => result !== "Error: not open")!;
+      assert.deepEqual(results.toSorted(), ["Error: not open", status]);
+      const keys = [
+        ["ada", id],
+        ["ada", status, id],
+        ["ada", "open", id],
+      ] as const;
+      assert.deepEqual(await clients[2].getMany(keys), [{ status }, { status }, undefined]);
+    }
+    const all = await clients[3].range({ prefix: ["ada"] }).toArray();
+    assert.equal(all.length, 40);
+  });
+
+  test(`transaction (${mode}): concurrent inserts never exceed a limit that a range read checks`, async () => {
+    const clients = await bucketsOf<number>("seats", mode);
+    const booked = await Promise.all(
+      times(16, (guest) =>
+        clients[guest % 4]!.transaction(async (tx) => {
+          const seats = await tx.range({ prefix: ["table"] }).toArray();
+          if (seats.length < 5) tx.put(["table", guest], guest);
+          return seats.length < 5;
+        }),
+      ),
+    );
+    assert.equal(booked.filter(Boolean).length, 5);
+    assert.equal((await clients[0].range({ prefix: ["table"] }).toArray()).length, 5);
+  });
+
+  test(`transaction (${mode}): a range with a limit conflicts only with changes in the part that it has read`, async () => {
+    const [one, other] = await bucketsOf<number>("queue", mode);
+    for (const id of [10, 20, 30, 40]) await one.put(["q", id], id);
+    const runsWith = async (id: number, reverse: boolean): Promise<number> => {
+      let runs = 0;
+      await one.transaction(async (tx) => {
+        await tx.range({ prefix: ["q"], limit: 2, reverse }).toArray();
+        if (++runs === 1) await other.put(["q", id], id);
+      });
+      await other.delete(["q", id]);
+      return runs;
+    };
+    assert.deepEqual([await runsWith(15, false), await runsWith(25, false)], [2, 1]);
+    assert.deepEqual([await runsWith(35, true), await runsWith(25, true)], [2, 1]);
+  });
+
+  test(`transaction (${mode}): neither a result nor an error comes from an inconsistent snapshot`, async () => {
+    const [one, other] = await bucketsOf<number>("accounts", mode);
+    for (const throws of [false, true]) {
+      await one.put("{bank}a", 10);
+      await one.put("{bank}b", 0);
+      const seen: number[] = [];
+      const total = await one.transaction(async (tx) => {
+        const first = (await tx.get("{bank}a"))!;
+        if (seen.length === 0) {
+          await other.transaction((move) => {
+            move.put("{bank}a", 7);
+            move.put("{bank}b", 3);
+          });
+        }
+        seen.push(first + (await tx.get("{bank}b"))!);
+        if (throws && seen.at(-1) !== 10) throw new Error("money has appeared");
+        return seen.at(-1);
+      });
+      assert.deepEqual([total, seen], [10, [13, 10]]);
+    }
+  });
+
+  test(`transaction (${mode}): a callback that throws writes nothing`, async () => {
+    const [bucket] = await bucketsOf<number>("thrown", mode);
+    const failing = bucket.transaction(async (tx) => {
+      tx.put("k", ((await tx.get("k")) ?? 0) + 1);
+      throw new RangeError("no");
+    });
+    await assert.rejects(failing, RangeError);
+    assert.equal(await bucket.has("k"), false);
+  });
+
+  test(`transaction (${mode}): additions that read nothing never run again`, async () => {
+    const clients = await bucketsOf<number>("blind", mode);
+    let runs = 0;
+    await Promise.all(
+      times(40, (index) =>
+        clients[index % 4]!.transaction((tx) => {
           runs++;
-          // The push reads nothing, so the list records the order of the commits without conflicts.
-          tx.list("{m}order").push(id);
-          return runInTransaction(tx, programs[id]!);
-        });
-      }
-    }),
-  );
-  const order = await clients[0].list("{m}order").values();
-  assert.deepEqual(
-    order.toSorted((one, other) => one - other),
-    times(400, (id) => id),
-  );
-  const map = new Map<number, number>();
-  for (const id of order) {
-    assert.deepEqual(results[id], runOnMap(map, programs[id]!), `program ${id}`);
-  }
-  const stored = await clients[1].range({ prefix: ["m"] }).toArray();
-  assert.deepEqual(new Map(stored.map(({ key, value }) => [key[1], value])), map);
-  assert.ok(runs > programs.length, "no transaction had a conflict");
-  t.diagnostic(`${runs} runs for ${programs.length} transactions`);
+          tx.counter("{s}count").add();
+          tx.set("{s}seen").add(`${index}`);
+        }),
+      ),
+    );
+    const stored = [
+      await clients[0].counter("{s}count").value(),
+      await clients[1].set("{s}seen").size(),
+    ];
+    assert.deepEqual([runs, ...stored], [40, 40, 40]);
+  });
+
+  test(`transaction (${mode}): reads of collections see its own writes, and nobody else does`, async () => {
+    const [one, other] = await bucketsOf<string>("collections", mode);
+    await one.list("{c}list").pushAll(["a", "b"]);
+    await one.set("{c}large").add(times(600, String));
+    await one.transaction(async (tx) => {
+      tx.list("{c}list").push("c");
+      const taken = await Promise.all([tx.list("{c}list").shift(), tx.list("{c}list").shift()]);
+      assert.deepEqual([taken, await tx.list("{c}list").values()], [["a", "b"], ["c"]]);
+      tx.set("{c}large").delete(["0", "599"]);
+      assert.equal((await tx.set("{c}large").members()).size, 598);
+      tx.map("{c}map").set("name", "Ada");
+      assert.equal(await tx.map("{c}map").get("name"), "Ada");
+      tx.sortedSet("{c}scores").add("ada", 2);
+      tx.sortedSet("{c}scores").set("bob", 1);
+      assert.equal(await tx.sortedSet("{c}scores").rank("ada"), 1);
+      assert.deepEqual([await tx.has("{c}map"), await other.has("{c}map")], [true, false]);
+    });
+    assert.deepEqual(await other.list("{c}list").values(), ["c"]);
+    assert.equal(await other.set("{c}large").size(), 598);
+  });
+
+  test(`transaction (${mode}): a failed read or an invalid write fails it, even if the callback goes on`, async () => {
+    const [bucket] = await bucketsOf<number>("failures", mode);
+    await bucket.set("{f}set").add("a");
+    const bodies: Record<string, (tx: Transaction<number>) => unknown> = {
+      WRONG_TYPE: (tx) => tx.get("{f}set").catch(() => undefined),
+      INVALID_ARGUMENT: (tx) => tx.sortedSet("{f}scores").set("ada", Number.NaN),
+      CROSS_PARTITION: (tx) => tx.put("{g}other", 1),
+    };
+    for (const [code, body] of Object.entries(bodies)) {
+      const failing = bucket.transaction(async (tx) => {
+        tx.put("{f}written", 1);
+        await body(tx);
+      });
+      await assert.rejects(failing, { code });
+    }
+    assert.equal(await bucket.has("{f}written"), false);
+    const ended = await bucket.transaction((tx) => tx);
+    assert.throws(() => ended.put("k", 1), /has already ended/);
+    assert.throws(() => ended.counter("k").add(), /has already ended/);
+    await assert.rejects(ended.list("k").shift(), /has already ended/);
+  });
+
+  test(`transaction (${mode}): it fails with CONFLICT once its retries are used up`, async () => {
+    const [one, other] = await bucketsOf<number>("contended", mode);
+    let runs = 0;
+    const body = async (tx: Transaction<number>): Promise<void> => {
+      await tx.get("k");
+      await other.put("k", ++runs);
+      tx.put("k", 0);
+    };
+    await assert.rejects(one.transaction(body, { retries: 3 }), {
+      code: "CONFLICT",
+      retryable: true,
+    });
+    assert.deepEqual([runs, await one.get("k")], [4, 4]);
+  });
+
+  test(`transaction (${mode}): in an unsharded bucket it covers any keys`, async () => {
+    const clients = await bucketsOf<number>("unsharded", mode, false);
+    await clients[3].put("alice", 1_000);
+    await Promise.all(
+      times(40, (index) =>
+        clients[index % 4]!.transaction(async (tx) => {
+          const [alice = 0, bob = 0] = await tx.getMany(["alice", "bob"]);
+          tx.put("alice", alice - 1);
+          tx.put("bob", bob + 1);
+        }),
+      ),
+    );
+    assert.deepEqual(await clients[0].getMany(["alice", "bob"]), [960, 40]);
+  });
+
+  test(`conditional writes (${mode}): ifAbsent and ifVersion admit one writer, through any node`, async () => {
+    const clients = await bucketsOf<number>("locks", mode);
+    const results = await Promise.allSettled(
+      clients.map((each, at) => each.put("k", at, { ifAbsent: true })),
+    );
+    const { value: holder, version } = await clients[0].getVersioned("k");
+    for (const [at, result] of results.entries()) {
+      assert.equal(result.status, at === holder ? "fulfilled" : "rejected");
+      const seen = result.status === "fulfilled" ? result.value : (result.reason as GrammeError);
+      assert.equal(seen.version, version);
+    }
+    assert.equal(await clients[1].delete("k", { ifVersion: version }), true);
+    const absent = await clients[2].getVersioned("k");
+    const again = await clients[3].put("k", holder!, { ifVersion: absent.version, ttlMs: 60_000 });
+    assert.notEqual(again.version, version);
+    await assert.rejects(clients[0].delete("k", { ifVersion: version }), { code: "CONFLICT" });
+    assert.ok((await clients[0].ttl("k"))! <= 60_000);
+    const plain = await clients[1].put("k", 9);
+    await clients[2].put("k", 10, { ifVersion: plain.version! });
+    await assert.rejects(clients[0].put("k", 0, { ifVersion: "17" }), { code: "INVALID_ARGUMENT" });
+  });
+
+  test(`transaction (${mode}): concurrent random transactions see what they would see one at a time on a Map`, async (t) => {
+    const clients = await bucketsOf<number>("model", mode);
+    const random = new Random(1);
+    const drawStep = (): Step => [
+      random.pick(STEP_KINDS),
+      random.integer(12),
+      random.integer(1_000),
+    ];
+    const programs = times(400, () => times(random.between(1, 6), drawStep));
+    const results: unknown[] = [];
+    let runs = 0;
+    await Promise.all(
+      times(8, async (worker) => {
+        for (let id = worker; id < programs.length; id += 8) {
+          results[id] = await clients[worker % 4]!.transaction(async (tx) => {
+            runs++;
+            // The push reads nothing, so the list records the order of the commits without conflicts.
+            tx.list("{m}order").push(id);
+            return runInTransaction(tx, programs[id]!);
+          });
+        }
+      }),
+    );
+    const order = await clients[0].list("{m}order").values();
+    assert.deepEqual(
+      order.toSorted((one, other) => one - other),
+      times(400, (id) => id),
+    );
+    const map = new Map<number, number>();
+    for (const id of order) {
+      assert.deepEqual(results[id], runOnMap(map, programs[id]!), `program ${id}`);
+    }
+    const stored = await clients[1].range({ prefix: ["m"] }).toArray();
+    assert.deepEqual(new Map(stored.map(({ key, value }) => [key[1], value])), map);
+    assert.ok(runs > programs.length, "no transaction had a conflict");
+    t.diagnostic(`${runs} runs for ${programs.length} transactions`);
+  });
+}
+
+test("transaction: siblings need a merge rule, and a put replaces them and can keep the TTL", async () => {
+  const bucket = remote.bucket("siblings", json<number>(), { mode: "siblings" });
+  for (const value of [1, 2]) await bucket.put("k", value, { ttlMs: 3_600_000 });
+  const double = async (tx: Transaction<number>): Promise<void> => {
+    tx.put("k", (await tx.get("k"))! * 2, { keepTtl: true });
+  };
+  await assert.rejects(bucket.transaction(double), { code: "UNMERGED_SIBLINGS" });
+  await bucket.transaction(double, { merge: (all) => all[0]! + all[1]! });
+  assert.deepEqual((await bucket.getSiblings("k")).values, [6]);
+  assert.ok((await bucket.ttl("k"))! <= 3_600_000);
 });

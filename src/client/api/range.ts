@@ -56,7 +56,13 @@ export interface RangeEntry<V> {
 
 interface RangeDeps<V> {
   readonly bucket: string;
-  readonly page: (prefix: Key, query: RangeQuery, options: GetOptions) => Promise<RangeResult>;
+  /** `needed` is the number of entries that the caller can use, which may be below the limit. */
+  readonly page: (
+    prefix: Key,
+    query: RangeQuery,
+    options: GetOptions,
+    needed: number,
+  ) => Promise<RangeResult>;
   /** Decodes and resolves the siblings of a key. */
   readonly resolve: (siblings: readonly Uint8Array[], key: Key) => V;
   /** Reads a key that a page lists without values. */
@@ -180,7 +186,7 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
 
   #fetchPage(limit: number): Promise<RangeResult> {
     const rest = this.#after === undefined ? this.#query : rangeAfter(this.#query, this.#after);
-    return this.#deps.page(this.#prefixKey, { ...rest, limit }, this.#getOptions);
+    return this.#deps.page(this.#prefixKey, { ...rest, limit }, this.#getOptions, this.#remaining);
   }
 
   #parseCursor(cursor: string): string {

@@ -110,16 +110,19 @@ export class TransactionAttempt {
   }
 
   /** Reads a page of a range. The keys that this attempt has written are listed without values. */
-  page(prefix: Key, query: RangeQuery, options: GetOptions): Promise<RangeResult> {
+  page(prefix: Key, query: RangeQuery, options: GetOptions, needed: number): Promise<RangeResult> {
     return this.#request(options, async (merged) => {
-      const { entries, next } = await readRangePage({ ...this.bucket, key: prefix }, query, merged);
+      const read = await readRangePage({ ...this.bucket, key: prefix }, query, merged);
+      // A check of entries that the callback never sees would only cause conflicts.
+      const entries = read.entries.slice(0, needed);
+      const next = read.entries.length > needed ? entries.at(-1)!.suffix : read.next;
       const from = next !== undefined && query.reverse ? next : query.from;
       const to = next !== undefined && !query.reverse ? boundAfter(next) : query.to;
       let version = ABSENT_VERSION;
       for (const entry of entries) {
-        const read =
+        const stored =
           entry.values.length > 0 ? entry : await this.#read((prefix + entry.suffix) as Key);
-        version = addVersions(version, read.version);
+        version = addVersions(version, stored.version);
       }
       this.#addCheck({ key: prefix, bounds: { from, to }, version });
       const bySuffix = new Map(entries.map((entry) => [entry.suffix, entry]));

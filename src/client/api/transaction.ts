@@ -112,7 +112,7 @@ export class Transaction<V> {
     return new TupleRange<V>(
       {
         bucket: this.#rules.name,
-        page: (prefix, query, pageOptions) => attempt.page(prefix, query, pageOptions),
+        page: (...request) => attempt.page(...request),
         resolve: (siblings, key) => mergedValue(this.#rules, siblings, key) as V,
         get: async (key) => {
           const values = await attempt.values(key);
