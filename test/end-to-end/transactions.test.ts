@@ -302,7 +302,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
         for (let id = worker; id < programs.length; id += 8) {
           results[id] = await clients[worker % 4]!.transaction(async (tx) => {
             runs++;
-            // The push reads nothing, so the list records the order of the commits without conflicts.
+            // The push reads nothing, so the list records the order of the commits without
+            // conflicts.
             tx.list("{m}order").push(id);
             return runInTransaction(tx, programs[id]!);
           });

@@ -23,7 +23,7 @@ import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
-/** The rarest bug shows in about one run in six. */
+/** The rarest bug shows in about one run in thirteen. */
 const SEEDS_MAX = 100;
 
 for (const [name, bug] of INJECTED_BUGS) {

@@ -11,6 +11,7 @@ import {
   batchKeysOf,
   decodeBatchResults,
   encodeBatch,
+  writtenItemsOf,
 } from "../../core/protocol/atomic-batch.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
@@ -116,7 +117,13 @@ export async function sendBatch<T>(
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
     return read(done);
   };
-  return sendRequest(ref, request, options, readResult, readConflict);
+  try {
+    return await sendRequest(ref, request, options, readResult, readConflict);
+  } catch (error) {
+    if (!GrammeError.is(error, "OUTCOME_UNKNOWN") || writtenItemsOf(batch).length > 0) throw error;
+    const problem = "the reads or checks of an atomic batch got no response; nothing was written";
+    throw new GrammeError("UNAVAILABLE", problem, { retryable: true, key: ref.key, cause: error });
+  }
 }
 
 export function readAtomicResults(

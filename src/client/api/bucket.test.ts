@@ -292,6 +292,18 @@ test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
   assert.equal(backend.requests.length, 2);
 });
 
+test("transaction: a lost response is OUTCOME_UNKNOWN only if it has written something", async () => {
+  const { bucket } = createBucket(({ operation }) => (operation === "get" ? NOT_FOUND : UNKNOWN));
+  let runs = 0;
+  const writing = bucket.transaction(async (tx) => tx.put("k", `${await tx.get("k")} ${++runs}`));
+  await assert.rejects(writing, { code: "OUTCOME_UNKNOWN", retryable: false });
+  assert.equal(runs, 1);
+  await assert.rejects(
+    bucket.transaction((tx) => tx.get("k")),
+    { code: "UNAVAILABLE", retryable: true },
+  );
+});
+
 test("update: rejects with the callback's error and releases the key lock", async () => {
   const { bucket, backend } = createBucket(holding([]));
   const broken = bucket.update("k", () => {

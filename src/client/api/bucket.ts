@@ -383,6 +383,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    *
    * Transactions are serializable while all nodes agree on the partition's preferred coordinator.
    * During a network partition, transactions on both sides can commit, and are merged key by key.
+   * A linearizable bucket prevents that.
    * After `OUTCOME_UNKNOWN` or `ABORTED`, the transaction may have committed, and is not repeated.
    *
    * @example
