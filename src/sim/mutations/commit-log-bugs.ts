@@ -9,6 +9,7 @@ import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
 import { frequentRebalances } from "./rebalance-bugs.ts";
+import { NO_FAULTS } from "../runner/nemesis.ts";
 
 function staleBallotAccepted(): Undo {
   return patchMethod(LogAcceptor.prototype, "isPreempted", () => () => false);
@@ -34,8 +35,16 @@ function logEntryDroppedEarly(): Undo {
   return patchMethod(LogAcceptor.prototype, "mergePrevious", () => () => true);
 }
 
+/** Votes from earlier in the term count as a confirmation. */
 function readNotConfirmed(): Undo {
-  return patchMethod(Term.prototype, "isConfirmed", () => () => true);
+  return patchMethod(
+    Term.prototype,
+    "isConfirmed",
+    (original) =>
+      function (this: Term, round) {
+        return this.voters.isQuorum(this.responders) || original.call(this, round);
+      },
+  );
 }
 
 function leaderTrustsOwnRows(): Undo {
@@ -70,6 +79,19 @@ function onChangingLeaders(base: RunOptions): RunOptions {
   };
 }
 
+/** A leader that is cut off keeps its connections, and requests soon give up on it. */
+function onSilentPartitions(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis, ...others } = onChangingLeaders(base);
+  const config = { ...simulation.config, requestTimeoutMs: 100, inFlightMax: 4_096 };
+  const partitions = { ...ISOLATION, intervalMsMean: 3_000 };
+  return {
+    ...others,
+    simulation: { ...simulation, config, connections: { timeoutMs: undefined } },
+    workload: { ...workload, thinkMsMean: 50, operationsMax: 1_500, expiryRate: 0 },
+    nemesis: { ...NO_FAULTS, powerLossRate: nemesis.powerLossRate, partitions },
+  };
+}
+
 function onExpiringValues(base: RunOptions): RunOptions {
   const { simulation, workload, ...others } = onChangingLeaders(base);
   return {
@@ -80,8 +102,13 @@ function onExpiringValues(base: RunOptions): RunOptions {
 }
 
 function onMovingLogs(base: RunOptions): RunOptions {
-  const { workload, ...others } = withLinearizable(frequentRebalances(base));
-  return { ...others, workload: { ...workload, clients: 4, thinkMsMean: 300 } };
+  const { simulation, workload, ...others } = withLinearizable(frequentRebalances(base));
+  // With more replicas, those that stay would usually still have the log.
+  return {
+    ...others,
+    simulation: { ...simulation, replicas: 1 },
+    workload: { ...workload, clients: 4, thinkMsMean: 300 },
+  };
 }
 
 /** Disks are lost about as fast as they are recovered, while messages are lost too. */
@@ -118,7 +145,10 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "log-entry-dropped-early",
     bug("an entry leaves the logs before a majority has it in its rows", logEntryDroppedEarly),
   ],
-  ["read-not-confirmed", bug("a leader answers reads without a quorum", readNotConfirmed)],
+  [
+    "read-not-confirmed",
+    bug("a leader answers reads without a quorum", readNotConfirmed, onSilentPartitions),
+  ],
   [
     "leader-trusts-own-rows",
     bug("a new leader plans from its own rows without a quorum read", leaderTrustsOwnRows),
