@@ -7,6 +7,7 @@ import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { plainOrOwnKey } from "#src/core/model/ring/key.ts";
 
 const KEY = "{0}a";
 
@@ -131,6 +132,34 @@ test("commit log: a damaged row that is repaired from a lagging replica does not
   sim.node(third).restart();
   sim.runFor(5_000);
   assert.deepEqual(get(first), ["2"]);
+  check();
+});
+
+test("commit log: a damaged collection does not count after a lagging leader has repaired it", () => {
+  const { sim, client, first, second, third, run, check } = started({
+    collections: { rowLimits: { parts: 1, bytes: 1_024 } },
+    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
+  });
+  const key = "{0}hash";
+  const change = (node: string, name: string) => {
+    const steps = [{ kind: "put", name, value: name, when: "always" } as const];
+    assert.equal(run(node, { kind: "mutate", key, type: "hash", steps }).status, "ok");
+  };
+  for (const name of ["p", "q", "r"]) change(first, name);
+  sim.runFor(1_000);
+  sim.node(first).crash();
+  assert.equal(run(second, { kind: "delete", key }).status, "ok");
+  sim.runFor(1_000);
+  sim.node(third).crash();
+  for (const row of sim.node(second).rows) {
+    if (plainOrOwnKey(row.key) === client.keyOf(key)) assert.ok(sim.node(second).damage(row.key));
+  }
+  sim.node(first).restart();
+  const size = () => run(first, { kind: "query", key, type: "hash" }).reply?.size;
+  for (let attempt = 0; attempt < 5; attempt++) assert.equal(size(), undefined);
+  sim.node(third).restart();
+  sim.runFor(5_000);
+  assert.equal(size(), 0);
   check();
 });
 

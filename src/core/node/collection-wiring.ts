@@ -22,7 +22,7 @@ export interface CollectionsDeps extends BackgroundDeps {
 
 export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collections {
   const { rows, effects } = deps;
-  const { replica, handler, wallMs } = node.keepers;
+  const { replica, mergeCopy, wallMs } = node.keepers;
   const env = {
     ...node,
     self: deps.id,
@@ -43,7 +43,7 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
             return { key, record: row };
           }),
         hasLostKeys: node.hasLostKeys,
-        merge: (partition, key, record) => handler().repair(partition, key, record) === "merged",
+        merge: (partition, key, record) => mergeCopy(partition, key, record) === "merged",
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, done) => {

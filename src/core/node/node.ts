@@ -123,10 +123,14 @@ export class Node {
   readonly #layouts: ClusterLayout;
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
-    handler: () => this.#handler,
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
-    onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
+    mergeCopy: (partition, key, record) => {
+      if (this.logs.hasLogs && this.#replica.recordBytes(partition, key) === DAMAGED) {
+        this.logs.recovery.onRowLost(this.#now, partition);
+      }
+      return this.#handler.repair(partition, key, record);
+    },
     hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);

@@ -140,28 +140,21 @@ export function createSizeLimits(
  */
 export interface RowAccess {
   readonly replica: () => Replica;
-  readonly handler: () => ReplicaHandler;
   readonly hasHint: (partition: number, key: Key) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
-  /** See `LogRecovery.onRowLost`. */
-  readonly onRowLost: (partition: number) => void;
+  /** Merges the record of a single other node. */
+  readonly mergeCopy: ReplicaHandler["repair"];
   /** See `TombstoneGcStore.onVisit`. */
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** Returns the wall-clock time. */
   readonly wallMs: () => number;
 }
 
-function antiEntropyStore(
-  { rows }: NodeDeps,
-  { replica, handler, onRowLost }: RowAccess,
-): AntiEntropyStore {
+function antiEntropyStore({ rows }: NodeDeps, { replica, mergeCopy }: RowAccess): AntiEntropyStore {
   return {
     digest: (partition, key) => replica().digest(partition, key),
     record: (partition, key) => replica().recordBytes(partition, key),
-    merge: (partition, key, record) => {
-      if (rows.get(partition, key) === DAMAGED) onRowLost(partition);
-      handler().repair(partition, key, record);
-    },
+    merge: (partition, key, record) => void mergeCopy(partition, key, record),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     rowDigest,
   };
@@ -200,14 +193,14 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
 
 export function transferStore(
   { rows, effects }: NodeDeps,
-  { replica, handler }: RowAccess,
+  { replica, mergeCopy }: RowAccess,
 ): RowStore {
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     recordIn: recordBytesOf,
     // A malformed record counts as merged: the source replica has no usable copy of it either.
-    merge: (partition, key, record) => handler().repair(partition, key, record) !== "rejected",
+    merge: (partition, key, record) => mergeCopy(partition, key, record) !== "rejected",
     dominates: (partition, key, metadata) => {
       const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];
       return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);
