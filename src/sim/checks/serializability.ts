@@ -95,10 +95,12 @@ class SerializabilityChecker extends BaseChecker {
 }
 
 function transactionOf(entry: CommandEntry, endedAt: number): Transaction {
-  const { command, reply, sentAt, token, node } = entry;
+  const { command, reply, sentAt, token, node, checked = [] } = entry;
+  // A batch takes effect only if the reads that it checks would still have the same replies.
+  const accesses = [...checked, entry].flatMap((each) => accessesOf(each.command, each.reply));
   const description = `${JSON.stringify(command)} through ${node}: ${JSON.stringify(reply)}`;
   return {
-    accesses: accessesOf(command, reply),
+    accesses,
     sentAt,
     endedAt,
     isInDoubt: reply === undefined,
@@ -146,8 +148,8 @@ function relevant(
   sequences: ReadonlyMap<string, number>,
 ): readonly Transaction[] {
   const seenAt = new Map<string, number>();
-  for (const { accesses, endedAt } of transactions.toReversed()) {
-    for (const access of accesses) {
+  for (const { accesses, endedAt, isInDoubt } of transactions.toReversed()) {
+    for (const access of isInDoubt ? [] : accesses) {
       if (access.kind === "read") {
         for (const value of access.cells.values()) seenAt.set(value, endedAt);
       }
@@ -239,7 +241,9 @@ class Search {
       if (after.get(cell)?.value === value) continue;
       const hasRead = (each: Access): boolean =>
         each.kind === "read" && each.cells.get(cell) === value;
-      if (rest.some((at) => this.#transactions[at]!.accesses.some(hasRead))) return true;
+      const readers = rest.map((at) => this.#transactions[at]!);
+      if (readers.some((each) => each.endedAt < Infinity && each.accesses.some(hasRead)))
+        return true;
     }
     return false;
   }

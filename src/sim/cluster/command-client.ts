@@ -54,6 +54,8 @@ export class CommandClient {
   readonly #names: Map<string, string> = new Map();
   /** For each key and prefix, the check that follows from its last versioned read. */
   readonly #checks: Map<string, BatchCheck> = new Map();
+  /** Those reads. */
+  readonly #reads: Map<string, CommandEntry> = new Map();
 
   constructor(sim: Simulation, mode: BucketMode = "overwrite") {
     this.#sim = sim;
@@ -69,6 +71,8 @@ export class CommandClient {
     onDone: (entry: CommandEntry) => void,
   ): void {
     const fromMs = Math.min(...this.#clocks);
+    const checks = command.kind === "batch" ? (command.checks ?? []) : [];
+    const checked = checks.map((name) => this.#reads.get(name)!);
     const sentAt = this.#sim.commandHistory.length;
     const request = { ...this.#requestOf(command), ...options };
     const operation = this.#client.send(request, node, RETRIES);
@@ -81,11 +85,15 @@ export class CommandClient {
         status: isAnswered ? "ok" : operation.entry.status,
         reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
         period: { fromMs, toMs: Math.max(...this.#clocks) },
+        checked,
         sentAt,
         token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
       };
       const versioned = entry.reply && versionedKeyOf(command, entry.reply);
-      if (versioned !== undefined) this.#remember(versioned, command, outcome);
+      if (versioned !== undefined) {
+        this.#remember(versioned, command, outcome);
+        this.#reads.set(versioned, entry);
+      }
       this.#sim.commandHistory.push(entry);
       onDone(entry);
     };

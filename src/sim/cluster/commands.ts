@@ -142,6 +142,8 @@ export interface CommandEntry {
   readonly reply: Reply | undefined;
   /** Contains the readings of all nodes' clocks between the call and its end. */
   readonly period: Period;
+  /** The reads whose versions a batch has checked. */
+  readonly checked?: readonly CommandEntry[];
   /** The number of commands that had ended when this one was sent. */
   readonly sentAt: number;
   /** The fencing token of a command that has succeeded in a linearizable bucket. */

@@ -6,7 +6,7 @@
  *     overridden            few keys, so that clients conflict; no levels or sessions; short TTLs
  *
  * The keys form groups: those of one hash slot, which scripts use together, and the tuples of one
- * prefix, which batches and ranges use together. Each script and batch also writes a key of its
+ * prefix, which ranges and batches with checks use together. Each script and batch also writes a key of its
  * own, which shows at the end whether one with an unknown outcome has taken effect.
  *
  * Any node may lose its data, but not while another is still recovering. If a majority lost its
@@ -158,14 +158,17 @@ export class LinearizableWorkload {
     if (draw < 8) {
       return { kind: "range", key: TUPLE_PREFIX, reverse: random.chance(0.5), limit: 1_000 };
     }
-    if (draw < 12) return this.#drawWrite(random, random.pick(TUPLES), value);
-    if (draw < 22) {
+    if (draw < 12) return { kind: "get", key: random.pick(TUPLES) };
+    if (draw < 15) return this.#drawWrite(random, random.pick(TUPLES), value);
+    if (draw < 28) {
       const keys = new Set([random.pick(TUPLES), random.pick(TUPLES)]);
       const writes = [...keys].map((key) => this.#drawWrite(random, key, value));
       const marker = { kind: "put", key: `["tuples","marker${step}"]`, value: value() } as const;
-      return { kind: "batch", commands: [...writes, marker] };
+      const checked = [TUPLE_PREFIX, ...TUPLES].filter(() => random.chance(0.25));
+      const checks = checked.filter((name) => this.#client.checkable.includes(name));
+      return { kind: "batch", commands: [...writes, marker], checks };
     }
-    if (draw < 60) return this.#drawKeyCommand(random, slot, value);
+    if (draw < 63) return this.#drawKeyCommand(random, slot, value);
     const length = random.between(2, 4);
     const commands = Array.from({ length }, () => this.#drawKeyCommand(random, slot, value));
     if (commands.some(({ kind }) => kind !== "get" && kind !== "query")) {
