@@ -24,26 +24,36 @@ export interface JobsCell {
 const JOBS = 3_000;
 const CONCURRENCY = 64;
 
-/** With `profileDir`, one more round runs under the profiler and is not counted. */
-export async function benchJobs(rounds: number, profileDir?: string): Promise<readonly JobsCell[]> {
+/**
+ * With `profileDir`, one more round runs under the profiler and is not counted. `baseline` is
+ * another built checkout, which is measured in the same rounds.
+ */
+export async function benchJobs(
+  rounds: number,
+  profileDir?: string,
+  baseline?: string,
+): Promise<readonly JobsCell[]> {
   const dir = mkdtempSync(join(tmpdir(), "gramme-jobs-"));
   const gramme = await startGrammeRedis({ profileDir });
-  const stores = [gramme, await startRedis(dir, false)];
+  const others = baseline === undefined ? [] : [await startGrammeRedis({ checkout: baseline })];
+  const stores = [gramme, ...others, await startRedis(dir, false)];
   const results = stores.map((): Omit<JobsCell, "name">[] => []);
   try {
-    // The first round is the warm-up. Each queue may have another coordinator.
+    // The first round is the warm-up. The clients use another node in each round.
     for (let round = 0; round <= rounds; round++) {
       for (const [at, store] of stores.entries()) {
-        const result = await runJobs(store, `{jobs${round}}`);
+        const result = await runJobs(store, `{jobs${round}}`, round);
         if (round > 0) results[at]!.push(result);
       }
     }
-    if (profileDir !== undefined) await gramme.profile("jobs", () => runJobs(gramme, "{profile}"));
+    if (profileDir !== undefined) {
+      await gramme.profile("jobs", () => runJobs(gramme, "{profile}", 0));
+    }
   } finally {
     await Promise.all(stores.map((store) => store.stop()));
     rmSync(dir, { recursive: true });
   }
-  return ["Gramme", "Redis"].map((name, at) => ({
+  return ["Gramme", ...others.map(() => "Baseline"), "Redis"].map((name, at) => ({
     name,
     rate: measuredOf(results[at]!.map(({ rate }) => rate)).median,
     cpuUs: measuredOf(results[at]!.map(({ cpuUs }) => cpuUs)).median,
@@ -57,8 +67,12 @@ export function formatJobs(cells: readonly JobsCell[]): string {
   return columns([["", "jobs/s", "ratio", "server CPU per job, µs"], ...rows]);
 }
 
-async function runJobs({ port, pids }: RedisStore, name: string): Promise<Omit<JobsCell, "name">> {
-  const connection = { host: "127.0.0.1", port };
+async function runJobs(
+  { ports, pids }: RedisStore,
+  name: string,
+  round: number,
+): Promise<Omit<JobsCell, "name">> {
+  const connection = { host: "127.0.0.1", port: ports[round % ports.length]! };
   const queue = new Queue(name, { connection });
   const options = { connection, concurrency: CONCURRENCY, autorun: false };
   const worker = new Worker(name, async () => {}, options);

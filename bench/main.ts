@@ -290,7 +290,7 @@ async function workers(): Promise<void> {
 
 async function jobs(): Promise<void> {
   exitOnSignals();
-  const cells = await benchJobs(rounds().rounds, values["cpu-prof"]);
+  const cells = await benchJobs(rounds().rounds, values["cpu-prof"], values.baseline);
   console.log(formatJobs(cells));
   record("jobs", cells);
 }

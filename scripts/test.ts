@@ -38,7 +38,7 @@ const LONG_SUITE = [
   /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
   /^test\/(adapters\/keyv|chaos\/chaos)\./,
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
-  /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|overload)\./,
+  /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,
   /^test\/redis\/(keyspace-events|pubsub|socket-io|three-nodes|transactions)\./,
   /^test\/redis\/stream-/,
 ];

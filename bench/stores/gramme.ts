@@ -40,7 +40,7 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
   );
   return {
     ...store,
-    port: ports[0]!,
+    ports,
     profile: (name, run) => profile(nodes, profileDir!, name, run),
   };
 }

@@ -36,7 +36,7 @@ export async function startRedis(dir: string, isDurable: boolean): Promise<Redis
   let sentinelPort: number | undefined;
   return {
     pids: servers.pids,
-    port: ports[0]!,
+    ports: [ports[0]!],
     async client(slot) {
       const primary =
         sentinelPort === undefined

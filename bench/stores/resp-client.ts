@@ -7,8 +7,8 @@ import { type Client, type Operation, type Store, VALUE } from "./store.ts";
 
 /** A store with the Redis protocol. */
 export interface RedisStore extends Store<RespClient> {
-  /** The port of the primary, or of the first node. */
-  readonly port: number;
+  /** The ports that accept writes. */
+  readonly ports: readonly number[];
 }
 
 export type Command = readonly string[];

@@ -185,8 +185,10 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   assert.equal((await http("kv/db1/n?mode=overwrite")).status, 409);
   assert.equal((await http("buckets/db1/settings", { method: "DELETE" })).status, 409);
 
+  await http("buckets/db3/settings", { ...patch, body: '{"mode":"linearizable"}' });
+  await http("kv/db3/n", { method: "PUT", body: "1" });
   using redis = new RawRedisClient(redisPort + 1);
-  assert.equal(await redis.send("SELECT 1", "INCR n", "KEYS *"), "+OK\r\n:2\r\n*1\r\n$1\r\nn\r\n");
+  assert.equal(await redis.send("SELECT 3", "INCR n", "KEYS *"), "+OK\r\n:2\r\n*1\r\n$1\r\nn\r\n");
   assert.match(await redis.send("GRAMME.OPTIONS mode lww", "GET n"), /-MODE_MISMATCH /);
   await http("buckets/db2/settings", { ...patch, body: `{"ttlMs":${HOUR_MS}}` });
   await redis.send("GRAMME.OPTIONS mode default", "SELECT 2", "SET d 1 EX 9", "SET d 2 XX GET");
@@ -196,7 +198,7 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   const transport = createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` });
   const [catalogue, kv] = [createClient(Catalogue, transport), createClient(KV, transport)];
   const key = { bucket: "db1", key: Buffer.from("n") };
-  assert.equal(Buffer.from((await kv.get(key)).values[0]!).toString(), "2");
+  assert.equal(Buffer.from((await kv.get(key)).values[0]!).toString(), "1");
   const stated = kv.get({ ...key, options: { mode: Mode.OVERWRITE } });
   await assert.rejects(stated, { code: Code.FailedPrecondition });
   const settings = { mode: Mode.SIBLINGS, w: { kind: { case: "count", value: 3 } } } as const;

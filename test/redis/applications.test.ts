@@ -1,6 +1,6 @@
 /**
- * Runs unmodified job queues, a Django cache and a Fastify rate limiter against three processes.
- * The keys of each are coordinated by the same node, which is killed while all of them are busy.
+ * Runs job queues, a Django cache and a Fastify rate limiter with their default settings against
+ * three processes. The coordinator of their database is killed while all of them are busy.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -14,49 +14,62 @@ import rateLimit from "@fastify/rate-limit";
 import { FlowProducer, Queue, QueueEvents, Worker } from "bullmq";
 import Fastify from "fastify";
 import { eventually } from "../support/eventually.ts";
-import { pythonWith } from "../support/programs.ts";
+import { applicationPython, debianProgram } from "../support/programs.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
 const JOBS = 60;
 const VICTIM = 2;
 const WITHIN_MS = 60_000;
-const python = pythonWith(
-  "celery, rq, django_redis",
-  "python3-celery python3-rq python3-django-redis",
-);
-const appDirectory = join(import.meta.dirname, "../../../test/support/python-apps");
+const python = applicationPython();
+const sidekiq = debianProgram("sidekiq", "ruby-sidekiq");
+const appDirectory = join(import.meta.dirname, "../../../test/support/applications");
 const scratch = mkdtempSync(join(tmpdir(), "gramme-apps-"));
 const children: ChildProcess[] = [];
 const cluster = await RedisCluster.start();
 after(async () => {
-  for (const child of children) child.kill("SIGKILL");
+  // Celery and RQ fork, so each child has a process group of its own.
+  for (const { pid, exitCode, signalCode } of children) {
+    if ((exitCode ?? signalCode) === null) process.kill(-pid!, "SIGKILL");
+  }
   await cluster[Symbol.asyncDispose]();
   rmSync(scratch, { recursive: true });
 });
 
+await cluster.clients[0].del("probe");
+const receipt = (await cluster.clients[0].call("GRAMME.RECEIPT")) as string[];
+const coordinator = Number(receipt[receipt.indexOf("coordinator") + 1]!.slice(1));
+/** The indexes of the nodes, with the coordinator in the place `VICTIM`. */
+const nodes = [1, 2, 0].map((offset) => (coordinator + offset) % 3);
+const portOf = (node: number): number => cluster.ports[nodes[node]!]!;
+
 function connectionTo(node: number): { connection: { host: string; port: number } } {
-  return { connection: { host: "127.0.0.1", port: cluster.ports[node]! } };
+  return { connection: { host: "127.0.0.1", port: portOf(node) } };
 }
 
-/** Returns a name for which the victim coordinates the key. */
-async function nameOnVictim(prefix: string, keyOf: (name: string) => string): Promise<string> {
-  const client = cluster.connect(0);
-  for (let number = 0; ; number++) {
-    await client.del(keyOf(`${prefix}${number}`));
-    const receipt = (await client.call("GRAMME.RECEIPT")) as unknown[];
-    if (receipt[receipt.indexOf("coordinator") + 1] === `n${VICTIM}`) return `${prefix}${number}`;
-  }
-}
-
-const names = {
-  bullmq: await nameOnVictim("mail", (name) => `{${name}}`),
-  celery: await nameOnVictim("celery", (name) => name),
-  rq: await nameOnVictim("rq", (name) => `rq:queue:${name}`),
-  django: await nameOnVictim("hits", (name) => `:1:${name}`),
-};
+test("BullMQ: a flow over two queues completes, and lists the workers of all nodes", async (t) => {
+  const [parents, flows] = [
+    new Queue("orders", connectionTo(0)),
+    new FlowProducer(connectionTo(0)),
+  ];
+  const events = new QueueEvents("orders", connectionTo(0));
+  const workers = [
+    new Worker(
+      "orders",
+      async (job) => Object.values(await job.getChildrenValues()),
+      connectionTo(1),
+    ),
+    new Worker("parcels", async ({ data }) => data as unknown, connectionTo(2)),
+  ];
+  t.after(() => Promise.all([parents, flows, events, ...workers].map((each) => each.close())));
+  await Promise.all([events, ...workers].map((each) => each.waitUntilReady()));
+  const parcel = { name: "pack", queueName: "parcels", data: 7 };
+  const { job } = await flows.add({ name: "ship", queueName: "orders", children: [parcel] });
+  assert.deepEqual(await job.waitUntilFinished(events, WITHIN_MS), [7]);
+  assert.equal((await parents.getWorkers()).length, 1);
+});
 
 test("BullMQ: runs delays, priorities, retries and flows, and reports their events", async (t) => {
-  const name = "{features}";
+  const name = "features";
   const order: string[] = [];
   const queue = new Queue(name, connectionTo(0));
   const flows = new FlowProducer(connectionTo(0));
@@ -101,7 +114,7 @@ async function assertSharedLimit(nameSpace: string): Promise<void> {
     [0, 1].map(async (node) => {
       const server = Fastify();
       const limits = { max: 25, timeWindow: 600_000, nameSpace };
-      await server.register(rateLimit, { ...limits, redis: cluster.connect(node) });
+      await server.register(rateLimit, { ...limits, redis: cluster.connect(nodes[node]!) });
       return server.get("/", async () => "hello");
     }),
   );
@@ -115,7 +128,11 @@ async function assertSharedLimit(nameSpace: string): Promise<void> {
 
 /** Kills the victim once each application has had a third of its jobs acknowledged. */
 class Killer {
-  readonly #waiting = new Set(["bullmq", ...(python.skip ? [] : ["celery", "rq", "django"])]);
+  readonly #waiting = new Set([
+    "bullmq",
+    ...(python.skip ? [] : ["celery", "rq", "django"]),
+    ...(sidekiq.skip ? [] : ["sidekiq"]),
+  ]);
 
   get isDone(): boolean {
     return this.#waiting.size === 0;
@@ -123,31 +140,33 @@ class Killer {
 
   onAcknowledged(application: string, count: number): void {
     if (count < JOBS / 3 || !this.#waiting.delete(application)) return;
-    if (this.isDone) cluster.nodes[VICTIM]!.kill("SIGKILL");
+    if (this.isDone) cluster.nodes[coordinator]!.kill("SIGKILL");
   }
 }
 
 const killer = new Killer();
 
-function startPython(application: keyof typeof names, node: number, args: string[]): ChildProcess {
+function start(application: Application, node: number, [program, ...args]: string[]): ChildProcess {
   const env = {
     ...process.env,
     PYTHONDONTWRITEBYTECODE: "1",
-    REDIS_URL: `redis://127.0.0.1:${cluster.ports[node]}`,
-    QUEUE: names[application],
+    REDIS_URL: `redis://127.0.0.1:${portOf(node)}`,
     DONE_FILE: join(scratch, application),
   };
-  const child = spawn(python.path, args, { cwd: appDirectory, env, stdio: "pipe" });
+  const child = spawn(program!, args, { cwd: appDirectory, env, stdio: "pipe", detached: true });
   child.stderr.on("data", (text: Buffer) => (logs[application] += text.toString()));
   children.push(child);
   return child;
 }
 
-const logs = { bullmq: "", celery: "", rq: "", django: "" };
+const logs = { celery: "", rq: "", django: "", sidekiq: "" };
+type Application = keyof typeof logs;
 
 /** Sends until `JOBS` have been acknowledged after the kill. Returns what the sender printed. */
-async function sendAcrossKill(application: keyof typeof names, node: number): Promise<number[]> {
-  const sender = startPython(application, node, ["jobs.py", application]);
+async function sendAcrossKill(application: Application, node: number): Promise<number[]> {
+  const command =
+    application === "sidekiq" ? ["ruby", "jobs.rb"] : [python.path, "jobs.py", application];
+  const sender = start(application, node, command);
   const lines = createInterface({ input: sender.stdout! });
   const acknowledged: number[] = [];
   let afterKill = 0;
@@ -164,18 +183,32 @@ async function sendAcrossKill(application: keyof typeof names, node: number): Pr
   return acknowledged;
 }
 
-async function assertAllRun(application: keyof typeof names, worker: string[]): Promise<void> {
+async function assertAllRun(application: Application, worker: string[]): Promise<void> {
   writeFileSync(join(scratch, application), "");
-  startPython(application, 1, worker).stdout!.resume();
+  let restarts = 0;
+  const first = start(application, 1, worker);
+  first.stdout!.resume();
+  // RQ's worker exits after an error of a plain command.
+  if (application === "rq") {
+    first.once("exit", (code) => {
+      if (code === null) return;
+      restarts++;
+      start(application, 1, worker).stdout!.resume();
+    });
+  }
   const acknowledged = await sendAcrossKill(application, 0);
   await eventually(
     `every acknowledged ${application} job runs`,
     async () => {
       const done = readFileSync(join(scratch, application), "utf8").split("\n").map(Number);
-      assert.deepEqual(
-        acknowledged.filter((each) => !done.includes(each)),
-        [],
-        logs[application],
+      const missing = acknowledged.filter((each) => !done.includes(each));
+      // Celery and RQ take a job with one command and record it with the next. As with Redis, they
+      // lose it if they are interrupted in between.
+      const interruptions =
+        restarts + logs[application].split("Connection to broker lost").length - 1;
+      assert.ok(
+        missing.length <= interruptions,
+        `${missing.join()} did not run: ${logs[application]}`,
       );
     },
     WITHIN_MS,
@@ -184,11 +217,13 @@ async function assertAllRun(application: keyof typeof names, worker: string[]): 
 
 describe("when the coordinator of their keys is killed", { concurrency: true }, () => {
   test("BullMQ loses no acknowledged job, even one that a worker on that node had", async (t) => {
-    const name = `{${names.bullmq}}`;
+    const name = "mail";
     const done = new Set<number>();
     const stalls = { lockDuration: 2_000, stalledInterval: 1_000, maxStalledCount: 20 };
     const workers = [1, VICTIM].map((node) => {
-      const options = { ...connectionTo(node), ...stalls, concurrency: 4 };
+      const retries = node === VICTIM && { retryStrategy: () => null };
+      const connection = { ...connectionTo(node).connection, ...retries };
+      const options = { connection, ...stalls, concurrency: 4 };
       const run = async ({ data }: { data: number }): Promise<void> => {
         await sleep(50);
         // The worker on the killed node stands for a process that died with it.
@@ -218,25 +253,29 @@ describe("when the coordinator of their keys is killed", { concurrency: true }, 
     await eventually("every acknowledged job runs", assertDone, WITHIN_MS);
   });
 
-  test("Celery loses no acknowledged job", python, () => {
-    return assertAllRun("celery", ["-m", "celery", "-A", "jobs", "worker", "--pool", "solo"]);
+  test("Celery loses no acknowledged job that is still in its queue", python, () => {
+    return assertAllRun("celery", [python.path, "-m", "celery", "-A", "jobs", "worker"]);
   });
 
-  test("RQ loses no acknowledged job", python, () => {
-    const url = `redis://127.0.0.1:${cluster.ports[1]}`;
+  test("Sidekiq loses no acknowledged job", sidekiq, () => {
+    return assertAllRun("sidekiq", [sidekiq.path, "-r", "./jobs.rb"]);
+  });
+
+  test("RQ loses no acknowledged job that is still in its queue", python, () => {
+    const url = `redis://127.0.0.1:${portOf(1)}`;
     // RQ forks for each job, and each fork would otherwise import the application again.
     const program = "import jobs; from rq.cli import main; main()";
-    return assertAllRun("rq", ["-c", program, "worker", "--url", url, names.rq]);
+    return assertAllRun("rq", [python.path, "-c", program, "worker", "--url", url]);
   });
 
   test("django-redis loses no acknowledged increment of two processes", python, async () => {
     const sums = (await Promise.all([0, 1].map((node) => sendAcrossKill("django", node)))).flat();
-    const stored = Number(await cluster.clients[0].get(`:1:${names.django}`));
+    const stored = Number(await cluster.connect(nodes[0]!).get(":1:hits"));
     // Each process can have had one increment with an unknown outcome.
     assert.ok(stored >= sums.length && stored <= sums.length + 2, `${stored} of ${sums.length}`);
   });
 });
 
 test("@fastify/rate-limit: the limit is shared with one node down", () => {
-  return assertSharedLimit(`{${names.bullmq}}`);
+  return assertSharedLimit("after");
 });

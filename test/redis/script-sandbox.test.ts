@@ -121,3 +121,22 @@ test("scripts: unknown outcomes close the connection, unless another command has
   using open = new RawRedisClient(node.port);
   assert.match(await open.send(script, script, "INCR n"), /^(-OUTCOME_UNKNOWN .*\s+){2}:1/);
 });
+
+test("blocks: an unknown outcome closes the connection, and a read is sent again", async (t) => {
+  await using node = await redisNode();
+  const { backend } = node.server.scope;
+  const submit = backend.submit.bind(backend);
+  let transactions = 0;
+  t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
+    if (request.operation !== "transaction" || ++transactions % 2 === 0) {
+      return submit(request, settle);
+    }
+    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    return transactions;
+  });
+  using client = new RawRedisClient(node.port);
+  assert.equal(await client.send("EXISTS a b"), ":0\r\n");
+  assert.match(await client.send("MULTI", "EXISTS a", "EXEC"), /\*1\r\n:0\r\n$/);
+  const replies = await client.readUntilClose("INCR n", "MULTI", "INCR n", "EXEC", "INCR n");
+  assert.equal(replies, ":1\r\n+OK\r\n+QUEUED\r\n");
+});

@@ -58,7 +58,7 @@ test("three nodes: workers take each job once, and concurrent renames have one w
     const ends = await Promise.allSettled(renames);
     assert.equal(ends.filter(({ status }) => status === "fulfilled").length, 1);
   }
-  await first.multi().rpush("queue", "job").set("text", "a").exec();
+  await first.pipeline().rpush("queue", "job").set("text", "a").exec();
   await assert.rejects(second.rpoplpush("queue", "text"), /WRONGTYPE/);
   assert.deepEqual(await first.lrange("queue", 0, -1), ["job"]);
 });
@@ -153,11 +153,11 @@ test("three nodes: a connection can set request options and read siblings and re
   );
 });
 
-test("three nodes: string commands are linearizable in a cas bucket", async () => {
+test("three nodes: string commands work in mode linearizable", async () => {
   const all = [0, 1, 2].map((node) => cluster.connect(node));
   for (const client of all) {
     await client.call("GRAMME.BUCKET", "ids");
-    await client.call("GRAMME.OPTIONS", "mode", "cas");
+    await client.call("GRAMME.OPTIONS", "mode", "linearizable");
   }
   const [client] = all as [Redis];
   assertEachOnce(await onAllClients(async (each) => (await each.incr("next")) - 1, all));
@@ -177,9 +177,6 @@ test("three nodes: string commands are linearizable in a cas bucket", async () =
   assert.equal(await client.pexpire("lock", 1), 1);
   while ((await client.set("lock", "next", "NX")) === null);
   assert.equal(await client.ttl("lock"), -1);
-  await assert.rejects(client.sadd("set", "a"), /only strings/);
-  await second.call("GRAMME.BUCKET", "ids");
-  await assert.rejects(second.set("next", "0"), /cas bucket/);
 });
 
 test("three nodes: every replica receives a large value intact between small ones", async () => {

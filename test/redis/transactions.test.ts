@@ -90,16 +90,6 @@ test("scripts: publish once, after their commit", async () => {
   assert.equal(messages.length, 10);
 });
 
-test("scripts: in a cas bucket, run on one register", async () => {
-  const strict = [cluster.connect(0), cluster.connect(1)];
-  for (const client of strict) await client.call("GRAMME.OPTIONS", "mode", "cas");
-  const script = `redis.call("SET", KEYS[1], (redis.call("GET", KEYS[1]) or 0) + 1)`;
-  await repeat(20, (_, at) => strict[at % 2]!.eval(script, 1, "{cas}:n"));
-  assert.equal(await strict[0]!.get("{cas}:n"), "20");
-  const two = `${script} redis.call("GET", "{cas}:other")`;
-  await assert.rejects(strict[0]!.eval(two, 1, "{cas}:n"), /only one key/);
-});
-
 test("WATCH: of conflicting blocks, only one runs, whatever their nodes", async () => {
   await repeat(6, async (_, at) => {
     const client = cluster.connect(at % 3);

@@ -29,6 +29,15 @@ export function pythonWith(module: string, debian: string): Program {
   return firstOf(paths, ["-c", `import ${module}`], `apt install ${debian}`);
 }
 
+/** Finds the Python environment with the packages of `applications/requirements.txt`. */
+export function applicationPython(): Program {
+  const program = "import celery, rq, django_redis; assert celery.VERSION >= (5, 7)";
+  const hint =
+    "install test/support/applications/requirements.txt in a virtual environment, and set " +
+    "APPLICATION_PYTHON to its interpreter";
+  return firstOf([process.env["APPLICATION_PYTHON"] ?? "python3"], ["-c", program], hint);
+}
+
 function firstOf(paths: readonly string[], args: readonly string[], hint: string): Program {
   const path = paths.find((each) => spawnSync(each, args).status === 0);
   if (path !== undefined) return { path, skip: false };

@@ -42,7 +42,8 @@ import {
   writeRelay,
   writeConflict,
   type AckBatch,
-  type ForwardRequest,
+  type Forwarded,
+  forwarded,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
@@ -269,6 +270,22 @@ export class Node {
     this.#endInput(now);
   }
 
+  /** Starts requests that peers have forwarded, and that arrived together. */
+  receiveForwarded(now: Instant, batch: readonly Forwarded[]): void {
+    this.#now = now;
+    const timely = batch.filter(({ from, request: { timeoutMs } }) => {
+      // A timeout of 0 selects the default. It does not mean that the request has expired.
+      const isLate = timeoutMs > 0 && this.#load.hasExpired(now, timeoutMs);
+      if (isLate) this.#drop(from, "expired");
+      return !isLate;
+    });
+    if (timely.length === 0) return;
+    this.background.onClientOperation(now, timely.length);
+    this.#outbox.open();
+    this.#coordinator.forwardedBatch(now, timely);
+    this.#endInput(now);
+  }
+
   /** See `CoordinatorFastPath.readLocal`. */
   readLocal(now: Instant, row: RowAddress, mode: BucketMode): LocalValue {
     this.#now = now;
@@ -363,7 +380,7 @@ export class Node {
         this.#peerEvents.onPong(from, message.id);
         return this.#coordinator.onPong(now, from, message.id);
       case "forward-request":
-        return this.#onForwardRequest(now, from, message);
+        return this.receiveForwarded(now, [forwarded(from, message)]);
       case "forward-response":
         return this.#coordinator.onForwardResponse(now, from, message.id, message.outcome);
       case "hello":
@@ -825,17 +842,6 @@ export class Node {
   #onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
     if (this.#handoff.onRejected(now, from, id, reason)) return;
     this.#coordinator.onRejected(now, from, id, reason);
-  }
-
-  #onForwardRequest(now: Instant, from: NodeId, { request, digest }: ForwardRequest): void {
-    const { timeoutMs } = request;
-    // A timeout of 0 selects the default. It does not mean that the request has expired.
-    const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
-    if (isLate) return this.#drop(from, "expired");
-    this.background.onClientOperation(now);
-    // The bytes are views of the frame, and the operation may use them after waiting.
-    const copy = { ...request, value: request.value.slice(), context: request.context.slice() };
-    this.#coordinator.request(now, copy, from, digest);
   }
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */

@@ -396,6 +396,16 @@ export function pong(id: number): PongMessage {
   return { kind: "pong", id };
 }
 
+/** A `forward-request` that has arrived. It owns its bytes, so it can wait for others. */
+export interface Forwarded extends Pick<ForwardRequest, "request" | "digest"> {
+  readonly from: NodeId;
+}
+
+export function forwarded(from: NodeId, { request, digest }: ForwardRequest): Forwarded {
+  const copy = { ...request, value: request.value.slice(), context: request.context.slice() };
+  return { from, request: copy, digest };
+}
+
 export function forwardRequest(request: ClientRequest, digest?: ForwarderDigest): ForwardRequest {
   return { kind: "forward-request", request, digest };
 }

@@ -26,7 +26,7 @@ import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import { ARG_OVERHEAD_BYTES, type CommandLimits, CommandReader } from "./resp/command-reader.ts";
 import { writeReply } from "./resp/reply-writer.ts";
-import { ErrorReply, type PushReply, type RespReply } from "./resp/reply.ts";
+import { ErrorReply, type RespReply, PushReply } from "./resp/reply.ts";
 import {
   type Invocation,
   commandKeys,
@@ -82,6 +82,7 @@ const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
   "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
 );
+const NO_REPLY = new PushReply([]);
 const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
 
 export interface RespConnectionDeps {
@@ -338,9 +339,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     try {
       const result = this.#run(invocation);
       // The replies to `MULTI` and to the queued commands share a system call with that of `EXEC`.
-      if (invocation.command.name === "exec" && this.isWritable) this.#socket.cork();
-      const isScript = invocation.command.isScript === true && result instanceof Promise;
-      this.#enqueueReply(isScript ? result.catch(this.#onScriptFailed) : result);
+      const isBlock = invocation.command.name === "exec";
+      if (isBlock && this.isWritable) this.#socket.cork();
+      const isProgram = (isBlock || invocation.command.isScript) && result instanceof Promise;
+      const onFailed = isBlock ? this.#onBlockFailed : this.#onScriptFailed;
+      this.#enqueueReply(isProgram ? result.catch(onFailed) : result);
     } catch (error) {
       this.#enqueueReply(toErrorReply(error));
     }
@@ -365,6 +368,16 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.destroy("the outcome of a script is unknown");
     }
     throw error;
+  };
+
+  /**
+   * A block with an unknown outcome ends the connection too, because an error reply to `EXEC` stops
+   * the workers of Celery and RQ. No other command is in flight, so no reply is lost.
+   */
+  readonly #onBlockFailed = (error: unknown): RespReply => {
+    if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+    this.#session.isClosing = true;
+    return NO_REPLY;
   };
 
   #run(invocation: Invocation<RedisCommand>): CommandResult {

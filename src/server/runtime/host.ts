@@ -30,7 +30,12 @@ import type { Message } from "../../core/node/messages.ts";
 import type { NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
-import { BATCHED_BYTES_MAX, located } from "../../core/protocol/messages.ts";
+import {
+  BATCHED_BYTES_MAX,
+  located,
+  type Forwarded,
+  forwarded,
+} from "../../core/protocol/messages.ts";
 import {
   type Failed,
   type LocalValue,
@@ -207,6 +212,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
   /** The requests that the node receives at the end of this tick. */
   #batch: UnstampedRequest[] = [];
+  /** Like `#batch`, for the requests that peers have forwarded. */
+  #forwarded: Forwarded[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
@@ -482,6 +489,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   receive(from: NodeId, message: Message): void {
     if (this.#stopped !== undefined) return;
+    if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
     try {
       this.#node.receive(performance.now(), from, message);
     } catch (error) {
@@ -639,7 +647,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   get #isIdle(): boolean {
-    return this.#node.openRequests === 0 && this.#gate.isEmpty && this.#batch.length === 0;
+    return (
+      this.#node.openRequests === 0 &&
+      this.#gate.isEmpty &&
+      this.#batch.length + this.#forwarded.length === 0
+    );
   }
 
   #run(
@@ -685,7 +697,26 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
   }
 
+  #addForwarded(request: Forwarded): void {
+    const isLarge = request.request.value.length > BATCHED_BYTES_MAX;
+    if (this.#forwarded.push(request) === BATCH_REQUESTS_MAX || isLarge) this.#startForwarded();
+    this.#tick.schedule();
+  }
+
+  #startForwarded(): void {
+    const batch = this.#forwarded;
+    if (batch.length === 0) return;
+    this.#forwarded = [];
+    if (this.#stopped !== undefined) return;
+    try {
+      this.#node.receiveForwarded(performance.now(), batch);
+    } catch (error) {
+      this.#crash(error);
+    }
+  }
+
   #startBatch(): void {
+    this.#startForwarded();
     const batch = this.#batch;
     if (batch.length === 0) return;
     this.#batch = [];

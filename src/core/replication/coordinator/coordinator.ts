@@ -30,6 +30,7 @@ import {
   type RejectReason,
   forwardResponse,
   type ReadResponse,
+  type Forwarded,
 } from "../../protocol/messages.ts";
 import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
@@ -231,6 +232,17 @@ export class Coordinator implements CoordinatorEnv {
   /** Starts requests that arrived together. Plain gets and puts take the fast path. */
   requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
     this.#fastPath.start(now, requests, (request) => this.request(now, request, undefined));
+  }
+
+  /** Like `requestBatch`, for requests that peers have forwarded. */
+  forwardedBatch(now: Instant, batch: readonly Forwarded[]): void {
+    const start = (request: ClientRequest, at: number): void =>
+      this.request(now, request, batch[at]!.from, batch[at]!.digest);
+    const [requests, forwarders] = [
+      batch.map(({ request }) => request),
+      batch.map(({ from }) => from),
+    ];
+    this.#fastPath.start(now, requests, start, forwarders);
   }
 
   readLocal(now: Instant, rowId: RowId, mode: BucketMode): LocalValue {

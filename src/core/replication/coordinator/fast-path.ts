@@ -26,7 +26,13 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { BATCHED_BYTES_MAX, read, write, NO_ROWS } from "../../protocol/messages.ts";
+import {
+  BATCHED_BYTES_MAX,
+  read,
+  write,
+  NO_ROWS,
+  forwardResponse,
+} from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
 import { type BucketMode, type ClientRequest, clientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
@@ -70,6 +76,8 @@ type Routes = (Route | null | undefined)[];
 export class Slot implements RequestSpan {
   readonly id: number;
   readonly request: ClientRequest;
+  /** The node that has forwarded the request. */
+  forwarder: NodeId | undefined = undefined;
   readonly route: Route;
   readonly batch: Batch;
   readonly isWrite: boolean;
@@ -163,7 +171,8 @@ export class CoordinatorFastPath {
   start(
     now: Instant,
     requests: readonly ClientRequest[],
-    startOperation: (request: ClientRequest) => void,
+    startOperation: (request: ClientRequest, at: number) => void,
+    forwarders?: readonly NodeId[],
   ): void {
     const env = this.#env;
     if (env.liveness.isDegraded(env.self)) return requests.forEach(startOperation);
@@ -172,7 +181,8 @@ export class CoordinatorFastPath {
     const rows = requests.map(({ key }) => ({ partition: layout.partitioner.of(key), key }));
     env.localReplica.prefetch(rows);
     for (let i = 0; i < requests.length; i++) {
-      if (!this.#tryStart(batch, layout, requests[i]!, rows[i]!)) startOperation(requests[i]!);
+      const isStarted = this.#tryStart(batch, layout, requests[i]!, rows[i]!, forwarders?.[i]);
+      if (!isStarted) startOperation(requests[i]!, i);
     }
     if (batch.openCount === 0) return;
     let delayMs = env.config.fallbackDelayMs;
@@ -272,11 +282,19 @@ export class CoordinatorFastPath {
   }
 
   /** Returns false if the request needs an operation. Nothing is stored or sent in that case. */
-  #tryStart(batch: Batch, layout: Layout, received: ClientRequest, rowId: RowId): boolean {
+  #tryStart(
+    batch: Batch,
+    layout: Layout,
+    received: ClientRequest,
+    rowId: RowId,
+    forwarder: NodeId | undefined,
+  ): boolean {
     const env = this.#env;
     const { key, operation } = received;
     if (operation !== "get" && operation !== "put") return false;
-    const settings = layout.catalogue.of(key);
+    // A forwarded get has the digest of its forwarder, which a slot cannot use.
+    if (received.forwarded && (forwarder === undefined || operation !== "put")) return false;
+    const settings = received.forwarded ? undefined : layout.catalogue.of(key);
     if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     if (!isPlain(request)) return false;
@@ -285,7 +303,8 @@ export class CoordinatorFastPath {
     if (env.registers.hasValue(route.partition, key) || layout.catalogue.isClosed(key)) {
       return false;
     }
-    if (!route.isPreferred && needsBucketCoordinator(layout, request, route)) return false;
+    const mayStay = route.isPreferred || request.forwarded;
+    if (!mayStay && needsBucketCoordinator(layout, request, route)) return false;
     const { config } = env;
     const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;
     const isWrite = operation === "put";
@@ -298,6 +317,7 @@ export class CoordinatorFastPath {
     if (id === undefined) return false;
     env.wall.observe(request.wallMs);
     const slot = new Slot(id, request, route, batch, timeoutMs);
+    slot.forwarder = forwarder;
     const remainingMs = Math.ceil(timeoutMs);
     return isWrite ? this.#tryPut(slot, rowId, remainingMs) : this.#tryGet(slot, remainingMs);
   }
@@ -436,7 +456,8 @@ export class CoordinatorFastPath {
       isForwarded: false,
       traceparent: request.traceparent,
     });
-    env.effects.reply(request.id, outcome);
+    if (slot.forwarder === undefined) env.effects.reply(request.id, outcome);
+    else env.effects.send(slot.forwarder, forwardResponse(request.id, outcome));
   }
 
   #onResponse(now: Instant, peer: NodeId, { isWrite, runsAt }: Slot): void {
@@ -539,14 +560,15 @@ function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outco
 
 /** Whether the request is small and has no options that a slot cannot handle. */
 function isPlain(request: ClientRequest): boolean {
-  const { r, w, pr, pw, mode, session, forwarded, context, value } = request;
+  const { r, w, pr, pw, mode, session, context, value } = request;
   if ((r !== "default" && !isLocalLevel(r)) || (w !== "default" && !isLocalLevel(w))) return false;
   if (pr !== "default" || pw !== "default") return false;
-  if (mode === "cas" || mode === "linearizable" || session || forwarded) return false;
+  if (mode === "cas" || mode === "linearizable" || session) return false;
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 
-function admittedOf({ id, request, route, batch, deadlineAt, bytes }: Slot): AdmittedRequest {
+function admittedOf(slot: Slot): AdmittedRequest {
+  const { id, request, route, batch, forwarder, deadlineAt, bytes } = slot;
   return {
     id,
     request,
@@ -562,7 +584,7 @@ function admittedOf({ id, request, route, batch, deadlineAt, bytes }: Slot): Adm
     writePrimaries: route.writePrimaries,
     gcEpoch: batch.gcEpoch,
     context: undefined,
-    forwarder: undefined,
+    forwarder,
     startedAt: batch.startedAt,
     runsAt: batch.startedAt,
     deadlineAt,

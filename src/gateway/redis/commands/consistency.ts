@@ -95,9 +95,11 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
   for (let pauseMs = 0; ; pauseMs = Math.min(POLL_MS_MAX, 2 * pauseMs + 1)) {
     const pending = receipts.writes.filter(({ stored }) => bitCount(stored) < requested);
     const remainingMs = Math.ceil(endsAt - performance.now());
-    // A CAS write is always on a majority, and polling would not copy it to more replicas.
+    // A linearizable write is on a majority, and polling would not copy it to more replicas.
     const isDone =
-      session.isClosing || session.isInputEnded || modeIn(session, session.bucket) === "cas";
+      session.isClosing ||
+      session.isInputEnded ||
+      modeIn(session, session.bucket) === "linearizable";
     if (pending.length === 0 || remainingMs <= 0 || isDone) break;
     if (pauseMs > 0) await sleep(Math.min(pauseMs, remainingMs));
     const timeoutMs = Math.min(remainingMs, POLL_MS_MAX);

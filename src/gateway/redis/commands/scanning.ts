@@ -17,14 +17,13 @@ import type { RedisSession } from "../session/session.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { TYPES } from "./keys.ts";
-import { modeIn } from "../session/session-options.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
 /** Enough deletes in flight to fill the batches of the network and the disk. */
 const FLUSH_CONCURRENCY = 256;
 
-type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCas" | "isCoordinator" | "r">;
+type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCoordinator" | "r">;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
   concurrencyNote:
@@ -176,7 +175,6 @@ async function listing(
   cursor = 0,
 ): Promise<Listing> {
   const { slots } = session.server;
-  const isCas = modeIn(session, bucket) === "cas";
   session.assertAllowed("read", `${bucket}/${prefix}`);
   const layout = session.server.layout();
   const { r } = session.options;
@@ -185,7 +183,6 @@ async function listing(
   return {
     bucket,
     prefix,
-    isCas,
     // Any other level could miss keys that a listing of all replicas finds.
     r: layout.regions.length > 1 && isLocalLevel(level) ? "local-quorum" : "default",
     ...(slots !== undefined && {

@@ -202,10 +202,11 @@ async function runBlock(
   }
   const [only] = buckets;
   if (buckets.size > 1) throw new RedisError(CROSS_DATABASE);
+  const isReadOnly = queued.every(({ command }) => !command.flags.includes("write"));
   const stored =
     only === undefined
       ? []
-      : await runIsolated(session, { bucket: only, keys, commands, watched, sources });
+      : await runIsolated(session, { bucket: only, keys, commands, watched, sources, isReadOnly });
   if (stored === null) return null;
   const replies: RespReply[] = [];
   for (const [at, each] of prepared.entries()) {

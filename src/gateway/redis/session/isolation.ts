@@ -1,12 +1,10 @@
 /**
  * Runs commands of one slot or unsharded bucket in isolation, and commits their writes atomically.
- *
- *     a bucket in any mode but cas   in a transaction on the keys' preferred coordinator
- *     a cas bucket                   here, on one register, which is written back if unchanged
- *     a script without keys          here, until it uses a key; it then starts again there
+ * They run in a transaction on the preferred coordinator of their keys. A script without keys runs
+ * on this node until it uses a key, and then starts again there.
  */
-import { toGrammeError } from "../../../client/request/gramme-error.ts";
-import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
+import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
+import type { CallScope } from "../../../client/request/call.ts";
 import { type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
@@ -16,10 +14,9 @@ import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
-import { updateRegister } from "./cas-strings.ts";
 import { commandKeys, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
-import { type GatewayHost, sendRequest, type SessionKeyspace } from "./keyspace.ts";
+import { type GatewayHost } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { type CommandFinder, CROSS_SLOT, runPrograms } from "./program-session.ts";
 import type { PubSub } from "./pubsub.ts";
@@ -27,6 +24,8 @@ import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
 import { DEFAULT_SESSION_OPTIONS, modeIn, type SessionOptions } from "./session-options.ts";
 import { type ProgramBatches, type Tie } from "./program-batches.ts";
+
+const READ_RETRIES = 2;
 
 /** The part of a session that sends transactions. */
 export interface IsolatingSession extends DataSession {
@@ -38,7 +37,6 @@ export interface IsolatingSession extends DataSession {
     readonly batches: ProgramBatches;
   };
   readonly databases: readonly string[];
-  readonly keyspace: SessionKeyspace;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
   readonly grants: readonly Grant[] | undefined;
@@ -54,21 +52,16 @@ export interface IsolatedCommands extends Partial<
   readonly commands: readonly CommandArgs[];
   /** The scripts that the commands name. */
   readonly sources?: ProgramBatch["sources"];
+  /** The commands write nothing, so they are sent again if their coordinator fails. */
+  readonly isReadOnly?: boolean;
 }
 
 export function keysOf(bucket: string, invocation: Invocation): Key[] {
   return commandKeys(invocation).map((arg) => redisKey(bucket, arg));
 }
 
-function areTogether(session: IsolatingSession, keys: readonly Key[]): boolean {
-  return keys.every((key, at) => at === 0 || session.areTogether(keys[0]!, key));
-}
-
-/** In a `cas` bucket, a program can use only one key. */
 export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boolean {
-  if (keys.length === 0) return false;
-  const isCas = modeIn(session, session.bucket) === "cas";
-  return isCas ? keys.every((key) => key === keys[0]) : areTogether(session, keys);
+  return keys.every((key, at) => at === 0 || session.areTogether(keys[0]!, key));
 }
 
 /**
@@ -84,7 +77,7 @@ export async function runIsolated(
   const { keys, commands, sources = [], watched = [], stepsMax = 0 } = isolated;
   const { bucket = session.bucket } = isolated;
   const database = session.databases.indexOf(bucket);
-  if (!areTogether(session, keys)) throw new RedisError(CROSS_SLOT);
+  if (!canIsolate(session, keys)) throw new RedisError(CROSS_SLOT);
   const batch: ProgramBatch = {
     key: keys[0] ?? (`${bucket}/` as Key),
     programs: [{ bucket, database, protocol, grants, watched, stepsMax, commands }],
@@ -93,11 +86,17 @@ export async function runIsolated(
   const request = requestOf(session, batch);
   const rejection = session.checkRequest(request);
   if (rejection !== undefined) throw toGrammeError(rejection, request);
-  const { replies, messages } = await (keys.length === 0
-    ? runWithoutKeys(session, batch)
-    : runOnCoordinator(session, batch, request, keys));
-  for (const item of messages) server.channels.publish(item);
-  return replies;
+  for (let retries = isolated.isReadOnly ? READ_RETRIES : 0; ; retries--) {
+    try {
+      const { replies, messages } = await (keys.length === 0
+        ? runWithoutKeys(session, batch)
+        : runOnCoordinator(session, batch, request, keys));
+      for (const item of messages) server.channels.publish(item);
+      return replies;
+    } catch (error) {
+      if (retries === 0 || !GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+    }
+  }
 }
 
 function requestOf(session: IsolatingSession, { key, programs }: ProgramBatch): ClientRequest {
@@ -124,15 +123,7 @@ function runOnCoordinator(
   request: ClientRequest,
   keys: readonly Key[],
 ): Promise<ProgramResult> {
-  const { server, keyspace } = session;
-  if (request.mode !== "cas") {
-    return server.batches.submit(session, batch, request, tiesOf(session, batch, keys));
-  }
-  const send = (each: ClientRequest): Promise<SuccessOutcome> => sendRequest(server.scope, each);
-  return keyspace.inOrder([batch.key], async () => {
-    const [result] = await updateRegister(request, send, (step) => runHere(session, batch, step));
-    return result;
-  });
+  return session.server.batches.submit(session, batch, request, tiesOf(session, batch, keys));
 }
 
 async function runWithoutKeys(

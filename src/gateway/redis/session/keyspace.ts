@@ -21,7 +21,6 @@ import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
-import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
@@ -75,7 +74,7 @@ export class SessionKeyspace implements Keyspace {
     const { operation, key } = request;
     const isFree = isReadOnly(operation) || !this.#session.server.keyLocks.isLocked(key);
     if (isFree) return this.#call(request, caller);
-    const started = this.inOrder([key], async () => this.#call(request, caller));
+    const started = this.#inOrder([key], async () => this.#call(request, caller));
     started.catch((error: unknown) => caller.reject(error));
   }
 
@@ -110,7 +109,7 @@ export class SessionKeyspace implements Keyspace {
   /** Calls `run` with the keys locked. The requests of this connection pass these locks. */
   withLocks<T>(keys: readonly Key[], run: () => T | Promise<T>): Promise<T> {
     const added = keys.filter((key) => !this.#lockedKeys.has(key));
-    return this.inOrder(added, async () => {
+    return this.#inOrder(added, async () => {
       for (const key of added) this.#lockedKeys.add(key);
       try {
         return await run();
@@ -121,7 +120,7 @@ export class SessionKeyspace implements Keyspace {
   }
 
   /** Like `withLocks`, but the later commands of this connection wait for the locks too. */
-  async inOrder<T>(keys: readonly Key[], run: () => Promise<T>): Promise<T> {
+  async #inOrder<T>(keys: readonly Key[], run: () => Promise<T>): Promise<T> {
     const { keyLocks } = this.#session.server;
     // Lock in sorted order to prevent deadlocks.
     const toLock = [...new Set(keys)].filter((key) => !this.#lockedKeys.has(key)).toSorted();
@@ -146,10 +145,7 @@ export class SessionKeyspace implements Keyspace {
     const request = isUnchanged ? original : { ...original, ...options, mode };
     const rejection = this.#session.checkRequest(request);
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
-    if (request.mode !== "cas") return new Call(scope, request, RETRY_OPTIONS, caller).start();
-    executeOnRegister(request, (each) => sendRequest(scope, each))
-      .then((done) => caller.resolve(caller.read(done, request)))
-      .catch((error: unknown) => caller.reject(error));
+    new Call(scope, request, RETRY_OPTIONS, caller).start();
   }
 }
 

@@ -30,7 +30,7 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
 };
 
 const OPTION_NAMES = Object.keys(DEFAULT_SESSION_OPTIONS).join(", ");
-const MODES = ["default", "overwrite", "siblings", "lww", "cas"] as const;
+const MODES = ["default", "overwrite", "siblings", "lww", "linearizable"] as const;
 const LEVELS = ["default", ...NAMED_LEVELS] as const;
 
 /** Returns the mode of a connection's requests to a bucket. */

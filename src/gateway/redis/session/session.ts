@@ -201,9 +201,10 @@ export class RedisSession implements IsolatingSession {
     const mayIsolate =
       command.keys !== ONE_KEY && command.isData && !command.flags.includes("blocking");
     const keys = mayIsolate && !this.isSharded ? keysOf(this.bucket, invocation) : NO_KEYS;
-    if (keys.length < 2 || !canIsolate(this, keys)) return this.events.run(this, invocation, run);
+    if (keys.length < 2) return this.events.run(this, invocation, run);
     const stepsMax = MULTI_KEY_STEPS_MAX + 2 * keys.length;
-    return runIsolated(this, { keys, commands: [args], stepsMax }).then(
+    const isReadOnly = command.flags.includes("readonly");
+    return runIsolated(this, { keys, commands: [args], stepsMax, isReadOnly }).then(
       (replies) => replies![0]!,
       (error: unknown) => {
         if (!exceedsTransaction(error)) throw error;

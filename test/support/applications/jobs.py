@@ -5,7 +5,7 @@ A Celery and an RQ application, and a Django cache client, for applications.test
     python3 jobs.py django       increments a counter for each line of input, and prints the result
 
 An empty line of output stands for a request that was not acknowledged.
-REDIS_URL names the node, QUEUE the queue or key, and DONE_FILE the file to which jobs append.
+REDIS_URL names the node, and DONE_FILE the file to which jobs append.
 """
 
 import os
@@ -14,10 +14,8 @@ import sys
 from celery import Celery
 
 URL = os.environ["REDIS_URL"]
-QUEUE = os.environ["QUEUE"]
 
 app = Celery("jobs", broker=URL, backend=URL)
-app.conf.update(task_default_queue=QUEUE, task_acks_late=True)
 
 
 def record(number):
@@ -38,7 +36,7 @@ def rq_sender():
     from redis import Redis
     from rq import Queue, Retry
 
-    queue = Queue(QUEUE, connection=Redis.from_url(URL))
+    queue = Queue(connection=Redis.from_url(URL))
     return lambda number: queue.enqueue("jobs.record", number, retry=Retry(max=3)) and number
 
 
@@ -48,8 +46,8 @@ def django_sender():
 
     backend = {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": URL}
     settings.configure(CACHES={"default": backend})
-    cache.add(QUEUE, 0, timeout=None)
-    return lambda _: cache.incr(QUEUE)
+    cache.add("hits", 0, timeout=None)
+    return lambda _: cache.incr("hits")
 
 
 if __name__ == "__main__":
