@@ -80,7 +80,8 @@ class SerializabilityChecker extends BaseChecker {
   protected override checkFinalState({ commandHistory }: RunView): void {
     const groups = new Map<string, Transaction[]>();
     for (const [at, entry] of commandHistory.entries()) {
-      if (entry.status === "fail") continue;
+      // A failed check has had no effect either.
+      if (entry.status === "fail" || entry.reply?.error === "CONFLICT") continue;
       const [key] = keysOf(entry.command);
       const name = key!.startsWith("[") ? "tuples" : key!.slice(0, key!.indexOf("}") + 1);
       groups.set(name, [...(groups.get(name) ?? []), transactionOf(entry, at)]);

@@ -6,8 +6,8 @@
  *     overridden            few keys, so that clients conflict; no levels or sessions; short TTLs
  *
  * The keys form groups: those of one hash slot, which scripts use together, and the tuples of one
- * prefix, which ranges and batches with checks use together. Each script and batch also writes a key of its
- * own, which shows at the end whether one with an unknown outcome has taken effect.
+ * prefix, which ranges and checked batches use together. Each script and batch also writes a key
+ * of its own, which shows at the end whether one with an unknown outcome has taken effect.
  *
  * Any node may lose its data, but not while another is still recovering. If a majority lost its
  * state at once, no protocol could recover it.
