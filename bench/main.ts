@@ -2,7 +2,7 @@
  * Entry point of `npm run bench`. By default it runs the benchmarks `stores` and `commands`. The
  * first argument selects one benchmark; bench/README.md describes them all.
  *
- *     npm run bench -- stores durable cas          only these cases of the comparison
+ *     npm run bench -- stores memory durable       only these cases of the comparison
  *     npm run bench -- commands hset hget          only these commands, with SET and GET
  *     npm run bench -- --no-record                 only print the results
  *     npm run bench -- failures --outage 600       full-length outage

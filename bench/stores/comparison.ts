@@ -86,10 +86,13 @@ export const CASES: Readonly<Record<string, Case>> = {
     loads: { put, "put, 256 connections": { ...put, slots: 256 }, get },
     killsLeader: false,
   },
-  cas: {
+  linearizable: {
     title: "Linearizable",
     contenders: [
-      { name: "Gramme, cas bucket", start: (dir) => startGrammeNative("cas", dir) },
+      {
+        name: "Gramme, linearizable bucket",
+        start: (dir) => startGrammeNative("linearizable", dir),
+      },
       { name: "etcd", needs: ["etcd", "etcd-server"], start: startEtcd },
     ],
     loads: { put, get },

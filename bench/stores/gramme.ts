@@ -45,7 +45,10 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
   };
 }
 
-export async function startGrammeNative(mode: "overwrite" | "cas", dir?: string): Promise<Store> {
+export async function startGrammeNative(
+  mode: "overwrite" | "linearizable",
+  dir?: string,
+): Promise<Store> {
   const nodes = await startNodes(dir);
   const db = await connect(nodes.addresses);
   const bucket = db.bucket("bench", bytes, { mode });

@@ -59,7 +59,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
       "key-watch admission",
   ],
-  "src/core/consensus": ["cas commit-log", "paxos"],
+  "src/core/consensus": ["commit-log", "paxos"],
   "src/core/model": ["ring crdt", "causality"],
 };
 

@@ -17,7 +17,7 @@ export function selectBucket<V>(
   if ("bucket" in target) return openDefault(target);
   if (target.mode !== "siblings" && target.mode !== "merge") return target;
   const problem = `a put does not replace the old value in a bucket of mode ${target.mode}`;
-  const hint = "Pass a bucket of mode overwrite, lww or cas to the adapter";
+  const hint = "Pass a bucket of mode overwrite, lww or linearizable to the adapter";
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }
 

@@ -52,8 +52,8 @@ const LIFETIME_DRIFT_MS_MAX = 1_000;
  * Returns a store for express-session, with all of its optional methods. It never closes `target`.
  *
  * @param expressSession The express-session module, which provides the base class.
- * @param target A bucket of JSON values, or a store, in which case it uses the `cas` bucket
- * `sessions`.
+ * @param target A bucket of JSON values, or a store, in which case it uses the linearizable
+ * bucket `sessions`.
  *
  * @example
  * ```ts
@@ -72,7 +72,9 @@ export function createSessionStore<Base extends SessionStoreBase>(
   checkNames("createSessionStore", options, OPTION_NAMES);
   const { ttlMs = TTL_MS_DEFAULT } = options;
   checkTtl(ttlMs);
-  const bucket = selectBucket(target, (store) => store.bucket("sessions", json(), { mode: "cas" }));
+  const bucket = selectBucket(target, (store) =>
+    store.bucket("sessions", json(), { mode: "linearizable" }),
+  );
   const sessions = new Sessions(bucket as Bucket<StoredSession>, ttlMs);
   const Store: abstract new () => SessionStoreBase = expressSession.Store;
 
@@ -213,7 +215,7 @@ class Sessions {
     };
     await this.#bucket.update(id, updater, {
       ttlMs: clampTtl(ttlMs),
-      // Outside `cas` buckets a session can have siblings. `get` also returns the newest.
+      // In other modes a session can have siblings. `get` also returns the newest.
       merge: (siblings) => siblings[0],
     });
   }

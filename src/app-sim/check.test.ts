@@ -18,16 +18,16 @@ async function failureOf(result: Promise<unknown>): Promise<ApplicationFailure> 
 
 /** Counts visits, and checks that no confirmed visit is lost. */
 function visits(
-  kind: "get and put" | "update" | "cas" | "counter",
+  kind: "get and put" | "update" | "linearizable" | "counter",
 ): Application<{ confirmed: number }> {
   const merge = resolver<number>("max", (all) => Math.max(...all));
-  const options = kind === "cas" ? ({ mode: "cas" } as const) : { merge };
+  const options = kind === "linearizable" ? ({ mode: "linearizable" } as const) : { merge };
   return {
     setup: () => ({ confirmed: 0 }),
     operations: {
       async visit({ db, state }) {
         const bucket = db.bucket("visits", json<number>(), options);
-        const level = kind === "cas" ? {} : ({ consistency: "one" } as const);
+        const level = kind === "linearizable" ? {} : ({ consistency: "one" } as const);
         if (kind === "counter") await bucket.counter("home").add();
         else if (kind !== "get and put") await bucket.update("home", (n = 0) => n + 1, level);
         else await bucket.put("home", ((await bucket.get("home")) ?? 0) + 1);
@@ -55,7 +55,7 @@ test("checkApplication: finds a bug that needs a fault", async () => {
   assert.match(message, /A partition separates|crashes/);
 });
 
-for (const kind of ["cas", "counter"] as const) {
+for (const kind of ["linearizable", "counter"] as const) {
   test(`checkApplication: a correct application passes despite failed requests (${kind})`, async () => {
     const { operations } = await checkApplication(visits(kind), { runs: 10 });
     const { succeeded, failed } = operations["visit"]!;

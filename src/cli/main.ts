@@ -62,9 +62,9 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/key-commands.ts")).defineDelete,
     },
     {
-      name: "cas",
-      summary: "Store a value if the current value matches (compare-and-set)",
-      load: async () => (await import("./kv/cas.ts")).defineCas,
+      name: "compare-and-set",
+      summary: "Store a value if the current value matches",
+      load: async () => (await import("./kv/compare-and-set.ts")).defineCompareAndSet,
     },
     {
       name: "batch",
@@ -151,9 +151,9 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./cluster/repair.ts")).defineRepair,
     },
     {
-      name: "cas-recovery",
-      summary: "Monitor or force the recovery of cas buckets after disk loss",
-      load: async () => (await import("./cluster/cas-recovery.ts")).defineCasRecovery,
+      name: "log-recovery",
+      summary: "Monitor or force the recovery of commit logs after disk loss",
+      load: async () => (await import("./cluster/log-recovery.ts")).defineLogRecovery,
     },
   ],
   "Backups and storage": [

@@ -88,7 +88,6 @@ export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
 export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/status.ts";
 export type { BucketMode } from "../core/protocol/requests.ts";
-export type { ConfigureOptions } from "./api/catalogue-client.ts";
 export type {
   BucketSettings,
   BucketSettingsChange,

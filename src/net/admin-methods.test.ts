@@ -66,7 +66,7 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
   const length = lengthOf(RESULT_ITEMS_MAX);
   const pairStatuses = repeat(PAIR, lengthOf(PAIRS_PER_PAGE_MAX));
   const lists = { waits: repeat(WAIT, length), transfers: repeat(TRANSFER, length) };
-  const waits = repeat({ ...WAIT, reason: "partial-state" }, length);
+  const waits = repeat({ ...WAIT, reason: "no-state" }, length);
   const problem = "é".repeat(lengthOf(PROBLEM_LENGTH_MAX));
   return [
     change({ nodes: repeat(NODE, lengthOf(LAYOUT_NODES_MAX)) }),
@@ -76,7 +76,7 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
       "repair.list",
       { ...emptyRepairReport(3), pending: { down: 1 }, pairStatuses },
     ],
-    ["adminResponse", "cas-recovery.list", { isRecovering: true, partitions: 3, forced: 1, waits }],
+    ["adminResponse", "log-recovery.list", { partitions: 3, forced: 1, waits }],
     ["adminResponse", "layout.status", { ...emptyReport(7), ...lists }],
     ["adminResponse", "layout.change", { kind: "rejected", problem }],
   ];

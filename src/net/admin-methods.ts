@@ -14,7 +14,10 @@ import {
   type LayoutReport,
   WAIT_REASONS,
 } from "../core/cluster/rebalance/admin.ts";
-import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/consensus/cas/admin.ts";
+import {
+  LOG_RECOVERY_WAIT_REASONS,
+  type LogRecoveryReport,
+} from "../core/consensus/commit-log/admin.ts";
 import {
   type BucketSettingsChange,
   DECLARED_MODES,
@@ -82,8 +85,8 @@ interface AdminApi {
   "repair.status": (params: PartitionFilter) => RepairReport;
   "repair.compare": (params: PartitionFilter) => RepairReport;
   "repair.list": (params: PartitionFilter & { readonly from: number }) => RepairReport;
-  "cas-recovery.list": (params: NoParams) => CasRecoveryReport;
-  "cas-recovery.force": (params: NoParams) => CasRecoveryReport;
+  "log-recovery.list": (params: NoParams) => LogRecoveryReport;
+  "log-recovery.force": (params: NoParams) => LogRecoveryReport;
   "layout.status": (params: NoParams) => LayoutReport | LayoutRejection;
   "layout.change": (params: LayoutChangeRequest) => LayoutCommandResult;
   "layout.revert": (params: { readonly changeId?: number | undefined }) => LayoutCommandResult;
@@ -238,12 +241,11 @@ const REPAIR_REPORT = v.object({
   next: orUndefined(COUNT),
 });
 
-const CAS_RECOVERY_REPORT = v.object({
-  isRecovering: v.boolean(),
+const LOG_RECOVERY_REPORT = v.object({
   partitions: COUNT,
   forced: COUNT,
   waits: list(
-    v.object({ node: NODE_ID, reason: v.picklist(CAS_RECOVERY_WAIT_REASONS), partitions: COUNT }),
+    v.object({ node: NODE_ID, reason: v.picklist(LOG_RECOVERY_WAIT_REASONS), partitions: COUNT }),
   ),
 });
 
@@ -322,8 +324,8 @@ const METHODS: {
     params: v.strictObject({ ...PARTITION_FILTER.entries, from: COUNT }),
     result: REPAIR_REPORT,
   },
-  "cas-recovery.list": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
-  "cas-recovery.force": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
+  "log-recovery.list": { permission: "admin", params: NO_PARAMS, result: LOG_RECOVERY_REPORT },
+  "log-recovery.force": { permission: "admin", params: NO_PARAMS, result: LOG_RECOVERY_REPORT },
   "layout.status": {
     permission: "monitor",
     params: NO_PARAMS,

@@ -163,7 +163,9 @@ function unsupportedReason({
   if (operation === "query" || operation === "mutate") {
     return "counters, sets and maps require a cluster: a Kademlia overlay has only plain values";
   }
-  if (mode === "cas") return "mode cas requires a cluster: a Kademlia overlay cannot order writes";
+  if (mode === "linearizable") {
+    return "mode linearizable requires a cluster: a Kademlia overlay cannot order writes";
+  }
   if (session) return "session requires a cluster: a Kademlia overlay has no fixed replicas";
   if (ttlMs !== 0) return "ttlMs requires a cluster: a Kademlia overlay has one TTL for all keys";
   if (pr === "default" && pw === "default") return undefined;

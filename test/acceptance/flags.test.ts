@@ -117,7 +117,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "finalize-upgrade --yes",
     ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
     ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
-    ...["status", "force"].map((each) => `cas-recovery ${each}`),
+    ...["status", "force"].map((each) => `log-recovery ${each}`),
   ];
   const others = ["locate k", "repair", "bench", `backup ${join(tmpdir(), "gramme-never-made")}`];
   try {

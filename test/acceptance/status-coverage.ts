@@ -167,9 +167,9 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ],
   ],
   [
-    "test/end-to-end/cas",
-    "cas: a node that lost its disk votes again after recovery",
-    ["nodes[].casRecovering"],
+    "test/end-to-end/linearizable",
+    "linearizable: a node that lost its disk votes again after recovery",
+    ["nodes[].isRecoveringLogs"],
   ],
   [
     "test/end-to-end/cluster-view",

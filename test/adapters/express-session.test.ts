@@ -10,6 +10,7 @@ import { type Bucket, json, open, type Store } from "gramme";
 import { connect } from "gramme/client";
 import { createSessionStore } from "gramme/express-session";
 import { LocalCluster } from "../support/local-cluster.ts";
+import { at, freePorts } from "../support/ports.ts";
 
 declare module "express-session" {
   interface SessionData {
@@ -131,9 +132,34 @@ for (const [name, targetOf] of Object.entries(TARGETS)) {
   });
 }
 
+for (const [problem, count] of [
+  ["has never started", 2],
+  ["has stopped", 3],
+] as const) {
+  test(`a new cluster serves sessions although one of three nodes ${problem}`, async (t) => {
+    const ports = await freePorts(3);
+    const peers = ports.map((port, index) => ({ id: `n${index + 1}`, address: at(port) }));
+    const stores = await Promise.all(
+      peers
+        .slice(0, count)
+        .map(({ id, address: listen }) =>
+          open({ node: { id, listen, peers }, connectTimeoutMs: 20_000 }),
+        ),
+    );
+    t.after(() => Promise.all(stores.map((store) => store.close())));
+    await stores[2]?.close();
+    const [one, other] = [await startServer(t, stores[0]!), await startServer(t, stores[1]!)];
+    for (let round = 0; round < 10; round++) {
+      const { cookie } = await one.request("/login");
+      assert.equal((await other.request("/visit", cookie)).body, "1");
+      assert.equal((await one.request("/user", cookie)).body, "ada");
+    }
+  });
+}
+
 test("a touch does not undo another request's change of the cookie's lifetime", async (t) => {
   await using db = await open({ memory: true });
-  const bucket = db.bucket("sessions", json<SessionData>(), { mode: "cas" });
+  const bucket = db.bucket("sessions", json<SessionData>(), { mode: "linearizable" });
   const server = await startServer(t, db);
   for (const hours of [720, 0.25]) {
     // A request that changes only its cookie ends in a touch instead of a save.
@@ -178,7 +204,7 @@ function withPromises(store: ReturnType<typeof createSessionStore<session.Store>
 test("a session expires with its cookie, or else after ttlMs", async () => {
   await using db = await open({ memory: true });
   const store = withPromises(createSessionStore(session, db, { ttlMs: 5 * HOUR_MS }));
-  const bucket = db.bucket("sessions", json(), { mode: "cas" });
+  const bucket = db.bucket("sessions", json(), { mode: "linearizable" });
   const hoursLeft = async (): Promise<number> => Math.round((await bucket.ttl("a"))! / HOUR_MS);
   await store.set("a", dataOf());
   assert.equal(await hoursLeft(), 5);

@@ -18,7 +18,7 @@ for (const [name, suite] of Object.entries({ keyvTestSuite, keyvIteratorTests })
 
 test("Gramme enforces the TTL, so an entry that is never read again is reclaimed", async () => {
   await using db = await open({ memory: true });
-  const bucket = db.bucket("cache", text, { mode: "cas" });
+  const bucket = db.bucket("cache", text, { mode: "linearizable" });
   const keyv = new Keyv({ store: new KeyvGramme(bucket), throwOnErrors: true });
   await keyv.set("a", 1, 600_000.5);
   const [key] = await bucket.keys().toArray();

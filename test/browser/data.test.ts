@@ -168,16 +168,16 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
 });
 
 browserTest(
-  "data: an edit of a cas key fails if the key has changed",
+  "data: an edit of a linearizable key fails if the key has changed",
   async (page) => {
-    await page.goto(`${base}/#/data?bucket=stock&mode=cas&key=tea`);
+    await page.goto(`${base}/#/data?bucket=stock&mode=linearizable&key=tea`);
     await click(page, "Create");
     await save(page, "7");
     await click(page, "Edit");
-    await put("stock/tea?mode=cas", "6");
+    await put("stock/tea?mode=linearizable", "6");
     await save(page, "70");
     await page.getByRole("alert").getByText("expected version").waitFor();
-    assert.deepEqual(await valuesOf("stock/tea?mode=cas"), ["6"]);
+    assert.deepEqual(await valuesOf("stock/tea?mode=linearizable"), ["6"]);
   },
   { expectedFailures: /^412 / },
 );

@@ -35,7 +35,6 @@ export class FinalView implements RunView {
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
   readonly commandHistory: RunView["commandHistory"] = [];
-  readonly registerHistory: readonly HistoryEntry[] = [];
   readonly nodes: readonly NodeId[];
   readonly layout: Layout;
   readonly config: NodeConfig = DEFAULT_CONFIG;

@@ -49,22 +49,6 @@ test("abandon: a forwarded read is canceled, but a forwarded write is not", () =
   cluster.finish();
 });
 
-test("abandon: a forwarded CAS write that has not started is not executed", () => {
-  const cluster = new SmallCluster({ others: 1 });
-  cluster.submit("a", { operation: "get", mode: "cas" });
-  cluster.runFor(1_000);
-  const put = { operation: "put", mode: "cas", value: Uint8Array.of(118) } as const;
-  const left = cluster.submit("x", put);
-  while (cluster.waiting({ kind: "forward-request" }).length === 0) {
-    assert.ok(cluster.deliver() > 0);
-  }
-  cluster.at("x").node.abandon(cluster.now, new Set([left]));
-  cluster.run();
-  assert.equal(kindOrCode(cluster.reply(left)), "QUORUM_NOT_MET");
-  assert.equal(kindOrCode(cluster.get("a", { mode: "cas" })), "not-found");
-  assert.equal(kindOrCode(cluster.do("x", put)), "stored");
-});
-
 test("abandon: ignores the ID of another client's, an unknown or a completed request", () => {
   const cluster = new SmallCluster({ others: 1 });
   const get = cluster.submit("x", { operation: "get" });

@@ -232,7 +232,7 @@ test("atomic batch: one invalid item rejects the whole batch", () => {
     // The request is routed by its own key.
     ["INVALID_REQUEST", batch(BOTH, { key: tupleKeyOf("orders", ["bob", 1]) })],
     ["INVALID_REQUEST", batch(Array.from({ length: 1_001 }, (_, part) => put(keyAt(part), "")))],
-    ["INVALID_REQUEST", batch(BOTH, { mode: "cas" })],
+    ["INVALID_REQUEST", batch(BOTH, { mode: "linearizable", w: "all" })],
     ["CONTEXT_INVALID", batch([first, remove(keyAt(3), context)])],
     ["TOO_MANY_SIBLINGS", batch(BOTH, { mode: "siblings" })],
   ] as const) {

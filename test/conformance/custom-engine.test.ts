@@ -181,7 +181,7 @@ function failingEngine(method: "get" | "write", shouldFail: () => boolean): Stor
   }));
 }
 
-for (const mode of ["overwrite", "cas"] as const) {
+for (const mode of ["overwrite", "linearizable"] as const) {
   test(`${mode}: clear fails and the node stops if the keys are unreadable`, async () => {
     let isFailing = false;
     const problems: string[] = [];

@@ -64,7 +64,7 @@ for (const access of ACCESS_MODES) {
       }
     });
 
-    for (const mode of ["overwrite", "cas"] as const) {
+    for (const mode of ["overwrite", "linearizable"] as const) {
       test(`update keeps the TTL and touch changes it, in mode ${mode}`, async () => {
         const texts = db.bucket(`ttl-${mode}`, text, { mode });
         const key = newKey();
@@ -162,9 +162,9 @@ for (const access of ACCESS_MODES) {
       assert.throws(() => texts.keys({ cursor: "there" }), { code: "INVALID_ARGUMENT" });
     });
 
-    test("a scan of a cas bucket returns the committed values", async () => {
+    test("a scan of a linearizable bucket returns the committed values", async () => {
       const name = `agreed-by-${access.name.replace(" ", "-")}`;
-      const agreed = db.bucket(name, text, { mode: "cas" });
+      const agreed = db.bucket(name, text, { mode: "linearizable" });
       await agreed.put("one", "1");
       await agreed.put("gone", "2");
       await agreed.delete("gone");

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
 import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
 import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
-import type { BackupBackend } from "#src/cli/backup/archive/register-client.ts";
+import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
 import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
 import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";

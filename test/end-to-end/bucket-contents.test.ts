@@ -24,7 +24,7 @@ after(async () => {
   rmSync(dir, { recursive: true });
 });
 
-/** Writes a plain key, two tuple keys, a large set and a cas key. */
+/** Writes a plain key, two tuple keys, a large set and a linearizable key. */
 async function fill(name: string): Promise<void> {
   const bucket = db.bucket(name, text);
   for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1", { w: "all" });
@@ -32,7 +32,7 @@ async function fill(name: string): Promise<void> {
     Array.from({ length: 200 }, (_, i) => `member ${i}`),
     { w: "all" },
   );
-  await dev.json(["put", "-b", name, "-m", "cas", "register", "1"]);
+  await dev.json(["put", "-b", name, "-m", "linearizable", "lock", "1"]);
 }
 
 for (const engine of ["log", "lmdb", "level"] as const) {
@@ -65,13 +65,13 @@ test("contents: the CLI counts a bucket, and drops its keys and settings once co
   const count = async (...flags: string[]): Promise<unknown> =>
     (await dev.json(["bucket", "count", "cli", ...flags]))["count"];
   assert.deepEqual(
-    [await count(), await count("--mode", "cas"), await count("--prefix", "a")],
-    [5, 1, 2],
+    [await count(), await count("--mode", "linearizable"), await count("--prefix", "a")],
+    [5, 5, 2],
   );
-  await db.bucket("cli", text).configure({ mode: "lww", ttlMs: 60_000 }, { force: true });
+  await db.bucket("cli", text).configure({ mode: "lww", ttlMs: 60_000 });
   const unconfirmed = await dev.run(["bucket", "drop", "cli"]);
   assert.equal(unconfirmed.code, 2);
-  assert.match(unconfirmed.stderr, /would delete 4 keys/);
+  assert.match(unconfirmed.stderr, /would delete 5 keys/);
   assert.equal((await dev.json(["bucket", "drop", "cli", "--yes"]))["deleted"], 5);
   const counted = await dev.run(["bucket", "count", "cli", "--json"]);
   assert.equal((JSON.parse(counted.stdout) as { count: number }).count, 0);
@@ -85,7 +85,7 @@ test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple key
   using redis = new RawRedisClient(redisPort);
   assert.equal(
     await redis.send("SELECT 1", "DBSIZE", "KEYS a*"),
-    "+OK\r\n:2\r\n*1\r\n$3\r\nada\r\n",
+    "+OK\r\n:3\r\n*1\r\n$3\r\nada\r\n",
   );
   assert.deepEqual(await http("db1/count?prefix=a&r=all"), { count: 2 });
   assert.deepEqual(await http("db1", "DELETE"), { deleted: 5 });
@@ -93,7 +93,7 @@ test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple key
     Catalogue,
     createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }),
   );
-  assert.equal((await catalogue.countKeys({ bucket: "db2" })).count, 4n);
+  assert.equal((await catalogue.countKeys({ bucket: "db2" })).count, 5n);
   await assert.rejects(catalogue.dropBucket({}), { code: Code.InvalidArgument });
   assert.equal((await catalogue.dropBucket({ bucket: "db2" })).deleted, 5n);
 });
@@ -101,8 +101,8 @@ test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple key
 test("contents: a backup of one bucket restores its keys of every kind, and no others", async () => {
   await Promise.all(["saved", "saved2"].map(fill));
   const backup = join(dir, "backup");
-  const { bucket, registers } = await dev.json(["backup", backup, "--bucket", "saved"]);
-  assert.deepEqual({ bucket, registers }, { bucket: "saved", registers: 1 });
+  const { bucket } = await dev.json(["backup", backup, "--bucket", "saved"]);
+  assert.equal(bucket, "saved");
   for (const name of ["saved", "saved2"]) await db.bucket(name, text).drop();
   await dev.json(["restore", backup, "--overwrite", "--prefix", "a"]);
   assert.equal(await db.bucket("saved", text).count(), 2);

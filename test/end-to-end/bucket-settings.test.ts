@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { CatalogueClient } from "#src/client/api/catalogue-client.ts";
 import { Mode } from "#src/gateway/grpc/generated/gramme/v1/call_pb.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
@@ -44,9 +43,15 @@ test("settings: an embedded node validates, merges and stores them", async () =>
   {
     await using db = await open({ dataDir });
     const locks = db.bucket("locks");
-    await Promise.all([locks.configure({ mode: "cas" }), locks.configure({ ttlMs: HOUR_MS })]);
+    await Promise.all([
+      locks.configure({ mode: "linearizable" }),
+      locks.configure({ ttlMs: HOUR_MS }),
+    ]);
     const { epoch } = db.layout();
-    assert.deepEqual(await locks.configure({ mode: "cas" }), { mode: "cas", ttlMs: HOUR_MS });
+    assert.deepEqual(await locks.configure({ mode: "linearizable" }), {
+      mode: "linearizable",
+      ttlMs: HOUR_MS,
+    });
     assert.equal(db.layout().epoch, epoch, "a repeated change is not proposed");
     for (const change of [
       { ttlMs: 0 },
@@ -57,17 +62,23 @@ test("settings: an embedded node validates, merges and stores them", async () =>
     ]) {
       await assert.rejects(db.configure(change as object), { code: "INVALID_ARGUMENT" });
     }
-    await assert.rejects(locks.configure({ w: "all" }), /cas bucket always uses a majority/);
+    await assert.rejects(
+      locks.configure({ w: "all" }),
+      /linearizable bucket always uses a majority/,
+    );
   }
   await using db = await open({ dataDir });
-  assert.deepEqual([...db.declaredBuckets()], [["locks", { mode: "cas", ttlMs: HOUR_MS }]]);
+  assert.deepEqual(
+    [...db.declaredBuckets()],
+    [["locks", { mode: "linearizable", ttlMs: HOUR_MS }]],
+  );
   await db.bucket("locks").put("job", 1, { ifAbsent: true });
   await assert.rejects(db.bucket("locks", json(), { mode: "lww" }).get("job"), MISMATCH);
 });
 
 test("settings: the default TTL applies to new keys, and an update keeps the expiry", async () => {
   await using db = await open({ memory: true });
-  for (const mode of ["overwrite", "cas"] as const) {
+  for (const mode of ["overwrite", "linearizable"] as const) {
     const bucket = db.bucket<number>(mode);
     await bucket.configure({ mode, ttlMs: HOUR_MS });
     await bucket.put("put", 1);
@@ -88,45 +99,14 @@ test("settings: the default TTL applies to new keys, and an update keeps the exp
   assert.equal(await bucket.ttl("set"), Infinity);
 });
 
-test("settings: a change to or from cas does not hide keys unless it is forced", async () => {
+test("settings: a change to or from linearizable keeps the keys", async () => {
   await using db = await connect(dev.addresses);
   const bucket = db.bucket("switched", text);
-  await bucket.put("plain", "1");
-  await assert.rejects(bucket.configure({ mode: "cas" }), MISMATCH);
-  await bucket.delete("plain");
-  await bucket.configure({ mode: "cas" });
-  await bucket.put("register", "1", { ifAbsent: true });
-  for (const mode of ["lww", null] as const) {
-    await assert.rejects(bucket.configure({ mode }), MISMATCH);
-  }
-  await bucket.configure({ mode: "lww" }, { force: true });
-  await bucket.configure({ mode: "cas" });
-  assert.equal(await bucket.get("register"), "1");
-});
-
-test("settings: a change to or from cas is undone if a key is written meanwhile", async (t) => {
-  await using db = await connect(dev.addresses);
-  const bucket = db.bucket("raced", text);
-  const change = Reflect.get(CatalogueClient.prototype, "change");
-  const race = (): void => {
-    const racing: typeof change = function (this: CatalogueClient, name, input, hasKeys, options) {
-      let probes = 0;
-      const probe: typeof hasKeys = async (mode) => {
-        const isFound = await hasKeys(mode);
-        if (probes++ === 0) await bucket.put("k", "v");
-        return isFound;
-      };
-      return change.call(this, name, input, probe, options);
-    };
-    t.mock.method(CatalogueClient.prototype, "change", racing, { times: 1 });
-  };
-  for (const mode of ["cas", "lww"] as const) {
-    const before = bucket.settings();
-    race();
-    await assert.rejects(bucket.configure({ mode }), MISMATCH);
-    assert.deepEqual(bucket.settings(), before);
-    assert.equal(await bucket.delete("k"), true);
-    assert.deepEqual(await bucket.configure({ mode }), { mode });
+  await bucket.put("k", "0");
+  for (const [step, mode] of (["linearizable", "lww", "linearizable", null] as const).entries()) {
+    await bucket.configure({ mode });
+    assert.equal(await bucket.get("k"), `${step}`, `in mode ${mode}`);
+    await bucket.put("k", `${step + 1}`);
   }
 });
 
@@ -158,15 +138,15 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   const set = ["bucket", "set", "cache", "--r", "1", "--w", "all", "--ttl", "1h", ...limits];
   const settings = { r: 1, w: "all", ttlMs: HOUR_MS, maxBytes: 2 ** 30, maxKeys: 5_000 };
   assert.deepEqual((await dev.json(set))["settings"], { ...settings, policy: "lru" });
-  await dev.json(["bucket", "unset", "cache", "policy", "--force"]);
+  await dev.json(["bucket", "unset", "cache", "policy"]);
   const shown = await dev.run(["bucket", "show", "cache", "--json"]);
   assert.deepEqual(JSON.parse(shown.stdout), { name: "cache", settings });
-  await dev.json(["bucket", "set", "jobs", "--mode", "cas"]);
+  await dev.json(["bucket", "set", "jobs", "--mode", "linearizable"]);
   assert.ok("version" in (await dev.json(["put", "-b", "jobs", "k", "v", "--if-absent"])));
   await dev.json(["locate", "-b", "jobs", "k"]);
   const refused = await dev.run(["get", "-b", "jobs", "-m", "lww", "k"]);
   assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /bucket jobs has mode cas, but the request has mode lww/);
+  assert.match(refused.stderr, /bucket jobs has mode linearizable, but the request has mode lww/);
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
   assert.match(stdout, /^cache +- +- +1 +all +1 h +1 GiB +5000 +- +\d+ +\d/m);
@@ -178,12 +158,13 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
     return fetch(`http://${at(httpPort)}/v1/${path}`, init);
   };
   const headers = { "content-type": "application/json" };
-  const patch = { method: "PATCH", headers, body: '{"mode":"cas"}' };
-  assert.deepEqual(await (await http("buckets/db1/settings", patch)).json(), { mode: "cas" });
+  const patch = { method: "PATCH", headers, body: '{"mode":"linearizable"}' };
+  assert.deepEqual(await (await http("buckets/db1/settings", patch)).json(), {
+    mode: "linearizable",
+  });
   const put = await http("kv/db1/n", { method: "PUT", body: "1" });
   assert.ok(put.headers.has("etag"));
   assert.equal((await http("kv/db1/n?mode=overwrite")).status, 409);
-  assert.equal((await http("buckets/db1/settings", { method: "DELETE" })).status, 409);
 
   await http("buckets/db3/settings", { ...patch, body: '{"mode":"linearizable"}' });
   await http("kv/db3/n", { method: "PUT", body: "1" });
@@ -204,7 +185,7 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   const settings = { mode: Mode.SIBLINGS, w: { kind: { case: "count", value: 3 } } } as const;
   await catalogue.setBucketSettings({ bucket: "carts", settings });
   assert.deepEqual(await (await http("buckets/carts/settings")).json(), { mode: "siblings", w: 3 });
-  assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.CAS);
+  assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.LINEARIZABLE);
   await catalogue.setBucketSettings({ bucket: "carts" });
   const removed = await catalogue.getBucketSettings({ bucket: "carts" });
   assert.equal(removed.settings?.mode, Mode.UNSPECIFIED);

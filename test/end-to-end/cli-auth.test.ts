@@ -81,10 +81,12 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   await using all = await connect(cluster, { token: root });
   await using db = await open({ cluster, token: shop });
   const carts = db.bucket("carts");
-  const locks = db.bucket("locks", json(), { mode: "cas" });
+  const locks = db.bucket("locks", json(), { mode: "linearizable" });
   using watch = await carts.watch({ prefix: "a" });
   await all.bucket("carts").put("bob", 1);
-  for (const key of ["ada", "bob"]) await all.bucket("locks", json(), { mode: "cas" }).put(key, 1);
+  for (const key of ["ada", "bob"]) {
+    await all.bucket("locks", json(), { mode: "linearizable" }).put(key, 1);
+  }
   await carts.put("ada", 2);
   const { value: event } = await watch[Symbol.asyncIterator]().next();
   assert.deepEqual(event, { type: "change", key: "ada", value: 2 });
@@ -152,8 +154,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
     for (const request of [
       { kind: "rows-request", epoch, partition: 0, bytesMax: 1_000, position: EMPTY_BYTES },
       { kind: "merge-request", epoch, records },
-      { kind: "record-request", epoch, isCas: false, key: records[0]!.key },
-      { kind: "register-keys-request", epoch, partition: 0, list: 1, page: 0, prefix: "" },
+      { kind: "record-request", epoch, key: records[0]!.key },
     ] as const) {
       await assert.rejects(narrow.copy(node, request, 5_000), isForbidden);
       await assert.rejects(admin.copy(node, request, 5_000), isForbidden);

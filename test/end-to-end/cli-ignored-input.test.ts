@@ -7,7 +7,7 @@ test("cli input: a flag that has no effect is a usage error", async () => {
   for (const [line, message] of [
     ["get k -c all -r 1", /--consistency has no effect/],
     ["delete k --context AA -r 1", /--r has no effect with --context/],
-    ["put k v -m cas --if-absent --if-version AA", /cannot be used with/],
+    ["put k v --if-absent --if-version AA", /cannot be used with/],
     ["inspect dir --limit 5", /--limit requires --keys/],
     ["inspect dir --yes", /--yes requires --accept-losses/],
     ["sim --seed 1 --jobs 2", /--jobs requires --seeds/],

@@ -24,20 +24,22 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
       value: "v",
       encoding: "utf8",
     });
-    assert.deepEqual(await scan("--mode", "cas", "--timeout", "2000"), []);
-    for (const key of ["c1", "c2"]) await dev.run(["put", "-b", "carts", "-m", "cas", key, "v"]);
-    assert.deepEqual(await scan("--keys"), ["a1", "a2", "b1", "c1", "c2"]);
+    for (const key of ["c1", "c2"]) {
+      await dev.run(["put", "-b", "carts", "-m", "linearizable", key, "v"]);
+    }
+    assert.deepEqual(await scan("--keys", "--mode", "linearizable", "--timeout", "2000"), [
+      "a1",
+      "a2",
+      "b1",
+      "c1",
+      "c2",
+    ]);
     assert.deepEqual(await scan("--prefix", "c"), ["c1\tv", "c2\tv"]);
     assert.equal((await scan("--limit", "4")).length, 4);
-    assert.deepEqual(await scan("--keys", "--mode", "overwrite"), ["a1", "a2", "b1"]);
     const input = (await scan("--json")).join("\n");
     assert.equal((await dev.run(["batch", "-b", "copy", "-"], { input })).code, 0);
-    assert.equal((await dev.run(["get", "-b", "copy", "-m", "cas", "c1"])).stdout, "v\n");
+    assert.equal((await dev.run(["get", "-b", "copy", "-m", "linearizable", "c1"])).stdout, "v\n");
     assert.equal((await dev.run(["get", "-b", "copy", "a1"])).stdout, "v\n");
-    // Without the mode, a key command must fail instead of reporting a missing key.
-    for (const command of ["get", "delete"]) {
-      assert.match((await dev.run([command, "-b", "copy", "c1"])).stderr, /cas bucket/);
-    }
     const located = await dev.run(["locate", "--bucket", "carts", "b1", "--timeout", "2000"]);
     assert.match(located.stdout, /^carts\/b1: slot /);
   } finally {

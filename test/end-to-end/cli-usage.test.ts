@@ -14,7 +14,6 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["get key --timeout 1h", /from 1ms to 10min, with the unit/],
   ["top --interval 10", /--interval.*'10' is invalid.*with the unit/],
   ["get key --replica n0 -r 1", /--r has no effect with --replica/],
-  ["get key --replica n0 -m cas", /--replica cannot read a cas bucket/],
   ["get key --bucket a/b", /bucket name.*got "a\/b"/],
   ["put key value --mode newest", /--mode.*'newest' is invalid.*overwrite, siblings, lww, merge/],
   ["put key value --context !", /--context.*'!' is invalid/],
@@ -67,7 +66,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["overlay join", /unknown command 'join'/],
   ["overlay put key", /missing required argument 'value'/],
   ["overlay get key --node host:0", /port 0/],
-  ["overlay put key value --mode cas", /--mode.*'cas' is invalid.*overwrite, siblings/],
+  ["overlay put key value --mode lww", /--mode.*'lww' is invalid.*overwrite, siblings/],
   ["overlay start --listen 0.0.0.0:7500", /listen: .*0\.0\.0\.0/],
   ["overlay start --name a/b", /name: .*"a\/b"/],
   ["overlay start --ttl 0s", /kademlia\.recordTtlMs: .*"0s"/],
@@ -139,7 +138,7 @@ test("cli: every duration flag of every command takes a unit", async () => {
 
 test("cli: every command has help with examples", async () => {
   const pages = await (cachedPages ??= helpPages());
-  for (const command of ["dev", "start", "put", "cas-recovery force", "layout revert", "sim"]) {
+  for (const command of ["dev", "start", "put", "log-recovery force", "layout revert", "sim"]) {
     assert.ok(pages.has(command), command);
   }
   for (const [command, page] of pages) {

@@ -14,7 +14,7 @@ test("watch: prints the writes and deletes that match, and ends at --count or Ct
     return running;
   };
   const text = await watch("--bucket carts --prefix a --count 2");
-  const json = await watch("--mode cas --json");
+  const json = await watch("--mode linearizable --json");
   await dev.run(["put", "-b", "carts", "bob", "pen"]);
   await dev.run(["put", "-b", "carts", "ada", "book"]);
   await eventually("the put is printed", async () => assert.equal(text.stdout, "ada\tbook\n"));
@@ -22,7 +22,7 @@ test("watch: prints the writes and deletes that match, and ends at --count or Ct
   assert.equal(await text.ended(), 0);
   await eventually("the delete is printed", async () => assert.match(text.stdout, /\nada\n$/));
 
-  await dev.run(["cas", "job", "ada"]);
+  await dev.run(["compare-and-set", "job", "ada"]);
   const line = '{"type":"change","key":"job","keyEncoding":"utf8","value":"ada","encoding":"utf8"}';
   await eventually("the change is printed", async () => assert.ok(json.stdout.includes(line)));
   assert.equal(await json.stop("SIGINT"), 0);

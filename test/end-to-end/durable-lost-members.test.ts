@@ -99,14 +99,17 @@ async function until(run: Run, args: readonly string[], expected: RegExp): Promi
 function write(cluster: DurableCluster): Promise<void> {
   return forEachKey(cluster, async (store, key) => {
     await store.bucket("plain", text).put(key, key, { ...PATIENT, w: "all" });
-    await store.bucket("locks", text, { mode: "cas" }).put(key, key, PATIENT);
+    await store.bucket("locks", text, { mode: "linearizable" }).put(key, key, PATIENT);
   });
 }
 
 function verify(cluster: DurableCluster): Promise<void> {
   return forEachKey(cluster, async (store, key) => {
     assert.equal(await store.bucket("plain", text).get(key, PATIENT), key);
-    assert.equal(await store.bucket("locks", text, { mode: "cas" }).get(key, PATIENT), key);
+    assert.equal(
+      await store.bucket("locks", text, { mode: "linearizable" }).get(key, PATIENT),
+      key,
+    );
   });
 }
 

@@ -87,7 +87,7 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     for (const key of ["carts/admin", "secrets/a"]) await status("root", `/v1/kv/${key}`, put);
     const buckets = async (caller: Caller): Promise<string[]> => {
       const response = await fetch(`${base}/v1/buckets`, authHeaders(caller));
-      return ((await response.json()) as BucketsDocument).buckets.map(({ name }) => name);
+      return [...((await response.json()) as BucketsDocument).buckets];
     };
     assert.deepEqual(await buckets("root"), ["carts", "secrets"]);
     assert.deepEqual(await buckets("shop"), ["carts"]);

@@ -156,15 +156,11 @@ test("http: inspecting data", async (t) => {
     await put("Y2FydHM/Li4?path=base64url", "42");
     assert.equal(await db.bucket("carts").get(".."), 42);
     assert.equal((await send("kv/Y2FydHM/a.b?path=base64url")).status, 400);
-    await put("stock/tea?mode=cas", "7");
+    await put("stock/tea?mode=linearizable", "7");
     await put("empty/key", "");
     await db.bucket("empty").delete("key", { w: "all" });
     assert.deepEqual(await json("buckets"), {
-      buckets: [
-        { name: "carts", isCas: false },
-        { name: "default", isCas: false },
-        { name: "stock", isCas: true },
-      ],
+      buckets: ["carts", "default", "stock"],
       isComplete: true,
     });
   });
@@ -179,12 +175,15 @@ test("http: inspecting data", async (t) => {
     assert.equal(new Set(siblings.map(({ version }) => version)).size, 2);
     assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
     assert.equal(await states("carts/nobody"), "absent absent absent");
-    await eventually("all acceptors have the value", async () => {
-      assert.equal(await states("stock/tea?mode=cas"), "live live live");
+    await eventually("all replicas have the value", async () => {
+      assert.equal(await states("stock/tea?mode=linearizable"), "live live live");
     });
-    assert.equal((await replicas("stock/tea?mode=cas"))[2]!.contents!.siblings[0]!.value, "7");
+    assert.equal(
+      (await replicas("stock/tea?mode=linearizable"))[2]!.contents!.siblings[0]!.value,
+      "7",
+    );
     await dev.killNode("n2");
     assert.equal(await states("carts/bob"), "live live unavailable!");
-    assert.equal((await json<{ buckets: object[] }>("buckets")).buckets.length, 3);
+    assert.equal((await json<{ buckets: string[] }>("buckets")).buckets.length, 3);
   });
 });

@@ -69,7 +69,7 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
     ...['200 {"ready":true,"reasons":[]}'],
   ]);
   assert.match(batch, /^200 \{"results":\[\{"ok":true,.*\{"ok":true,"existed":false\}\]\}$/);
-  const values = ["carts/bob", "stock/shoes?mode=cas", "users/ada"].map(async (path) => {
+  const values = ["carts/bob", "stock/shoes?mode=linearizable", "users/ada"].map(async (path) => {
     return (await fetch(`http://${http}/v1/kv/${path}`)).text();
   });
   assert.deepEqual(await Promise.all(values), ["book, pen", "6", "1815"]);

@@ -90,10 +90,10 @@ test("ranges: invalid input is rejected with its reason", async () => {
   ];
   for (const [options, message] of cases) assert.throws(() => bucket.range(options), message);
   assert.throws(() => bucket.set(["ada", 1]), /cannot have a tuple key/);
-  const cas = db.bucket("locks", text, { mode: "cas" });
-  await cas.put(["ada", 1], "v", { ifAbsent: true });
-  assert.equal(await cas.get(["ada", 1]), "v");
-  await assert.rejects(cas.range({ prefix: ["ada"] }).toArray(), /cas bucket has no ranges/);
+  const locks = db.bucket("locks", text, { mode: "linearizable" });
+  await locks.put(["ada", 1], "v", { ifAbsent: true });
+  assert.equal(await locks.get(["ada", 1]), "v");
+  assert.equal((await locks.range({ prefix: ["ada"] }).toArray()).length, 1);
 });
 
 test("ranges: HTTP", async () => {

@@ -37,10 +37,10 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
     assert.equal(failed, 0, stdout);
     return { code, restored, present, ...skipped };
   };
-  const none = { restored: 0, present: 0, changed: 0, deleted: 0, expired: 0, otherMode: 0 };
+  const none = { restored: 0, present: 0, changed: 0, deleted: 0, expired: 0 };
   const plain = store.bucket<string>("plain");
   const carts = store.bucket<string>("carts", undefined, { mode: "siblings" });
-  const locks = store.bucket<string>("locks", undefined, { mode: "cas" });
+  const locks = store.bucket<string>("locks", undefined, { mode: "linearizable" });
   const snapshot = async () => ({
     plain: await Promise.all(["same", "changed", "deleted", "ttl"].map((key) => plain.get(key))),
     siblings: (await carts.getSiblings("cart")).values,
@@ -91,7 +91,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   assert.equal(await plain.counter("count").value(), 6);
 });
 
-test("restore: merges the entries of one key, and skips expired and cas keys", async (t) => {
+test("restore: merges the entries of one key, and skips expired keys", async (t) => {
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   t.after(async () => {
@@ -107,7 +107,6 @@ test("restore: merges the entries of one key, and skips expired and cas keys", a
   for (const entry of [
     keyRecord("twice", valueOf(1, 9)),
     keyRecord("expired", putDelta([], { ...expiring, payload })),
-    keyRecord("lock", valueOf(1, 9)),
     keyRecord("twice", valueOf(2, 9)),
   ]) {
     copy.add(entry);
@@ -115,11 +114,10 @@ test("restore: merges the entries of one key, and skips expired and cas keys", a
   }
   await copy.end();
   await writer.finish((files) => buildManifest([copy], files));
-  await done(client, { operation: "put", key: keyOf("b", "lock"), mode: "cas" });
   const calls = new RetryingCalls(client, { timeoutMs: 5_000 });
   const options = { overwrite: true, onVerified: () => {}, onSent: () => {} };
   const { counts, total } = (await restoreBackup(calls, dir, options)).keys;
-  assert.deepEqual([total, counts.restored, counts.expired, counts["other-mode"]], [3, 1, 1, 1]);
+  assert.deepEqual([total, counts.restored, counts.expired], [2, 1, 1]);
   const found = await done(client, { operation: "get", key: keyOf("b", "twice") });
   assert.equal(found.kind === "found" && found.siblings.length, 2);
 });

@@ -69,7 +69,7 @@ test("unsharded: a bucket with data keeps its setting, even with force or after 
     const bucket = db.bucket(`full-${sharded}`);
     await bucket.configure({ sharded, ttlMs: 3_600_000 });
     await fill(bucket);
-    await assert.rejects(bucket.configure({ sharded: !sharded }, { force: true }), /has data/);
+    await assert.rejects(bucket.configure({ sharded: !sharded }), /has data/);
     await fill(bucket);
     assert.equal(await bucket.drop(), KEYS.length);
     assert.deepEqual(bucket.settings(), sharded ? {} : UNSHARDED);

@@ -51,7 +51,7 @@ test("watch: reports writes through every node, and a gap when a node stops", as
   await mirror.shows("k0", 5);
   assert.deepEqual([mirror.values.size, mirror.gaps], [10, 0]);
 
-  const locks = client.bucket("locks", json(), { mode: "cas" });
+  const locks = client.bucket("locks", json(), { mode: "linearizable" });
   const ofLocks = new Mirror(await locks.watch());
   await locks.put("job", "alice");
   await ofLocks.shows("job", "alice");

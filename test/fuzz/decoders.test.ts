@@ -20,7 +20,6 @@ import {
 import { decodeQuery, encodeQuery } from "#src/core/model/crdt/query.ts";
 import { runQuery } from "#src/core/model/crdt/run-query.ts";
 import { visibleParts } from "#src/core/model/crdt/stored-parts.ts";
-import { encodeCasOptions, decodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
 import { BATCH_BODY } from "#src/gateway/http/batch-route.ts";
 import { parseJsonBody } from "#src/gateway/http/json-body.ts";
@@ -101,18 +100,6 @@ fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
   }
   return context !== undefined;
 });
-
-fuzz(
-  "versions",
-  [
-    encodeCasOptions({
-      operation: 7,
-      since: 3,
-      expected: { operationId: 5, counter: 9, expiresAtMs: 4 },
-    }),
-  ],
-  (input) => decodeCasOptions(input) !== undefined,
-);
 
 const QUERIES = [
   encodeQuery({ dataType: "set", paths: ["ma", "mb"] }),

@@ -171,7 +171,7 @@ export class FieldValues {
 }
 
 const NAMED_TEXTS: readonly (readonly [RegExp, readonly string[]])[] = [
-  [/^bucket$/, ["default", "default", "default", "registers"]],
+  [/^bucket$/, ["default", "default", "default", "locks"]],
   [/^(id|node|target)$/, ["n1", "n2", "n3", "n9"]],
   [/^address$/, ["127.0.0.1:1"]],
   [/^(zone|region)$/, ["", "east"]],

@@ -34,7 +34,6 @@ import {
   decodeBatch,
   encodeBatch,
 } from "#src/core/protocol/atomic-batch.ts";
-import { encodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
 import {
@@ -57,16 +56,16 @@ import { dial, type FuzzedNode, type FuzzedPort, type RoundResult } from "./fuzz
 const TUPLE_KEYS = [["a"], ["a", 1], ["a", "b"], ["a", -Number.MAX_VALUE], ["\0", ""], [0, 0]].map(
   (tuple) => tupleKeyOf("default", tuple),
 );
-const CAS_KEY = keyOf("registers", "k");
+const LOCK_KEY = keyOf("locks", "k");
 const ODD_KEYS = [
   ...TUPLE_KEYS,
-  CAS_KEY,
+  LOCK_KEY,
   keyOf("b".repeat(64), "\xff".repeat(4_096)),
   keyOf("default", "\0"),
   rowKeyOf(keyOf("default", "set2"), 1),
   chunkKeyOf(keyOf("default", "set2"), "\xff".repeat(16)),
 ];
-const MODES = ["overwrite", "siblings", "lww", "merge", "cas"] as const;
+const MODES = ["overwrite", "siblings", "lww", "merge", "linearizable"] as const;
 const TRACEPARENT = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
 const ONE = bytesOf("1");
 
@@ -224,18 +223,9 @@ function levelFor(values: FieldValues): Level {
   return values.flag() ? values.pick(NAMED_LEVELS) : Math.min(values.unsigned(), 2 ** 53 - 16);
 }
 
-function contextFor(values: FieldValues, key: Key, last: Uint8Array = EMPTY_BYTES): Uint8Array {
+function contextFor(values: FieldValues, last: Uint8Array = EMPTY_BYTES): Uint8Array {
   if (values.oneIn(4)) return last;
-  if (key === CAS_KEY ? values.oneIn(4) : !values.isWrong()) return EMPTY_BYTES;
-  if (values.isWrong()) return valueFor(values);
-  const [operationId, counter, expiresAtMs] = [0, 0, 0].map(() => values.unsigned());
-  const expected = { operationId: operationId!, counter: counter!, expiresAtMs: expiresAtMs! };
-  return encodeCasOptions({
-    operation: values.unsigned(),
-    since: values.unsigned(),
-    expected: values.flag() ? expected : undefined,
-    ...(values.flag() && { keepsTtl: true }),
-  });
+  return values.isWrong() ? valueFor(values) : EMPTY_BYTES;
 }
 
 export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
@@ -246,15 +236,16 @@ export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
     const needsTuple = operation === "range" || operation === "batch";
     const isPlain = operation === "get" || operation === "put" || operation === "delete";
     let key = needsTuple && !values.isWrong() ? values.pick(TUPLE_KEYS) : keyFor(values);
-    if (isPlain && !values.oneIn(16)) key = values.flag() ? CAS_KEY : values.pick(TUPLE_KEYS);
+    if (isPlain && !values.oneIn(16)) key = values.flag() ? LOCK_KEY : values.pick(TUPLE_KEYS);
     const value = PAYLOADS[operation](values, key);
+    const isLinearizable = key === LOCK_KEY || values.oneIn(4);
     return clientRequest({
       id: values.unsigned(),
       operation,
       key,
       value: values.isWrong() ? values.corrupt(value) : value,
-      context: contextFor(values, key, contexts.get(target)?.get(key)),
-      mode: values.isWrong() ? values.pick(MODES) : key === CAS_KEY ? "cas" : "overwrite",
+      context: contextFor(values, contexts.get(target)?.get(key)),
+      mode: values.isWrong() ? values.pick(MODES) : isLinearizable ? "linearizable" : "overwrite",
       r: levelFor(values),
       w: levelFor(values),
       pr: levelFor(values),
@@ -363,8 +354,7 @@ const BULK_REQUESTS = Object.values({
     tuplesFrom: values.text(values.pick(["", NO_TUPLES])),
   }),
   "record-request": (values, target) => {
-    const fields = { ...partitionFields(values, target), isCas: values.flag() };
-    return { kind: "record-request", ...fields, key: keyFor(values) };
+    return { kind: "record-request", ...partitionFields(values, target), key: keyFor(values) };
   },
   "merge-request": (values, target) => ({
     kind: "merge-request",
@@ -375,13 +365,6 @@ const BULK_REQUESTS = Object.values({
         : keyFor(values);
       return { key, record: values.isAdmin ? recordFor(values, target, key) : valueFor(values) };
     }),
-  }),
-  "register-keys-request": (values, target) => ({
-    kind: "register-keys-request",
-    ...partitionFields(values, target),
-    list: values.unsigned(),
-    page: values.unsigned(0),
-    prefix: values.text(""),
   }),
   "change-feed-request": (values) => {
     const [id, from] = [values.unsigned(), values.unsigned()];

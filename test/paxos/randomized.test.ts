@@ -32,11 +32,8 @@ const EXPECTED_COUNTERS = [
   "kept",
   "unavailable",
   "unknown",
-  "tried again",
   "acceptor crashed",
-  "disk lost",
   "proposer crashed",
-  "removed",
   "moved",
 ] as const;
 

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
-import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 function finish(sim: Simulation, operation: ClientOperation): ClientOperation["entry"] {
@@ -23,7 +22,7 @@ test("catalogue: the default quorum applies unless the request has its own", () 
   assert.equal(finish(sim, client.put("k", "v", { mode: "lww" })).code, "QUORUM_NOT_MET");
 });
 
-for (const mode of ["overwrite", "cas"] as const) {
+for (const mode of ["overwrite", "linearizable"] as const) {
   test(`catalogue: the default TTL applies to a put in mode ${mode} that has none`, () => {
     const sim = new Simulation({ seed: 2, buckets: { [mode]: { ttlMs: 2_000 } } });
     sim.runFor(3_000);
@@ -112,31 +111,6 @@ test("catalogue: a majority confirms a change that equals a node's settings", ()
   sim.runFor(1_000);
   assert.ok(!repeat("n1").includes("agreed"));
 });
-
-for (const [mode, next] of [
-  ["overwrite", "cas"],
-  ["cas", "lww"],
-  ["cas", null],
-] as const) {
-  test(`catalogue: a write in mode ${mode} is not acknowledged after a change to mode ${next}`, () => {
-    const sim = new Simulation({ seed: 6, nodes: 5, buckets: { [mode]: { mode } } });
-    sim.runFor(3_000);
-    const { epoch } = sim.layout;
-    const [node, ...others] = sim.replicas(keyIn(mode, "k"));
-    const proposer = sim.nodes.find((each) => each !== node && !others.includes(each))!;
-    const client = sim.client("c1", { mode, node: node! });
-    for (const other of others) sim.network.hold(node!, other);
-    const put = client.put("k", "v", {
-      timeoutMs: 5_000,
-      ...(mode !== "cas" && { w: "all", pw: "all" }),
-    });
-    sim.changeBucket(mode, { mode: next }, proposer);
-    sim.runFor(200);
-    assert.ok(sim.layout.epoch > epoch && !put.isDone);
-    for (const other of others) sim.network.release(node!, other);
-    assert.equal(finish(sim, put).code, "OUTCOME_UNKNOWN");
-  });
-}
 
 test("catalogue: changes during a rebalance fail no request and are kept when it ends", () => {
   const sim = new Simulation({ seed: 5, nodes: 5, members: 4, rebalance: { trashMs: 1_000 } });

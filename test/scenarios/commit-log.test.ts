@@ -167,8 +167,9 @@ test("commit log: a replica takes over from a leader whose disk is full", () => 
   const { sim, first, second, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).fillDisk();
-  for (const [at, node] of [first, second, first].entries())
+  for (const [at, node] of [first, second, first].entries()) {
     assert.equal(put(node, `v${at}`), "ok");
+  }
   assert.deepEqual(get(first), ["v2"]);
   check();
 });

@@ -7,7 +7,7 @@ import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
 
 const KEYS = Array.from({ length: 30 }, (_, index) => `k${index}`);
-const MODES = ["overwrite", "cas"] as const;
+const MODES = ["overwrite", "linearizable"] as const;
 const SEEDS = [1, 2, 3];
 
 interface Loss {

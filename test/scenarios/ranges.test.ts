@@ -134,7 +134,6 @@ test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejec
     client.send(clientRequest({ operation: "put", key }), "n1"),
     client.range("ada", ALL),
     client.range('["ada"]', ALL, { session: true }),
-    client.range('["ada"]', ALL, { mode: "cas" }),
     client.range('["ada"]', { ...ALL, limit: 0 }),
   ];
   sim.runFor(100);

@@ -80,7 +80,7 @@ test("regions: a spare node does not stand in for a replica of another region", 
   assert.equal(complete(sim, client.put("k", "v", { w: "local-quorum" })), "ok");
 });
 
-test("regions: a bucket's local default applies, but the node's does not apply to cas", () => {
+test("regions: a bucket's local default applies, but a linearizable get ignores the node's", () => {
   const config = { r: "local-one", w: "local-one" } as const;
   const sim = cluster({ config, buckets: { lww: { r: "local-quorum", w: "local-quorum" } } });
   const client = sim.client("c1", { node: "n1" });
@@ -88,7 +88,7 @@ test("regions: a bucket's local default applies, but the node's does not apply t
   const put = client.put("k", "v", { mode: "lww" });
   assert.equal(complete(sim, put), "ok");
   assert.equal(put.entry.receipt!.needed, 2);
-  assert.equal(complete(sim, client.get("k", { mode: "cas" })), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.get("k", { mode: "linearizable" })), "QUORUM_NOT_MET");
 });
 
 test("regions: a region without replicas rejects local requests", () => {

@@ -10,7 +10,6 @@ import { Random } from "#src/core/base/random.ts";
 import { parseSipKey, type SipKey } from "#src/core/base/siphash.ts";
 import { LAN_MEMBERSHIP } from "#src/core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "#src/core/cluster/rebalance/layout-config.ts";
-import { DEFAULT_REGISTER_GC_CONFIG } from "#src/core/consensus/cas/register-gc.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { siblingsOf } from "#src/core/model/causality/register.ts";
@@ -92,7 +91,6 @@ class Member {
       membership: LAN_MEMBERSHIP,
       antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
       tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
-      registerGc: DEFAULT_REGISTER_GC_CONFIG,
       rebalance: DEFAULT_LAYOUT_CONFIG,
       layout,
       seeds: [],

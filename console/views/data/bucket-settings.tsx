@@ -24,7 +24,11 @@ interface SettingField {
 
 const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
 const FIELDS: readonly SettingField[] = [
-  { name: "mode", label: "Conflict mode", choices: ["overwrite", "siblings", "lww", "cas"] },
+  {
+    name: "mode",
+    label: "Conflict mode",
+    choices: ["overwrite", "siblings", "lww", "linearizable"],
+  },
   { name: "sharded", label: "Sharded", choices: ["true", "false"] },
   { name: "r", label: "Read quorum", choices: LEVELS },
   { name: "w", label: "Write quorum", choices: LEVELS },

@@ -1,4 +1,4 @@
-/** The Data view: `#/data?bucket=carts&key=alice`, with `mode=cas` for a `cas` bucket. */
+/** The Data view: `#/data?bucket=carts&key=alice`, and optionally `mode=linearizable`. */
 import { useState } from "preact/hooks";
 import type { BucketsDocument } from "#src/gateway/http/key-documents.ts";
 import { getJson } from "../../api/client.ts";
@@ -25,9 +25,9 @@ export function DataView() {
     async () => (bucket === "" ? undefined : loadSettings(bucket)),
     [bucket, settingsRevision],
   );
-  const isCas = (settings?.mode ?? params.get("mode")) === "cas";
-  const selected = { bucket, isCas, consistency };
-  const bucketId = `${selected.isCas} ${bucket}`;
+  const isLinearizable = (settings?.mode ?? params.get("mode")) === "linearizable";
+  const selected = { bucket, isLinearizable, consistency };
+  const bucketId = `${selected.isLinearizable} ${bucket}`;
   return (
     <>
       <Card title="Buckets">
@@ -79,7 +79,7 @@ export function DataView() {
           )}
         </div>
       )}
-      {bucket !== "" && !selected.isCas && (
+      {bucket !== "" && (
         <AtomicBatchCard
           key={bucket}
           bucket={selected}
@@ -99,22 +99,19 @@ function BucketList({ selected, revision }: BucketListProps) {
   const { bucket } = selected;
   const { data, error } = useLoad(() => getJson<BucketsDocument>("v1/buckets"), [revision]);
   const buckets = [...(data?.buckets ?? [])];
-  const isSelected = (each: (typeof buckets)[number]) =>
-    each.name === bucket && each.isCas === selected.isCas;
-  if (bucket !== "" && !buckets.some(isSelected)) buckets.push({ ...selected, name: bucket });
+  if (bucket !== "" && !buckets.includes(bucket)) buckets.push(bucket);
   return (
     <>
       <ErrorState error={error} />
       <nav class="row" aria-label="Bucket list">
         {buckets.map((each) => (
           <a
-            key={`${each.isCas} ${each.name}`}
+            key={each}
             class="data-bucket"
-            href={dataHref({ bucket: each.name, isCas: each.isCas })}
-            aria-current={isSelected(each)}
+            href={dataHref({ bucket: each, isLinearizable: false })}
+            aria-current={each === bucket}
           >
-            {each.name}
-            {each.isCas && <small> cas</small>}
+            {each}
           </a>
         ))}
         {buckets.length === 0 && !error && (
@@ -130,11 +127,14 @@ function BucketList({ selected, revision }: BucketListProps) {
   );
 }
 
-function OpenForm({ bucket, isCas }: BucketRef) {
+function OpenForm({ bucket, isLinearizable }: BucketRef) {
   const open = (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
-    const typed = { bucket: (form.get("bucket") as string).trim(), isCas: form.has("cas") };
+    const typed = {
+      bucket: (form.get("bucket") as string).trim(),
+      isLinearizable: form.has("linearizable"),
+    };
     location.hash = dataHref(typed, form.get("key") as string);
   };
   return (
@@ -146,8 +146,8 @@ function OpenForm({ bucket, isCas }: BucketRef) {
         <input name="key" placeholder="New or existing" spellcheck={false} />
       </Field>
       <label class="row data-check">
-        <input type="checkbox" name="cas" defaultChecked={isCas} />
-        cas mode
+        <input type="checkbox" name="linearizable" defaultChecked={isLinearizable} />
+        Linearizable
       </label>
       <Button type="submit">Open</Button>
     </form>

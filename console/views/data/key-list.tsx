@@ -23,8 +23,15 @@ interface KeyListProps {
 
 type KeyPageProps = KeyListProps & KeySearch;
 
-export function dataHref({ bucket, isCas }: Omit<BucketRef, "consistency">, key = ""): string {
-  return hrefOf("data", { bucket, ...(isCas && { mode: "cas" }), ...(key !== "" && { key }) });
+export function dataHref(
+  { bucket, isLinearizable }: Omit<BucketRef, "consistency">,
+  key = "",
+): string {
+  return hrefOf("data", {
+    bucket,
+    ...(isLinearizable && { mode: "linearizable" }),
+    ...(key !== "" && { key }),
+  });
 }
 
 export function KeyList(props: KeyListProps) {

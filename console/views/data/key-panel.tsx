@@ -93,7 +93,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
   return (
     <Card title={target.name} description={read && summaryOf(read, isEditable)} actions={actions}>
       <ErrorState error={error ?? action.error} />
-      {error && !target.isCas && (
+      {error && !target.isLinearizable && (
         <p class="muted">
           If too few replicas are reachable, choose a lower consistency and refresh.
         </p>

@@ -11,7 +11,7 @@ import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 
 export interface BucketRef {
   readonly bucket: string;
-  readonly isCas: boolean;
+  readonly isLinearizable: boolean;
   /** Empty for the cluster's default. */
   readonly consistency: string;
 }
@@ -116,7 +116,8 @@ export async function writeAtomicBatch(
   ref: BucketRef,
   writes: readonly BatchWrite[],
 ): Promise<void> {
-  const { bucket, consistency } = ref;
+  const { bucket, consistency, isLinearizable } = ref;
+  const level = consistency === "" ? "" : `?consistency=${consistency}`;
   const items = writes.map(({ type, tuple, value }, index) => {
     try {
       return { type, tuple: JSON.parse(tuple) as unknown, ...(type === "put" && { value }) };
@@ -124,7 +125,7 @@ export async function writeAtomicBatch(
       throw new Error(`tuple ${index + 1} must be a JSON array, such as ["ada",17]`);
     }
   });
-  await request(`v1/atomic-batch${consistency === "" ? "" : `?consistency=${consistency}`}`, {
+  await request(`v1/atomic-batch${isLinearizable ? "?mode=linearizable" : level}`, {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ bucket, items }),
@@ -137,8 +138,11 @@ function remainingTtlMs({ ttlMs, readAt }: KeyRead): number {
   throw new Error("the key has expired since it was read; set a new TTL to store it again");
 }
 
-function preconditionOf({ isCas }: KeyTarget, { context }: KeyRead): Record<string, string> {
-  if (isCas) return { "if-match": `"${context}"` };
+function preconditionOf(
+  { isLinearizable }: KeyTarget,
+  { context, version }: KeyRead,
+): Record<string, string> {
+  if (isLinearizable) return version === undefined ? {} : { "if-match": `"${version}"` };
   // A collection with chunks has no context, and is deleted as a whole.
   return context === "" ? {} : { "gramme-context": context };
 }
@@ -149,8 +153,14 @@ function urlOf(route: string, ref: BucketRef | KeyTarget, query = {}): string {
   const names = [bytesOf(ref.bucket)];
   if ("name" in ref) names.push(isTuple ? bytesOf(ref.name) : unescapeKey(ref.name));
   const tuple = isTuple ? "true" : "";
-  const { isCas, consistency } = ref;
-  const all = { path: "base64url", mode: isCas ? "cas" : "", consistency, tuple, ...query };
+  const { isLinearizable, consistency } = ref;
+  const all = {
+    path: "base64url",
+    mode: isLinearizable ? "linearizable" : "",
+    consistency,
+    tuple,
+    ...query,
+  };
   const params = new URLSearchParams(Object.entries(all).filter(([, value]) => value !== ""));
   return `v1/${route}/${names.map(base64Url).join("/")}?${params}`;
 }
@@ -165,8 +175,9 @@ export async function changeSettings(bucket: string, change: object): Promise<vo
   await request(settingsUrl(bucket), { method: "PATCH", headers, body: JSON.stringify(change) });
 }
 
-export async function countKeys({ bucket, isCas }: BucketRef): Promise<number> {
-  const url = `${bucketPath(bucket)}/count?path=base64url${isCas ? "&mode=cas" : ""}`;
+export async function countKeys({ bucket, isLinearizable }: BucketRef): Promise<number> {
+  const mode = isLinearizable ? "&mode=linearizable" : "";
+  const url = `${bucketPath(bucket)}/count?path=base64url${mode}`;
   return (await getJson<{ count: number }>(url, { timeoutMs: WHOLE_BUCKET_TIMEOUT_MS })).count;
 }
 

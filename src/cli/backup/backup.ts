@@ -21,7 +21,6 @@ import { BackupWriter } from "./archive/backup-writer.ts";
 import {
   type BackedUpNode,
   isIncomplete,
-  missingRegisters,
   partitionsBelowQuorum,
   type Manifest,
 } from "./archive/manifest.ts";
@@ -43,8 +42,7 @@ The directory must be new or empty. The backup is complete once it contains mani
 and restore reject an interrupted backup.
 
 The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may
-not be included. Tombstones are included, so a restore does not bring deleted keys back. Keys in
-cas buckets require a majority of their replicas.
+not be included. Tombstones are included, so a restore does not bring deleted keys back.
 
 Exit codes: 0 success, 3 too few replicas were readable, so the backup failed or is incomplete,
 5 the directory cannot be used, 6 finished, but some row is corrupt on every replica read.`;
@@ -87,7 +85,7 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
     // This creates files. `takeBackup` removes them if it fails.
     const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
     const progress = countProgress(client.layout().partitionCount, "partitions");
-    let [total, totalRegisters] = [0, 0];
+    let total = 0;
     try {
       return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
         owners: flags.replicas,
@@ -95,10 +93,9 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
         bucket: flags.bucket,
         program: VERSION,
         findings,
-        onPartition: (bytes, registers) => {
+        onPartition: (bytes) => {
           total += bytes;
-          totalRegisters += registers;
-          progress?.step(`${formatRegisterCount(totalRegisters)}${formatBytes(total)}`);
+          progress?.step(formatBytes(total));
         },
       });
     } finally {
@@ -123,13 +120,10 @@ interface Summary {
   readonly complete: boolean;
   readonly keys: number;
   readonly entries: number;
-  /** The number of keys in `cas` buckets, which `keys` does not include. */
-  readonly registers: number;
   readonly bytes: number;
   readonly files: number;
   readonly partitions: number;
   readonly missing: readonly number[];
-  readonly missingRegisters: readonly number[];
   readonly belowQuorum: number;
   readonly damaged: number;
   /** The number of listed unreadable rows that no other replica supplied. */
@@ -147,12 +141,10 @@ function summarize(manifest: Manifest): Summary {
     complete: !isIncomplete(manifest),
     keys: partitions.reduce((sum, { keys }) => sum + keys, 0),
     entries: partitions.reduce((sum, { entries }) => sum + entries, 0),
-    registers: partitions.reduce((sum, { registers }) => sum + (registers?.count ?? 0), 0),
-    bytes: partitions.reduce((sum, each) => sum + each.bytes + (each.registers?.bytes ?? 0), 0),
+    bytes: partitions.reduce((sum, each) => sum + each.bytes, 0),
     files: files.length,
     partitions: partitions.length,
     missing: missing.map(({ partition }) => partition),
-    missingRegisters: missingRegisters(manifest),
     belowQuorum: partitionsBelowQuorum(manifest).length,
     damaged: damaged.count,
     lost: damaged.rows.filter(({ isSaved }) => !isSaved).length,
@@ -161,9 +153,8 @@ function summarize(manifest: Manifest): Summary {
 }
 
 function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
-  const { keys, registers, bytes, partitions, missing } = summarize(manifest);
-  const size = `${formatRegisterCount(registers)}${formatBytes(bytes)}`;
-  const totals = `${formatCount(keys, "key")} including tombstones, ${size}`;
+  const { keys, bytes, partitions, missing } = summarize(manifest);
+  const totals = `${formatCount(keys, "key")} including tombstones, ${formatBytes(bytes)}`;
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = isIncomplete(manifest) ? "partial backup" : "backup";
   const scope = manifest.bucket === undefined ? "" : `bucket ${manifest.bucket} of `;
@@ -171,13 +162,8 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
 }
 
-/** Omits a count of zero, because most clusters have no `cas` buckets. */
-function formatRegisterCount(count: number): string {
-  return count === 0 ? "" : `${formatCount(count, "cas key")}, `;
-}
-
 function warn(manifest: Manifest): void {
-  const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summarize(manifest);
+  const { missing, belowQuorum, damaged, lost, nodes } = summarize(manifest);
   for (const { id, reached, findings } of nodes) {
     if (!reached) {
       printStderr(`${id} was unreachable at times: data stored only on it may be missing`);
@@ -185,9 +171,6 @@ function warn(manifest: Manifest): void {
     if (findings !== "") printStderr(`${id} reported at startup: ${findings}`);
   }
   if (missing.length > 0) printStderr(`unreadable partitions: ${missing.join(" ")}`);
-  if (summary.missingRegisters.length > 0) {
-    printStderr(`partitions with missing cas keys: ${summary.missingRegisters.join(" ")}`);
-  }
   const underRead = formatUnderRead(manifest);
   if (underRead !== undefined) printStderr(underRead);
   else if (belowQuorum > missing.length) {

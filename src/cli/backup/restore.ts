@@ -12,7 +12,7 @@ import { withCluster } from "../shared/cluster.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
-import { isIncomplete, missingRegisters, type Manifest } from "./archive/manifest.ts";
+import { isIncomplete, type Manifest } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
 import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
@@ -31,7 +31,6 @@ const SKIP_MESSAGES: Readonly<Record<RestoreSkipReason, string>> = {
   changed: "changed since the backup",
   deleted: "deleted since the backup",
   expired: "expired",
-  "other-mode": "a cas key on one side and an ordinary key on the other",
 };
 
 const EXTRA_HELP = `
@@ -161,7 +160,7 @@ function toDocument(report: RestoreReport, flags: RestoreFlags): object {
     keys: keys.total,
     restored,
     present,
-    skipped: { changed, deleted, expired, otherMode: keys.counts["other-mode"] },
+    skipped: { changed, deleted, expired },
     failed,
     skippedKeys: keys.skippedKeys,
     failedKeys: keys.failedKeys,
@@ -202,10 +201,6 @@ function warnAboutBackup({ backup: { missing, manifest } }: RestoreReport): void
   if (missing.length > 0) {
     printStderr(`the backup is partial: missing partitions ${missing.join(" ")}`);
   }
-  const registers = missingRegisters(manifest);
-  if (registers.length > 0) {
-    printStderr(`the backup is partial: missing cas keys in partitions ${registers.join(" ")}`);
-  }
   const underRead = formatUnderRead(manifest);
   if (underRead !== undefined) printStderr(underRead);
 }
@@ -219,9 +214,6 @@ function warnAboutKeys(report: RestoreReport, flags: RestoreFlags): void {
   listKeys(keys.skippedKeys, (reason) => `skipped: ${SKIP_MESSAGES[reason]}`);
   if (counts.changed + counts.deleted > 0) {
     printStderr("to replace changed and deleted keys with the backup's values, add --overwrite");
-  }
-  if (counts["other-mode"] > 0) {
-    printStderr("a key cannot change between cas and other modes: restore it into another cluster");
   }
   for (const [node, problem] of unresponsive) {
     printStderr(`${node} was unreachable at times: ${problem}`);

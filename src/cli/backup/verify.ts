@@ -11,7 +11,7 @@ import {
   formatBytes,
 } from "../shared/output.ts";
 import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
-import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
+import { isIncomplete } from "./archive/manifest.ts";
 import { withBackupErrors, ByteProgress, formatKeyCounts, formatUnderRead } from "./reporting.ts";
 
 const LISTED_MAX = 20;
@@ -42,7 +42,7 @@ export function defineVerify(command: Command): void {
 }
 
 function toDocument(dir: string, verified: VerifiedBackup): object {
-  const { manifest, entries, tombstones, registers, bytes, damage, missing } = verified;
+  const { manifest, entries, tombstones, bytes, damage, missing } = verified;
   const { id, cluster, owners, startedAt, finishedAt, program, files, damaged } = manifest;
   return {
     directory: dir,
@@ -56,11 +56,9 @@ function toDocument(dir: string, verified: VerifiedBackup): object {
     owners,
     partitions: cluster.partitions,
     missing,
-    missingRegisters: missingRegisters(manifest),
     keys: countKeys(verified),
     entries,
     tombstones,
-    registers,
     bytes,
     files: files.length,
     damagedRows: damaged.count,
@@ -69,12 +67,9 @@ function toDocument(dir: string, verified: VerifiedBackup): object {
 }
 
 function printVerification(dir: string, verified: VerifiedBackup): void {
-  const { manifest, tombstones, registers, bytes, damage, missing } = verified;
+  const { manifest, tombstones, bytes, damage, missing } = verified;
   const { cluster, startedAt, damaged } = manifest;
-  const registerCount = registers === 0 ? "" : `${formatCount(registers, "cas key")}, `;
-  const size = `${registerCount}${formatBytes(bytes)}`;
-  const keys = `${formatKeyCounts(countKeys(verified), tombstones)}, ${size}`;
-  const incomplete = missingRegisters(manifest);
+  const keys = `${formatKeyCounts(countKeys(verified), tombstones)}, ${formatBytes(bytes)}`;
   print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, started ${startedAt}`);
   print(
     `${keys}, ${formatCount(cluster.partitions, "partition")}, ` +
@@ -82,7 +77,6 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
   );
   if (manifest.bucket !== undefined) print(`it holds only the bucket ${manifest.bucket}`);
   if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
-  if (incomplete.length > 0) print(`partial: missing cas keys in ${incomplete.join(" ")}`);
   const underRead = formatUnderRead(manifest);
   if (underRead !== undefined) print(underRead);
   if (damaged.count > 0) print(`${damaged.count} rows were unreadable during the backup`);

@@ -26,8 +26,6 @@ interface Pair {
   readonly name: string;
   readonly key: UserKey;
   readonly value: Uint8Array;
-  /** Set for a key that `gramme scan` listed as a `cas` key. */
-  readonly mode?: "cas";
 }
 
 interface PairFailure {
@@ -52,14 +50,9 @@ export function defineBatch(command: Command): void {
     // An invalid key is reported even if the cluster is unreachable.
     for (const { key } of pairs) toFullKey(flags.bucket, key);
     await withCluster(flags, async (client) => {
-      const requests = pairs.map(({ name, key, value, mode }) => ({
+      const requests = pairs.map(({ name, key, value }) => ({
         key: name,
-        request: buildRequest(
-          client,
-          "put",
-          { ...flags, mode: flags.mode ?? mode },
-          { key, value },
-        ),
+        request: buildRequest(client, "put", flags, { key, value }),
       }));
       const startedAt = performance.now();
       const failures = await putAll(client, requests);
@@ -154,7 +147,7 @@ function parsePair(line: string, index: number): Pair {
     if (bytes.toString("base64") !== text) throw invalid("expected valid base64");
     return bytes;
   };
-  const { key, keyEncoding, tuple, value, encoding, mode, ...rest } = tryParseJson(line) as Record<
+  const { key, keyEncoding, tuple, value, encoding, ...rest } = tryParseJson(line) as Record<
     string,
     unknown
   >;
@@ -165,9 +158,7 @@ function parsePair(line: string, index: number): Pair {
   }
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined) throw invalid(`unknown field ${JSON.stringify(unknown)}`);
-  if (mode !== undefined && mode !== "cas") throw invalid('mode must be "cas" or absent');
   return {
-    ...(mode === undefined ? {} : { mode }),
     name: isPlain ? key : JSON.stringify(tuple),
     key: isPlain
       ? decode(key, "keyEncoding", keyEncoding)

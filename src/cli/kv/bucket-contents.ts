@@ -46,15 +46,10 @@ export function defineDrop(command: Command): void {
   });
 }
 
-/** Like `gramme scan`, it includes `cas` keys if the mode is neither stated nor declared. */
-async function countKeys(
+function countKeys(
   client: RemoteClient,
   bucket: string,
-  { mode = client.layout().catalogue.get(bucket)?.mode, prefix }: KeyFilter,
+  { mode, prefix }: KeyFilter,
 ): Promise<number> {
-  let count = 0;
-  for (const each of mode === undefined ? (["overwrite", "cas"] as const) : [mode]) {
-    count += await bucketOf(client, { bucket, mode: each }).count({ prefix });
-  }
-  return count;
+  return bucketOf(client, { bucket, mode }).count({ prefix });
 }

@@ -28,11 +28,7 @@ import { bucketOf } from "./scan.ts";
 
 type SettingName = (typeof SETTING_NAMES)[number];
 
-interface ChangeFlags extends ClusterFlags {
-  readonly force?: true;
-}
-
-interface SetFlags extends ChangeFlags, Omit<BucketSettings, "ttlMs"> {
+interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs"> {
   readonly ttl?: number;
 }
 
@@ -54,7 +50,6 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   maxKeys: "max-keys",
   policy: "policy",
 };
-const FORCE_HELP = "change the mode to or from cas even if that hides existing keys";
 
 export function defineBucket(command: Command): void {
   defineList(addDefaultSubcommand(command, "list", "List the buckets and their settings"));
@@ -65,7 +60,7 @@ export function defineBucket(command: Command): void {
   defineDrop(addSubcommand(command, "drop", "Delete all keys and settings of a bucket"));
   addExamples(command, [
     ["gramme bucket", "list the buckets"],
-    ["gramme bucket set locks --mode cas", "clients no longer need to state the mode"],
+    ["gramme bucket set locks --mode linearizable", "clients no longer need to state the mode"],
   ]);
 }
 
@@ -126,8 +121,7 @@ function defineSet(command: Command): void {
         "--policy <policy>",
         "at the limit, reject writes (the default) or evict keys",
       ).choices(LIMIT_POLICIES),
-    )
-    .option("--force", FORCE_HELP);
+    );
   addExamples(command, [
     ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
@@ -147,14 +141,12 @@ function defineSet(command: Command): void {
 
 function defineUnset(command: Command): void {
   const names = Object.values(FLAG_NAMES).join(", ");
-  clusterFlags(command.argument("<bucket>"))
-    .argument("[setting...]", `${names} (default: all)`)
-    .option("--force", FORCE_HELP);
+  clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
     ["gramme bucket unset cache", "remove all settings"],
   ]);
-  command.action(async (bucket: string, given: readonly string[], flags: ChangeFlags) => {
+  command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {
       const name = SETTING_NAMES.find((each) => FLAG_NAMES[each] === text);
       if (name !== undefined) return [name, null] as const;
@@ -168,10 +160,10 @@ function defineUnset(command: Command): void {
 async function changeSettings(
   bucket: string,
   change: BucketSettingsChange,
-  flags: ChangeFlags,
+  flags: ClusterFlags,
 ): Promise<void> {
   const settings = await withCluster(flags, (client) => {
-    return bucketOf(client, { bucket }).configure(change, { force: flags.force });
+    return bucketOf(client, { bucket }).configure(change);
   });
   printSettings(bucket, settings, flags);
 }
@@ -181,18 +173,18 @@ async function listBuckets(client: RemoteClient): Promise<{
   readonly isComplete: boolean;
 }> {
   const pages = new KeyPages(client);
-  const listings = [await pages.buckets(false), await pages.buckets(true)];
+  const listing = await pages.buckets();
   const status = await client.status();
   const limited = "buckets" in status ? status.buckets : [];
   const usage = new Map(limited.map(({ bucket, keys, bytes }) => [bucket, { keys, bytes }]));
   const { catalogue } = client.layout();
   const declared = catalogue.entries.map(([name]) => name);
-  const names = new Set([...declared, ...listings.flatMap((listing) => listing.names)]);
+  const names = new Set([...declared, ...listing.names]);
   return {
     buckets: [...names]
       .sort()
       .map((name) => ({ name, settings: catalogue.get(name) ?? {}, usage: usage.get(name) })),
-    isComplete: listings.every(({ isComplete }) => isComplete),
+    isComplete: listing.isComplete,
   };
 }
 

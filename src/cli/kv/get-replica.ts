@@ -9,6 +9,7 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import { readsNewest } from "../../core/protocol/requests.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -34,14 +35,12 @@ export async function getFromReplica(
     ["--consistency", "--r", "--pr", "--session"],
     "has no effect with --replica",
   );
-  rejectCas(flags.mode);
   const fullKey = toFullKey(flags.bucket, parseKey(key, flags));
   const { mode, record } = await withCluster(flags, async (client) => {
-    rejectCas(modeOf(client, flags));
     return { mode: modeOf(client, flags), record: await fetchCopy(client, fullKey, flags) };
   });
   const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
-  const shown = mode === "lww" || raw ? siblings.slice(0, 1) : siblings;
+  const shown = readsNewest(mode) || raw ? siblings.slice(0, 1) : siblings;
   const found = shown.length > 0;
   const isTombstone = record !== EMPTY_RECORD && record.isTombstone;
   if (!found) process.exitCode = EXIT.notFound;
@@ -81,7 +80,7 @@ async function fetchCopy(
     throw new CommandError(EXIT.usage, problem, `choose one of ${owners.map(nodeName).join(", ")}`);
   }
   const calls = new RetryingCalls(client, { timeoutMs, triesMax: 1 });
-  const copy = await readCopy(calls, node, key, false);
+  const copy = await readCopy(calls, node, key);
   if (copy.kind === "unavailable") {
     const problem = `cannot read from ${replica}: ${copy.problem}`;
     throw new CommandError(EXIT.unavailable, problem, "check the node with gramme status");
@@ -91,10 +90,4 @@ async function fetchCopy(
   if (record !== undefined) return record;
   const problem = `the copy on ${replica} is damaged`;
   throw new CommandError(EXIT.damaged, problem, "repair it with gramme get --consistency all");
-}
-
-function rejectCas(mode: RequestFlags["mode"]): void {
-  if (mode !== "cas") return;
-  const problem = "--replica cannot read a cas bucket, where only a majority determines a value";
-  throw new CommandError(EXIT.usage, problem, "remove --replica");
 }

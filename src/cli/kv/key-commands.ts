@@ -7,7 +7,7 @@
 import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { fencingTokenOf } from "../../client/request/version.ts";
+import { fencingTokenOf } from "../../client/request/receipt.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import {
@@ -63,7 +63,7 @@ export function definePut(command: Command): void {
     [`gramme put --tuple '["ada",17]' tea`, "store a key for gramme range"],
     ["gramme put user:1 alice -w all", "wait for all replicas"],
     ["gramme put session:7 alice --ttl 30m", "expire after 30 minutes"],
-    ["gramme put -b locks -m cas job:7 alice --if-absent", "acquire a lock"],
+    ["gramme put -m linearizable job alice --if-absent", "acquire a lock"],
     ["gramme put user:1 bob --if-version V", "V is printed by get --json"],
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
@@ -110,13 +110,13 @@ export function defineGet(command: Command): void {
 }
 
 export function defineDelete(command: Command): void {
-  // A delete works the same way in every mode except cas.
-  requestFlags(keyArgument(command), ["read", "write"], ["overwrite", "cas"]);
+  // A delete works the same way in every mode except linearizable.
+  requestFlags(keyArgument(command), ["read", "write"], ["overwrite", "linearizable"]);
   versionFlag(contextFlag(command));
   addExamples(command, [
     ["gramme delete user:1", ""],
     ["gramme delete cart --context TOKEN", "delete only the versions read by get --json"],
-    ["gramme delete -b locks -m cas job:7", "delete from a cas bucket"],
+    ["gramme delete -m linearizable job", "release a lock"],
   ]);
   command.action(async (key: string, flags: RequestFlags) => {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
@@ -145,10 +145,9 @@ async function runOperation(
   });
 }
 
-/** A `cas` bucket uses versions in place of contexts. */
 function versionFields(mode: BucketMode, done: SuccessOutcome): object {
-  if (mode !== "cas") return { version: versionIn(done) };
-  return { version: formatContext(done), fencingToken: fencingTokenOf(done.context) ?? null };
+  if (mode !== "linearizable") return { version: versionIn(done) };
+  return { version: versionIn(done), fencingToken: fencingTokenOf(done) ?? null };
 }
 
 export function getDocument(key: string, result: OperationResult<object>): object {

@@ -47,12 +47,8 @@ export function defineLocate(command: Command): void {
     await withCluster(flags, async (client) => {
       const replicas = await fetchKeyReplicas(client, key, flags.timeout);
       const mode = defaultMode(client, flags.bucket);
-      // A query reads a key of any type, but a cas bucket supports only gets.
-      const request = clientRequest(
-        mode === "cas"
-          ? { operation: "get", key, mode }
-          : { operation: "query", key, mode, value: new Uint8Array(2) },
-      );
+      // A query reads a key of any type.
+      const request = clientRequest({ operation: "query", key, mode, value: new Uint8Array(2) });
       const { receipt } = await sendRequest(client, request);
       const layout = client.layout();
       const { slot, partition } = locateKey(layout, key);

@@ -8,7 +8,6 @@ import { defaultMode } from "../../client/request/declared-settings.ts";
 import { Context } from "../../client/request/context.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
-import { requestContext } from "../../client/request/version.ts";
 import type {
   BucketMode,
   ClientRequest,
@@ -70,7 +69,7 @@ export function modeFlag(command: Command, modes: readonly BucketMode[]): Comman
 export function requestFlags(
   command: Command,
   accesses: readonly (keyof typeof QUORUM_FLAGS)[],
-  modes: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge", "cas"],
+  modes: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge", "linearizable"],
 ): Command {
   const level = new Option(
     "-c, --consistency <level>",
@@ -168,11 +167,7 @@ export function buildRequest(
     timeoutMs: flags.timeout ?? 0,
     ttlMs: flags.ttl ?? 0,
     ...(target.value === undefined ? {} : { value: target.value }),
-    context: requestContext(mode, operation, {
-      context: flags.context === undefined ? undefined : new Context(flags.context),
-      ...(flags.ifVersion === undefined ? {} : { ifVersion: flags.ifVersion }),
-      ifAbsent: flags.ifAbsent,
-    }),
+    ...(flags.context !== undefined && { context: flags.context }),
   });
   return withCondition(request, flags);
 }

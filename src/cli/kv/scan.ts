@@ -30,7 +30,6 @@ import {
   parseLevel,
   type ClusterFlags,
 } from "../shared/flags.ts";
-import { printStderr } from "../shared/output.ts";
 import { bucketFlag, modeFlag } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
@@ -53,7 +52,7 @@ const LINE_END = Uint8Array.of(0x0a);
 
 export function defineScan(command: Command): void {
   bucketFlag(clusterFlags(command));
-  modeFlag(command, ["overwrite", "siblings", "lww", "cas"])
+  modeFlag(command, ["overwrite", "siblings", "lww", "linearizable"])
     .option("-p, --prefix <text>", "list only keys with this prefix")
     .option("-k, --keys", "list keys without their values")
     .option("-r, --r <level>", "replicas to require; a low level may miss keys", parseLevel)
@@ -66,58 +65,30 @@ export function defineScan(command: Command): void {
   ]);
   command.action(async (flags: ScanFlags) => {
     const print = flags.keys ? printKeys : printEntries;
-    await withCluster(flags, async (client) => {
-      const mode = flags.mode ?? client.layout().catalogue.get(flags.bucket)?.mode;
-      const count = await print(client, { ...flags, mode });
-      // Registers are listed separately, and a bucket without a known mode may have both kinds.
-      if (mode !== undefined || count === flags.limit) return;
-      const { r: _, limit, ...shared } = flags;
-      const remaining = limit === undefined ? {} : { limit: limit - count };
-      try {
-        await print(client, { ...shared, ...remaining, mode: "cas" });
-      } catch (error) {
-        printStderr("all ordinary keys were listed; to skip cas keys, add --mode overwrite");
-        throw error;
-      }
-    });
+    await withCluster(flags, (client) => print(client, flags));
   });
 }
 
-/** Returns the number of keys printed. */
-async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<number> {
+async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json } = flags;
-  let count = 0;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
     if (json) {
-      await write(`${JSON.stringify({ ...keyFields(key), ...modeField(flags) })}\n`);
+      await write(`${JSON.stringify(keyFields(key))}\n`);
     } else await write(lineOf(key));
-    count++;
   }
-  return count;
 }
 
-/** Returns the number of keys printed. */
-async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<number> {
+async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json, timeout: timeoutMs } = flags;
-  let count = 0;
   for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
     if (json) {
       const value = encodeText(entry.value);
       const document = { ...keyFields(entry.key), value: value.text };
-      await write(
-        `${JSON.stringify({ ...document, encoding: value.encoding, ...modeField(flags) })}\n`,
-      );
+      await write(`${JSON.stringify({ ...document, encoding: value.encoding })}\n`);
     } else {
       await write(lineOf(entry.key, entry.value));
     }
-    count++;
   }
-  return count;
-}
-
-/** Marks `cas` keys, so that `gramme batch` does not copy them as ordinary keys. */
-function modeField({ mode }: ScanFlags): { readonly mode?: "cas" } {
-  return mode === "cas" ? { mode } : {};
 }
 
 /** It does not use a store, which would allow only the mode `overwrite` for the default bucket. */

@@ -15,13 +15,13 @@ import { bucketOf, encodeText, keyFields, lineOf, write } from "./scan.ts";
 
 interface WatchFlags extends ClusterFlags {
   readonly bucket: string;
-  readonly mode?: "overwrite" | "lww" | "cas";
+  readonly mode?: "overwrite" | "lww" | "linearizable";
   readonly prefix?: string;
   readonly count?: number;
 }
 
 export function defineWatch(command: Command): void {
-  modeFlag(bucketFlag(clusterFlags(command)), ["overwrite", "lww", "cas"])
+  modeFlag(bucketFlag(clusterFlags(command)), ["overwrite", "lww", "linearizable"])
     .option("-p, --prefix <text>", "watch only keys with this prefix")
     .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
   addExamples(command, [

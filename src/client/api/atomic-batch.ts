@@ -20,7 +20,7 @@ import { type Codec, encodeWith } from "../request/codec.ts";
 import { Context, contextBytes } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
-import { receiptOf } from "../request/receipt.ts";
+import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { type BatchItem, type BatchResult, checkItems } from "./batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
@@ -133,6 +133,7 @@ export function readAtomicResults(
   const results = done.kind === "result" ? decodeBatchResults(done.result.slice()) : undefined;
   assert(results?.length === types.length, "the response to an atomic batch cannot be decoded");
   const receipt = receiptOf(done.receipt);
+  const fencingToken = fencingTokenOf(done);
   return results.map(({ existed, context, version }, index) => {
     const type = types[index]!;
     if (type !== "put") return type === "add" ? { ok: true, type } : { ok: true, type, existed };
@@ -142,6 +143,7 @@ export function readAtomicResults(
       context: new Context(context),
       receipt,
       version: formatVersion(version!),
+      ...(fencingToken !== undefined && { fencingToken }),
     };
   });
 }

@@ -253,7 +253,7 @@ test("update: a callback that returns nothing does not delete the key", async ()
 });
 
 test("an undefined ifVersion is rejected instead of writing unconditionally", async () => {
-  const { bucket, backend } = createBucket(() => NOT_FOUND, { mode: "cas" });
+  const { bucket, backend } = createBucket(() => NOT_FOUND, { mode: "linearizable" });
   const options = { ifVersion: undefined as unknown as string };
   await assert.rejects(bucket.delete("k", options), { code: "INVALID_ARGUMENT" });
   await assert.rejects(bucket.put("k", "v", options), { code: "INVALID_ARGUMENT" });

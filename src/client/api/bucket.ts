@@ -10,7 +10,7 @@ import { isEmptySealedContext } from "../../core/model/causality/sealed-context.
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
-import type { CatalogueClient, ConfigureOptions } from "./catalogue-client.ts";
+import type { CatalogueClient } from "./catalogue-client.ts";
 import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
 import {
   type AtomicBatchItem,
@@ -34,7 +34,7 @@ import type {
 } from "../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
-import { bytes, decodeWith, encodeWith } from "../request/codec.ts";
+import { decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
@@ -51,7 +51,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
-import { receiptOf } from "../request/receipt.ts";
+import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import type { Resolver } from "../request/resolver.ts";
 import { resolveWith } from "../request/resolver.ts";
 import {
@@ -72,7 +72,6 @@ import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toUserKey } from "../request/user-key.ts";
-import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
@@ -90,7 +89,7 @@ import { Transaction } from "./transaction.ts";
  *   replaces them.
  * - `lww`: last write wins. Only the newest of concurrent values is ever returned.
  * - `merge`: like `siblings`, but `get` combines the siblings with the resolver.
- * - `cas`: a key has one value and linearizable operations.
+ * - `linearizable`: a majority of the replicas orders all requests, so a key never has siblings.
  *
  * A put with a context replaces the values that its read returned. Other values remain as siblings,
  * so no write is lost silently. Only `lww` discards older values, by design.
@@ -197,19 +196,15 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /**
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
-   * voters, unless nothing changes. A change of the mode to or from `cas` fails with
-   * `MODE_MISMATCH` if the bucket has keys that the new mode cannot read. A change of `sharded`
-   * needs an empty bucket and a response from every member.
+   * voters, unless nothing changes. A change of `sharded` needs an empty bucket and a response from
+   * every member.
    *
    * @example
    * ```ts
    * await sessions.configure({ ttlMs: 30 * 60_000, maxKeys: 100_000, policy: "lru" });
    * ```
    */
-  async configure(
-    change: BucketSettingsChange,
-    options: ConfigureOptions = {},
-  ): Promise<BucketSettings> {
+  async configure(change: BucketSettingsChange): Promise<BucketSettings> {
     const scope = this.#scope;
     if (scope.isClosed) throw closed();
     if (scope.catalogue === undefined) {
@@ -217,28 +212,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const hint = "Use a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
-    const hasKeys = async (mode: "cas" | "overwrite"): Promise<boolean> => {
-      const probe = new Bucket(scope, this.name, bytes, { mode });
-      const declared = new Bucket(scope, this.name, bytes, {});
-      const keys = probe.#scan({ limit: 1 }, async (key) => {
-        if (mode !== "cas") return key;
-        // The listing includes deleted registers. Once the bucket has another mode, a read in that
-        // mode fails for the others.
-        const value = await probe.#valueOf(key, {}).catch(async (error: GrammeError) => {
-          if (error.code !== "MODE_MISMATCH") throw error;
-          return declared.#valueOf(key, {}).then(
-            () => GONE,
-            (second: GrammeError) => {
-              if (second.code !== "INVALID_REQUEST") throw second;
-              return key;
-            },
-          );
-        });
-        return value === GONE ? GONE : key;
-      });
-      return (await keys.toArray()).length > 0;
-    };
-    return scope.catalogue.change(this.name, change, hasKeys, options);
+    return scope.catalogue.change(this.name, change);
   }
 
   /**
@@ -280,7 +254,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async getVersioned(key: UserKey, options?: GetOptions): Promise<Versioned<V>> {
-    const { values, version, context } = await this.getSiblings(key, options);
+    const { values, version, fencingToken } = await this.getSiblings(key, options);
     if (version === undefined) {
       const hint = "Use getSiblings and its context";
       throw new GrammeError("INVALID_ARGUMENT", "a Kademlia overlay has no versions", { hint });
@@ -288,7 +262,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return {
       value: this.#fold(values, toFullKey(this.name, key)),
       version,
-      fencingToken: this.mode === "cas" ? fencingTokenOf(context.bytes) : undefined,
+      fencingToken,
     };
   }
 
@@ -307,14 +281,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(
-        this.#scope,
-        this.mode,
-        "put",
-        at,
-        encodeWith(this.#codec, value, at),
-        checked,
-      );
+      const request = keyRequest(this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
       new Call(this.#scope, withCondition(request, checked), checked, {
         read: readStored,
         resolve,
@@ -331,7 +298,6 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
       const request = keyRequest(
-        this.#scope,
         this.mode,
         "delete",
         toFullKey(this.name, key),
@@ -353,8 +319,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
    *
    * No update is lost while all nodes agree on the key's preferred coordinator. During a network
    * partition, updates on both sides succeed and become siblings. A later update merges them with
-   * the `merge` option or the bucket's rule, or else fails with `UNMERGED_SIBLINGS`. In a `cas`
-   * bucket, updates are always atomic.
+   * the `merge` option or the bucket's rule, or else fails with `UNMERGED_SIBLINGS`. In a
+   * linearizable bucket, updates are always atomic.
    *
    * @example
    * ```ts
@@ -407,7 +373,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     }
     const bucket = { scope: this.#scope, mode: this.mode };
     if (hasPlainValuesOnly(bucket)) {
-      const problem = "a cas bucket or a Kademlia overlay has no transactions";
+      const problem = "a Kademlia overlay has no transactions";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use update for a single key" });
     }
     const rules = { name: this.name, codec: this.#codec, resolver: this.#merge, merge };
@@ -443,7 +409,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async touch(key: UserKey, ttlMs: number, options?: ReadWriteOptions): Promise<boolean> {
-    return touchKey(this.#ref(key), this.#scope.updates, ttlMs, checkOptions("touch", options));
+    return touchKey(this.#ref(key), ttlMs, checkOptions("touch", options));
   }
 
   /**
@@ -492,7 +458,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * still have been stored.
    *
    * With `checks`, it is the commit of a {@link Bucket.transaction} whose reads you have made
-   * yourself. It is not available in a `cas` bucket.
+   * yourself.
    *
    * @example
    * ```ts
@@ -548,7 +514,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
 
   /**
    * Iterates over tuple keys that have the same first part, in order. The cost depends on the keys
-   * returned, not on the size of the bucket. A `cas` bucket has no ranges.
+   * returned, not on the size of the bucket.
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
@@ -606,11 +572,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
   keys(options: ScanOptions = {}): Scan<UserKey> {
-    const { signal } = options;
-    return this.#scan(options, async (key) => {
-      const isGone = this.mode === "cas" && (await this.#valueOf(key, { signal })) === GONE;
-      return isGone ? GONE : toUserKey(key);
-    });
+    return this.#scan(options, (key) => Promise.resolve(toUserKey(key)));
   }
 
   /**
@@ -629,10 +591,9 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const read = async (listed: Key, type: KeyType = "value") => {
       const entry = { key: toUserKey(listed), type };
       const hasValue = type === "value" || type === "counter";
-      if (!hasValue || !(values || this.mode === "cas")) return entry;
+      if (!hasValue || !values) return entry;
       const value = await this.#valueOf(listed, getOptions);
-      if (value === GONE) return GONE;
-      return values ? { ...entry, value } : entry;
+      return value === GONE ? GONE : { ...entry, value };
     };
     return this.#scan<TypedEntry<V>>({ prefix, limit, cursor, signal, r }, read, true);
   }
@@ -665,27 +626,28 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Deletes the keys of all modes like `clear`, removes the bucket's settings, and returns the
+   * Deletes all keys like `clear`, removes the bucket's settings, and returns the
    * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
-   * and repeat the call if it fails. The deletes use `each-quorum`, whatever levels are declared.
+   * and repeat the call if it fails. Outside linearizable buckets, the deletes use `each-quorum`,
+   * whatever levels are declared.
    */
   async drop(options: DropOptions = {}): Promise<number> {
     checkNames("drop", options, DROP_OPTIONS);
-    const clear = (mode: BucketMode): Promise<number> => {
-      const stated = mode === "merge" ? "siblings" : mode;
-      const bucket = new Bucket(this.#scope, this.name, this.#codec, { mode: stated });
-      // With a declared R of 1, a delete would miss a value that its coordinator lacks.
-      const levels = { r: "each-quorum", w: "each-quorum" } as const;
-      return bucket.clear(mode === "cas" ? options : { ...options, ...levels });
-    };
     const isDeclared = Object.keys(this.settings()).length > 0;
     // An empty change checks the grant before any key is deleted.
     const { mode = this.mode, sharded } = isDeclared ? await this.configure({}) : {};
-    const deleted = await clear(mode);
+    const bucket = new Bucket(this.#scope, this.name, this.#codec, {
+      mode: mode === "merge" ? "siblings" : mode,
+    });
+    // With a declared R of 1, a delete would miss a value that its coordinator lacks.
+    const levels = { r: "each-quorum", w: "each-quorum" } as const;
+    const deleted = await bucket.clear(
+      mode === "linearizable" ? options : { ...options, ...levels },
+    );
     // The tombstones of an unsharded bucket must stay in its partition.
     const removal = { ...replacementBy({}), ...(sharded === false && { sharded }) };
-    if (isDeclared) await this.configure(removal, { force: true });
-    return deleted + (await clear(mode === "cas" ? "overwrite" : "cas"));
+    if (isDeclared) await this.configure(removal);
+    return deleted;
   }
 
   /**
@@ -742,8 +704,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const assertOpen = (): void => {
       if (this.#scope.isClosed) throw closed();
     };
-    const isCas = this.mode === "cas";
-    return new Scan({ pages, bucket: this.name, isCas, withTypes, read, assertOpen }, options);
+    return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen }, options);
   }
 
   #getLocal(key: UserKey): Promise<V | undefined> | undefined {
@@ -772,7 +733,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(this.#scope, this.mode, "get", at, EMPTY_BYTES, checked);
+      const request = keyRequest(this.mode, "get", at, EMPTY_BYTES, checked);
       new Call(this.#scope, request, checked, { read, resolve, reject }).start();
     });
   }
@@ -780,7 +741,9 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /** Returns the read level of a call or of the bucket, if it excludes other regions. */
   #localLevel({ r, consistency }: Pick<GetOptions, "r" | "consistency">): GetOptions["r"] {
     const layout = this.#scope.backend.layout?.();
-    if (layout === undefined || layout.regions.length < 2 || this.mode === "cas") return undefined;
+    if (layout === undefined || layout.regions.length < 2 || this.mode === "linearizable") {
+      return undefined;
+    }
     const level = r ?? consistency ?? layout.catalogue.get(this.name)?.r;
     return isLocalLevel(level) ? level : undefined;
   }
@@ -798,11 +761,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const r = this.#localLevel(options);
     const read = (done: SuccessOutcome, request: ClientRequest): ListedRead<T> => {
       if (done.kind !== "not-found") return readFound(done, request);
-      return this.mode !== "cas" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
+      return this.mode !== "linearizable" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
     };
     return readListedValue(r === undefined ? options : { ...options, r }, (getOptions) => {
       return new Promise<ListedRead<T>>((resolve, reject) => {
-        const request = keyRequest(this.#scope, this.mode, "get", key, EMPTY_BYTES, getOptions);
+        const request = keyRequest(this.mode, "get", key, EMPTY_BYTES, getOptions);
         new Call(this.#scope, request, getOptions, { read, resolve, reject }).start();
       });
     });
@@ -819,13 +782,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return this.#fold(this.#decodeAll(done.siblings, key), key);
   };
 
-  readonly #readSiblings = (done: SuccessOutcome, { key, mode }: ClientRequest): Siblings<V> => {
+  readonly #readSiblings = (done: SuccessOutcome, { key }: ClientRequest): Siblings<V> => {
     if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
     const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
     const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
     if (this.#scope.backend.isOverlay === true) return { values, context, receipt };
-    const version = mode === "cas" ? versionOf(done.context) : versionIn(done)!;
-    return { values, context, version, receipt };
+    const fencingToken = fencingTokenOf(done);
+    const read = { values, context, version: versionIn(done)!, receipt };
+    return fencingToken === undefined ? read : { ...read, fencingToken };
   };
 
   #decodeAll(siblings: readonly { readonly value: Uint8Array }[], key: Key): V[] {
@@ -838,20 +802,16 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 }
 
-function readStored(outcome: SuccessOutcome, { mode }: ClientRequest): PutResult {
+function readStored(outcome: SuccessOutcome): PutResult {
   const done = singleOutcomeOf("put", outcome);
   if (done.kind !== "stored") return unexpectedOutcome(done);
   const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
   const version = versionIn(done);
-  if (mode !== "cas") {
-    return version === undefined ? { context, receipt } : { context, receipt, version };
-  }
-  return {
-    context,
-    receipt,
-    version: versionOf(done.context),
-    fencingToken: fencingTokenOf(done.context)!,
-  };
+  if (version === undefined) return { context, receipt };
+  const fencingToken = fencingTokenOf(done);
+  return fencingToken === undefined
+    ? { context, receipt, version }
+    : { context, receipt, version, fencingToken };
 }
 
 function readDeleted(outcome: SuccessOutcome): boolean {

@@ -28,7 +28,13 @@ export const BUCKET_DEFAULT = "default";
  */
 const RULES_MAX = 10_000;
 
-const MODES: ReadonlySet<string> = new Set(["overwrite", "siblings", "lww", "merge", "cas"]);
+const MODES: ReadonlySet<string> = new Set([
+  "overwrite",
+  "siblings",
+  "lww",
+  "merge",
+  "linearizable",
+]);
 
 /**
  * The operations common to cluster stores and overlay stores. A store is itself the bucket
@@ -63,7 +69,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    * @example
    * ```ts
    * const users = db.bucket("users", json<User>());
-   * const locks = db.bucket("locks", text, { mode: "cas" });
+   * const locks = db.bucket("locks", text, { mode: "linearizable" });
    * ```
    */
   bucket<V = unknown>(
@@ -167,7 +173,7 @@ function checkBucketOptions({ mode, merge, ...others }: BucketOptions<unknown>):
   if (mode !== undefined && !MODES.has(mode)) {
     throw invalid(
       `unknown bucket mode ${String(mode)}`,
-      "Valid modes are overwrite, siblings, lww, merge and cas",
+      "Valid modes are overwrite, siblings, lww, merge and linearizable",
     );
   }
   const hasResolver = merge !== undefined;

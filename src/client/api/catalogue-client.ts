@@ -1,18 +1,12 @@
 /**
  * Changes the settings of buckets, for the client API, the gateways and the CLI.
  *
- *     check that no key becomes unreachable ─▶ bucket.change ─▶ layout.await ─▶ check again
+ *     bucket.change ─▶ layout.await
  *
- * `layout.await` makes a change visible through every reachable node before the call returns. The
- * second check finds keys that were written meanwhile, and then the change is undone.
+ * `layout.await` makes a change visible through every reachable node before the call returns.
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
-import {
-  type BucketSettings,
-  type BucketSettingsChange,
-  type DeclaredMode,
-  SETTING_NAMES,
-} from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { EmptyBucketProof } from "../../core/model/ring/unsharded.ts";
@@ -37,18 +31,6 @@ export interface AdminBackend {
   ): Promise<AdminResult<Method> | CallFailure>;
 }
 
-/** Options for {@link Bucket.configure}. */
-export interface ConfigureOptions {
-  /**
-   * Changes the mode to or from `cas` without checking for keys of the other kind. Such keys stay
-   * stored, but cannot be read or listed until the mode is changed back.
-   */
-  readonly force?: boolean | undefined;
-}
-
-/** Returns whether the bucket has a key that was written in `cas` mode, or in another mode. */
-export type KeyProbe = (mode: "cas" | "overwrite") => Promise<boolean>;
-
 /** Longer than the node's own attempts to get the change agreed. */
 const CHANGE_TIMEOUT_MS = 10_000;
 const ADOPTION_TIMEOUT_MS = 1_000;
@@ -62,24 +44,17 @@ export class CatalogueClient {
   }
 
   /** Returns the bucket's new settings. Repeating a change is safe. */
-  async change(
-    bucket: string,
-    input: BucketSettingsChange,
-    hasKeys: KeyProbe,
-    { force = false }: ConfigureOptions,
-  ): Promise<BucketSettings> {
+  async change(bucket: string, input: BucketSettingsChange): Promise<BucketSettings> {
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();
     const planned = catalogue.with(bucket, checked.params.change);
     if ("problem" in planned) throw invalid(planned.problem);
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
-    if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
     const epoch =
       planned.isSharded(bucket) === catalogue.isSharded(bucket)
         ? await this.#agree("bucket.change", checked.params)
         : await this.#switch(checked.params, planned.isSharded(bucket), before);
-    if (!force) await this.#undoIfHiding(bucket, before, after, hasKeys);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
   }
@@ -145,29 +120,6 @@ export class CatalogueClient {
     throw new GrammeError("QUORUM_NOT_MET", problem, { ...counts, retryable: true, hint });
   }
 
-  /** Checks again after a change of mode, because a key may have been written meanwhile. */
-  async #undoIfHiding(
-    bucket: string,
-    before: BucketSettings,
-    after: BucketSettings,
-    hasKeys: KeyProbe,
-  ): Promise<void> {
-    try {
-      await assertNothingHidden(before.mode, after.mode, hasKeys);
-    } catch (error) {
-      const isHiding = error instanceof GrammeError && error.code === "MODE_MISMATCH";
-      if (!isHiding) throw unverified(error);
-      const names = SETTING_NAMES.filter(
-        (name) => name !== "sharded" && before[name] !== after[name],
-      );
-      const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
-      await this.#agree("bucket.change", { bucket, change }).catch((cause: unknown) => {
-        throw unverified(cause);
-      });
-      throw error;
-    }
-  }
-
   /** Returns the epoch of the change, once the reachable members have adopted it. */
   async #agree<Method extends "bucket.change" | "bucket.close" | "keyspace-events.change">(
     method: Method,
@@ -189,31 +141,6 @@ export class CatalogueClient {
     );
     return result.epoch;
   }
-}
-
-/** A `cas` key and an ordinary key are stored apart, and each mode reaches only its own kind. */
-async function assertNothingHidden(
-  before: DeclaredMode | undefined,
-  after: DeclaredMode | undefined,
-  hasKeys: KeyProbe,
-): Promise<void> {
-  if (before === after) return;
-  // An undeclared bucket may hold both kinds.
-  const hadCasKeys = before === "cas" || before === undefined;
-  const hidden = after === "cas" ? "overwrite" : hadCasKeys ? "cas" : undefined;
-  if (hidden === undefined || !(await hasKeys(hidden))) return;
-  const kind = hidden === "cas" ? "cas keys" : "keys that were not written in cas mode";
-  const problem = `the bucket has ${kind}, which mode ${after ?? "overwrite"} cannot read`;
-  throw new GrammeError("MODE_MISMATCH", problem, {
-    hint: "Delete those keys first, use another bucket, or force the change",
-  });
-}
-
-/** A retry would not help, because it would find the mode unchanged and check nothing. */
-function unverified(cause: unknown): GrammeError {
-  const problem = "the mode was changed, and it may hide keys that were written during the change";
-  const hint = "Stop the writers of the bucket, then change the mode back and forth to check again";
-  return new GrammeError("OUTCOME_UNKNOWN", problem, { hint, cause });
 }
 
 function toError(

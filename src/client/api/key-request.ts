@@ -1,5 +1,4 @@
 /** Builds and sends a request for one key. */
-import type { CasOptions } from "../../core/protocol/cas-options.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   type BucketMode,
@@ -13,8 +12,8 @@ import {
   requestTimeoutMs,
   writeLevel,
 } from "../request/call-options.ts";
-import { Call, type CallScope, clockOf, type SuccessOutcome } from "../request/call.ts";
-import { requestContext } from "../request/version.ts";
+import { Call, type CallScope, type SuccessOutcome } from "../request/call.ts";
+import { contextBytes } from "../request/context.ts";
 
 export interface BucketRef {
   readonly scope: CallScope;
@@ -26,7 +25,6 @@ export interface KeyRef extends BucketRef {
 }
 
 export function keyRequest(
-  scope: CallScope,
   mode: BucketMode,
   operation: OperationKind,
   key: Key,
@@ -38,7 +36,7 @@ export function keyRequest(
     key,
     value,
     mode,
-    context: requestContext(mode, operation, options, clockOf(scope)),
+    context: contextBytes(options.context),
     r: readLevel(options),
     w: writeLevel(options),
     pr: options.pr ?? "default",
@@ -52,12 +50,12 @@ export function keyRequest(
 export function sendRequest<T>(
   { scope, mode, key }: KeyRef,
   request: { readonly operation: OperationKind; readonly value: Uint8Array },
-  options: AnyOptions & Pick<CasOptions, "keepsTtl">,
+  options: AnyOptions,
   read: (done: SuccessOutcome) => T,
   readConflict?: (context: Uint8Array) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const built = keyRequest(scope, mode, request.operation, key, request.value, options);
+    const built = keyRequest(mode, request.operation, key, request.value, options);
     new Call(scope, built, options, { read, readConflict, resolve, reject }).start();
   });
 }

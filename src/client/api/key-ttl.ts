@@ -1,15 +1,11 @@
-/** Implements `has`, `ttl` and `touch`, for plain values, collections and `cas` buckets. */
+/** Implements `has`, `ttl` and `touch`, for plain values and collections. */
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
-import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
-import { bytes } from "../request/codec.ts";
 import { hasPlainValuesOnly, readPlainValue } from "./context-update.ts";
 import { expiryStep, answerOf } from "./collections/collection-handle.ts";
-import type { KeyQueue } from "./key-queue.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
-import { runUpdate } from "./update.ts";
 
 export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
   if (hasPlainValuesOnly(ref)) return (await readPlainValue(ref, options)).kind === "found";
@@ -29,16 +25,10 @@ export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number 
 
 export async function touchKey(
   ref: KeyRef,
-  queue: KeyQueue,
   ttlMs: number,
   options: ReadWriteOptions,
 ): Promise<boolean> {
   const step = expiryStep(ttlMs);
-  if (ref.mode === "cas") {
-    const job = { ref, queue, codec: bytes, resolver: undefined };
-    const value = await runUpdate({ ...job, change: (current) => current }, { ...options, ttlMs });
-    return value !== undefined;
-  }
   const mutation = encodeMutation({ dataType: undefined, steps: [step] });
   const before = await sendRequest(
     ref,
@@ -50,12 +40,6 @@ export async function touchKey(
 }
 
 async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
-  if (ref.mode === "cas") {
-    const read = await readPlainValue(ref, options);
-    if (read.kind !== "found") return undefined;
-    const { expiresAtMs } = decodeVersion(read.context)!;
-    return expiresAtMs === 0 ? Infinity : expiresAtMs;
-  }
   const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
   const { summary } = await sendRequest(ref, { operation: "query", value }, options, answerOf);
   return summary.dataType === undefined ? undefined : summary.expiresAtMs;

@@ -42,8 +42,6 @@ export type ScanPages = Pick<KeyPages, "page" | "cursorAt">;
 export interface ScanDeps<Item> {
   readonly pages: ScanPages;
   readonly bucket: string;
-  /** Whether the bucket has mode `cas`. */
-  readonly isCas: boolean;
   /** Whether `read` needs the types of the keys. */
   readonly withTypes?: boolean;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
@@ -151,7 +149,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   async #fetchPage({ cursor, after }: ScanCheckpoint): Promise<KeyPage> {
-    const { pages, bucket, isCas, withTypes = false, assertOpen } = this.#deps;
+    const { pages, bucket, withTypes = false, assertOpen } = this.#deps;
     assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
     const count = Math.min(this.#remaining, PAGE_KEYS);
@@ -159,7 +157,6 @@ export class Scan<Item> implements AsyncIterable<Item> {
       bucket,
       prefix: this.#prefix,
       r: this.#r,
-      isCas,
       withTuples: true,
       cursor,
       after,

@@ -15,6 +15,8 @@ export interface Siblings<V> {
   readonly context: Context;
   /** The version of the key, for `ifVersion`. An overlay has none. */
   readonly version?: string;
+  /** See {@link Versioned.fencingToken}. */
+  readonly fencingToken?: number;
   /** How the replicas responded to the read. */
   readonly receipt: Receipt;
 }
@@ -29,7 +31,7 @@ export interface PutResult {
   readonly version?: string;
   /**
    * A number that is higher than that of every earlier write of the key, even after a delete or an
-   * expiry. It is set only in a `cas` bucket.
+   * expiry. It is set only in a linearizable bucket.
    */
   readonly fencingToken?: number;
 }
@@ -40,7 +42,10 @@ export interface Versioned<V> {
   readonly value: V | undefined;
   /** An opaque token for `ifVersion`. A key without a value also has a version. */
   readonly version: string;
-  /** In a `cas` bucket, the fencing token of the put that stored the value. */
+  /**
+   * In a linearizable bucket, a number that is at least the fencing token of the value's write, and
+   * lower than that of every later write. A key without a value has none.
+   */
   readonly fencingToken: number | undefined;
 }
 

@@ -184,9 +184,8 @@ export class TransactionAttempt {
     const [key, { last }] = [...this.#writes][0]!;
     const { context } = await this.#reads.get(key)!;
     const options = this.#budget.withRemaining(this.#options);
-    return (await writeWithContext({ ...bucket, key }, context!, last!, options))
-      ? undefined
-      : new Map();
+    await writeWithContext({ ...bucket, key }, context!, last!, options);
+    return undefined;
   }
 
   /**

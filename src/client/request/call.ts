@@ -118,13 +118,13 @@ export class Call<T> {
 
   /**
    * Resends a request in the node's mode. While a change of the mode spreads, either side may be
-   * the first to have it. A `cas` request has another form, so it is never converted.
+   * the first to have it.
    */
   #followDeclaredMode({ context }: CallFailure): boolean {
     const scope = this.#scope;
     const before = this.#request;
     const mode = DECLARED_MODES[context[0] ?? -1];
-    if (mode === undefined || mode === "cas" || before.mode === "cas") return false;
+    if (mode === undefined) return false;
     if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
     if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
     if (this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;

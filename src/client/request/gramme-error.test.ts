@@ -17,7 +17,7 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
       "Retry or restart the unavailable replicas. " +
-      "Outside cas buckets, you can also lower the consistency level.",
+      "Outside linearizable buckets, you can also lower the consistency level.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");
   assert.deepEqual([error.needed, error.got, error.retryable], [2, 1, true]);

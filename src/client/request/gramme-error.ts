@@ -134,7 +134,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "Merge the siblings with update and its merge option, or with getSiblings and put",
   QUORUM_NOT_MET:
     "Retry or restart the unavailable replicas. " +
-    "Outside cas buckets, you can also lower the consistency level",
+    "Outside linearizable buckets, you can also lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",

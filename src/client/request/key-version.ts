@@ -37,7 +37,7 @@ export function withCondition(
   request: ClientRequest,
   { ifVersion, ifAbsent }: Pick<PutOptions, "ifVersion" | "ifAbsent">,
 ): ClientRequest {
-  if ((ifVersion === undefined && ifAbsent !== true) || request.mode === "cas") return request;
+  if (ifVersion === undefined && ifAbsent !== true) return request;
   const { key, value } = request;
   const operation = request.operation === "put" ? "put" : "delete";
   const version = ifVersion === undefined ? ABSENT_VERSION : parseVersion(ifVersion);

@@ -1,6 +1,6 @@
 /** The public form of a receipt, which has counts where the core has replica bitmasks. */
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
-import type { CoreReceipt } from "../../core/protocol/outcomes.ts";
+import type { CoreReceipt, Failed, Outcome } from "../../core/protocol/outcomes.ts";
 
 /**
  * Describes how the replicas responded to a request. It is plain data that you can log.
@@ -44,4 +44,9 @@ export function receiptOf(receipt: CoreReceipt): Receipt {
     hinted: bitCount(hinted),
     siblings,
   };
+}
+
+/** In a linearizable bucket, a write has a fencing token, and so has a read that finds a value. */
+export function fencingTokenOf({ kind, receipt }: Exclude<Outcome, Failed>): number | undefined {
+  return kind === "not-found" ? undefined : receipt.sequence;
 }

@@ -120,16 +120,16 @@ test("key pages: counts keys", async () => {
 test("key pages: concurrent bucket listings share their requests", async () => {
   const { rows } = rowsWith(5);
   const pages = new KeyPages(rows);
-  await pages.buckets(false);
+  await pages.buckets();
   const requestsOfOne = rows.requests.splice(0).length;
-  const both = await Promise.all([[""], ["a/", ""]].map((each) => pages.buckets(false, each)));
+  const both = await Promise.all([[""], ["a/", ""]].map((each) => pages.buckets(each)));
   assert.deepEqual(
     both.map(({ names }) => names),
     [["b"], ["b"]],
   );
   assert.equal(rows.requests.length, requestsOfOne);
-  assert.deepEqual(await pages.buckets(false, ["a/", "b/"]), { names: ["b"], isComplete: true });
-  assert.deepEqual(await pages.buckets(false, ["b/none"]), { names: [], isComplete: true });
+  assert.deepEqual(await pages.buckets(["a/", "b/"]), { names: ["b"], isComplete: true });
+  assert.deepEqual(await pages.buckets(["b/none"]), { names: [], isComplete: true });
 });
 
 test("key pages: a bucket listing continues after an unavailable partition", async () => {
@@ -139,7 +139,7 @@ test("key pages: a bucket listing continues after an unavailable partition", asy
   const copy = rows.copy.bind(rows);
   rows.copy = async (node, request) =>
     "partition" in request && request.partition === 0 ? unavailable("down") : copy(node, request);
-  const { names, isComplete } = await new KeyPages(rows).buckets(false);
+  const { names, isComplete } = await new KeyPages(rows).buckets();
   const reachable = keys.filter((key) => rows.layout().partitioner.of(key) !== 0);
   assert.deepEqual([names.length, isComplete], [reachable.length, false]);
 });

@@ -16,11 +16,9 @@
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import { bucketOf, isOrdered, type Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { KeyUnion, HASH_END, hashOf, type ListingStart } from "./key-union.ts";
 import { type KeyLister, type KeyRange, PartitionKeys } from "./partition-keys.ts";
-import { RegisterKeys } from "./register-keys.ts";
 import { RetryingCalls } from "./retrying-calls.ts";
 import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { RowBackend } from "./row-backend.ts";
@@ -34,8 +32,6 @@ export interface KeyQuery {
   readonly r?: Level;
   /** Restricts the query to one node's partitions, for clients that query each node separately. */
   readonly isCoordinator?: CoordinatorFilter;
-  /** Whether the bucket has mode `cas`. Its listing includes deleted keys, so each must be read. */
-  readonly isCas?: boolean;
   /** Includes the tuple keys whose first part has the prefix. */
   readonly withTuples?: boolean;
 }
@@ -53,7 +49,7 @@ export interface KeyPageQuery extends KeyQuery {
 
 export interface KeyPage {
   readonly keys: readonly Key[];
-  /** If requested, the type of each key. It is unknown for damaged keys and `cas` keys. */
+  /** If requested, the type of each key. It is unknown for damaged keys. */
   readonly types?: readonly (KeyType | undefined)[];
   /** The cursor of the next page, or 0 after the last page. */
   readonly next: number;
@@ -92,8 +88,8 @@ export class KeyPages {
   readonly #calls: RetryingCalls;
   readonly #partitions: PartitionKeys;
   readonly #readAhead: ReadAheadCache = new ReadAheadCache();
-  /** The running listings of all buckets, by `isCas`. */
-  readonly #bucketListings: Map<boolean, Promise<BucketListing>> = new Map();
+  /** The running listing of all buckets. */
+  #bucketListing: Promise<BucketListing> | undefined = undefined;
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
@@ -105,7 +101,7 @@ export class KeyPages {
   /** Rejects with a ScanFailure if too few nodes are reachable. */
   async page(query: KeyPageQuery): Promise<KeyPage> {
     const { cursor, after, count, withTypes = false, withTuples = false } = query;
-    const listing = `${withTypes} ${withTuples} ${query.isCas === true} ${keyPrefixOf(query)}`;
+    const listing = `${withTypes} ${withTuples} ${keyPrefixOf(query)}`;
     const list = this.#listing(query);
     const only = this.#onlyPartitionOf(query);
     const position = Math.max(Math.floor(cursor / CURSOR_NONCES), (only ?? 0) * HASH_END);
@@ -149,16 +145,13 @@ export class KeyPages {
   /**
    * Lists the buckets that have a key with one of the prefixes, from whichever replicas respond. A
    * prefix is empty or starts with a bucket name and a slash. Nodes return about one key per bucket
-   * and partition, except that they return all `cas` keys.
+   * and partition.
    */
-  async buckets(isCas: boolean, prefixes: readonly string[] = [""]): Promise<BucketListing> {
-    if (!prefixes.includes("")) return this.#listBuckets(isCas, prefixes);
-    let listing = this.#bucketListings.get(isCas);
-    if (listing === undefined) {
-      listing = this.#listBuckets(isCas, [""]).finally(() => this.#bucketListings.delete(isCas));
-      this.#bucketListings.set(isCas, listing);
-    }
-    return listing;
+  async buckets(prefixes: readonly string[] = [""]): Promise<BucketListing> {
+    if (!prefixes.includes("")) return this.#listBuckets(prefixes);
+    return (this.#bucketListing ??= this.#listBuckets([""]).finally(() => {
+      this.#bucketListing = undefined;
+    }));
   }
 
   /** Returns the cursor that resumes at this key and the other keys with its hash. */
@@ -171,15 +164,14 @@ export class KeyPages {
   }
 
   /** Skips the partitions that cannot be listed, and stops after a bounded time. */
-  async #listBuckets(isCas: boolean, prefixes: readonly string[]): Promise<BucketListing> {
-    const lister = isCas ? new RegisterLister(this.#calls) : this.#partitions;
+  async #listBuckets(prefixes: readonly string[]): Promise<BucketListing> {
     const endsAt = performance.now() + SAMPLE_MS_MAX;
     const names = new Set<string>();
     let isComplete = true;
     for (const keyPrefix of prefixes) {
       const isFound = (): boolean => keyPrefix !== "" && names.has(bucketOf(keyPrefix));
       const listOrSkip: ListKeys = (partition, start) =>
-        lister
+        this.#partitions
           .list({ ...start, partition, keyPrefix, withTuples: true, r: "one", isFirstOnly: true })
           .catch((error: unknown) => {
             if (!(error instanceof ScanFailure)) throw error;
@@ -228,15 +220,14 @@ export class KeyPages {
   }
 
   #listing(query: KeyQuery): ListKeys {
-    const { isCoordinator, isCas = false, withTuples = false } = query;
+    const { isCoordinator, withTuples = false } = query;
     const keyPrefix = keyPrefixOf(query);
     const layout = this.#backend.layout();
     const declared = layout.catalogue.get(query.bucket)?.r;
     const isLocalBucket = layout.regions.length > 1 && isLocalLevel(declared);
     const isDefault = (query.r ?? "default") === "default";
     const r = isDefault ? (isLocalBucket ? "local-quorum" : "default") : query.r!;
-    // The lister caches which nodes have no registers, so it must not be reused by a later query.
-    const all = isCas ? new RegisterLister(this.#calls) : this.#partitions;
+    const all = this.#partitions;
     const lister =
       isCoordinator === undefined ? all : new CoordinatorLister(this.#backend, isCoordinator, all);
     return (partition, start) => lister.list({ ...start, partition, keyPrefix, withTuples, r });
@@ -388,29 +379,5 @@ class CoordinatorLister implements KeyLister {
   async list(range: KeyRange): Promise<KeyUnion> {
     const isCoordinator = this.#isCoordinator(this.#backend.layout(), range.partition);
     return isCoordinator ? this.#lister.list(range) : new KeyUnion(range);
-  }
-}
-
-/**
- * Lists the `cas` keys of a partition. It includes deleted keys, which only a read can identify.
- */
-
-class RegisterLister implements KeyLister {
-  readonly #registers: RegisterKeys;
-
-  constructor(calls: RetryingCalls) {
-    this.#registers = new RegisterKeys(calls);
-  }
-
-  async list(range: KeyRange): Promise<KeyUnion> {
-    const { partition, keyPrefix } = range;
-    const { keys, problem } = await this.#registers.list(partition, keyPrefix);
-    if (problem !== undefined) {
-      const detail = `the scan could not list all cas keys of partition ${partition}: ${problem}`;
-      throw new ScanFailure(failed("QUORUM_NOT_MET", detail));
-    }
-    const union = new KeyUnion(range);
-    union.add({ records: [], damaged: [...keys] });
-    return union;
   }
 }

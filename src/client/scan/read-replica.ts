@@ -70,22 +70,17 @@ export async function readReplica(
   }
 }
 
-/** What one replica stores for a key: an encoded record, or the acceptor state of a `cas` key. */
+/** What one replica stores for a key: an encoded record. */
 export type StoredCopy =
   | { readonly kind: "stored"; readonly bytes: Uint8Array }
   | { readonly kind: "absent" | "damaged" }
   | { readonly kind: "unavailable"; readonly problem: string };
 
 /** Reads one replica's copy of a key, without a quorum and without read repair. */
-export async function readCopy(
-  calls: RetryingCalls,
-  node: NodeId,
-  key: Key,
-  isCas: boolean,
-): Promise<StoredCopy> {
+export async function readCopy(calls: RetryingCalls, node: NodeId, key: Key): Promise<StoredCopy> {
   let copy: StoredCopy = { kind: "absent" };
   const failure = await readReplica(calls, node, {
-    nextRequest: (epoch) => ({ kind: "record-request", epoch, isCas, key }),
+    nextRequest: (epoch) => ({ kind: "record-request", epoch, key }),
     onSlice: ({ records: [found], damaged }) => {
       if (found !== undefined) copy = { kind: "stored", bytes: found.record };
       else if (damaged.length > 0) copy = { kind: "damaged" };

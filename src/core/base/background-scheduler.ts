@@ -20,7 +20,6 @@ export const BACKGROUND_KINDS = [
   "anti-entropy",
   "hints",
   "tombstone-gc",
-  "register-gc",
   "transfers",
   "storage",
   "scans",

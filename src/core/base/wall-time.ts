@@ -13,7 +13,7 @@ export class WallTime {
   }
 
   /**
-   * The most recent reading, which follows a correction of the clock. It is for `cas` buckets,
+   * The most recent reading, which follows a correction of the clock. It is for the commit log,
    * where consensus keeps an expired value from reappearing.
    */
   get lastReadingMs(): number {

@@ -19,7 +19,7 @@ export type MemberSignals = Pick<
   | "blockedHints"
   | "regionLag"
   | "refillingPartitions"
-  | "casRecovering"
+  | "isRecoveringLogs"
   | "certificateExpiresAt"
 > & {
   readonly peers: readonly Pick<PeerStatus, "id" | "state" | "lastSeenMs">[];
@@ -254,13 +254,13 @@ function faultReasons(running: readonly MemberSignals[], isoTime: string): reado
   const stalling = running.filter(({ load }) => load.shares.some((each) => each.writeStall > 0));
   const expired = running.filter(({ certificateExpiresAt: at }) => at !== null && at < isoTime);
   const slow = running.filter(({ load }) => load.disk.isDegraded);
-  const recovering = running.filter(({ casRecovering }) => casRecovering);
+  const recovering = running.filter(({ isRecoveringLogs }) => isRecoveringLogs);
   return [
     ...sentence(full, "out of memory and rejecting writes"),
     ...sentence(stalling, "slowing down writes because of a growing backlog"),
     ...sentence(expired, "using an expired certificate"),
     ...sentence(slow, "writing to a slow disk"),
-    ...sentence(recovering, "recovering the state of cas buckets"),
+    ...sentence(recovering, "recovering the logs of linearizable buckets"),
   ];
 }
 

@@ -18,7 +18,7 @@ const IDLE = {
   regionLag: [],
   certificateExpiresAt: null,
   refillingPartitions: [],
-  casRecovering: false,
+  isRecoveringLogs: false,
   memory: { rowBytes: 0, rowBytesMax: 1 },
   load: { disk: { isDegraded: false }, shares: [] },
   requests: { reads: 0, writes: 0, failed: 0, readLatency: NONE, writeLatency: NONE },

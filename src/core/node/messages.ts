@@ -5,7 +5,6 @@ import type {
   LayoutRequest,
   LayoutResponse,
 } from "../cluster/rebalance/messages.ts";
-import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
@@ -24,7 +23,6 @@ export type Message =
   | KeyWatchEnvelope
   | RebalanceEnvelope
   | LogEnvelope
-  | CasEnvelope
   | LayoutRequest
   | LayoutResponse;
 

@@ -3,7 +3,6 @@ import type { Random } from "../base/random.ts";
 import type { SipKey } from "../base/siphash.ts";
 import type { MembershipConfig } from "../cluster/membership/membership-config.ts";
 import type { LayoutConfig } from "../cluster/rebalance/layout-config.ts";
-import type { RegisterGcConfig } from "../consensus/cas/register-gc.ts";
 import type { ActorId } from "../model/causality/actor.ts";
 import type { EpochLease } from "../model/causality/epoch-lease.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -27,8 +26,6 @@ export interface NodeDeps {
   readonly membership: MembershipConfig;
   readonly antiEntropy: AntiEntropyConfig;
   readonly tombstoneGc: TombstoneGcConfig;
-  /** Garbage collection of deleted registers in `cas` buckets. */
-  readonly registerGc: RegisterGcConfig;
   /** Overrides the sizes and the memory limit of large collections. */
   readonly collections?: Partial<CollectionsConfig>;
   /** Timing and limits for layout changes. */

@@ -33,7 +33,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
   const peers = groupByNode(workers.flatMap((worker) => worker.peers));
   const isFull = workers.some(({ memory }) => memory.rowBytes >= memory.rowBytesMax);
   const { keys, bytes, openRequests, requests, cpuMs, residentBytes, memory, clients, log } = total;
-  const { hints, blockedHints, casRecovering } = total;
+  const { hints, blockedHints, isRecoveringLogs } = total;
   const amounts = { keys, bytes, openRequests, cpuMs, residentBytes, clients, hints, blockedHints };
   const { tombstones, blocked, collected, collectedPerSecond } = total.tombstones;
   const oldest = worst(({ repair }) => repair.oldestVerifiedMs).repair;
@@ -48,7 +48,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     },
     log,
     unsharded: total.unsharded,
-    casRecovering,
+    isRecoveringLogs,
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);
       return { region, lagMs: Math.max(...lags.map(({ lagMs }) => lagMs)) };

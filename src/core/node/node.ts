@@ -24,8 +24,6 @@ import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/system-rows.ts";
-import { CAS_TOKENS_MIN } from "../consensus/cas/acceptor-store.ts";
-import { Registers } from "../consensus/cas/registers.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -112,8 +110,6 @@ export class Node {
   readonly #lostKeys: LostKeys;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
-  /** The CASPaxos registers that back `cas` buckets. */
-  readonly registers: Registers;
   /** Orders the commits of linearizable buckets. */
   readonly logs: CommitLogs;
   readonly #handler: ReplicaHandler;
@@ -187,7 +183,6 @@ export class Node {
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });
-    this.registers = this.#createRegisters(deps);
     this.logs = this.#createLogs(deps);
     this.#handoff = this.#createHandoff(deps);
     this.#handler = this.#createHandler(deps);
@@ -210,7 +205,6 @@ export class Node {
       antiEntropy: this.#antiEntropy,
       tombstoneGc: this.#tombstoneGc,
       layouts: this.#layouts,
-      registers: this.registers,
       logs: this.logs,
       keyWatches: this.#keyWatches,
     });
@@ -224,7 +218,6 @@ export class Node {
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
     this.#sizeLimits.onLayout(now);
-    this.registers.start(now);
     this.#layouts.start(now);
     this.logs.start(now);
     this.logs.flush(now);
@@ -406,10 +399,6 @@ export class Node {
         return this.#load.disk.onPeerReport(now, from, message);
       case "commit-log":
         return this.#onLogEnvelope(now, from, message);
-      case "cas":
-        // A node that serves only `cas` buckets gets no other response from a replica.
-        if (message.payload.kind === "promised") this.#peers.onLateResponse(from);
-        return this.registers.receive(now, from, message.payload);
       case "layout-request":
         return this.#effects.send(from, layoutResponse(this.layout));
       case "layout-response":
@@ -433,7 +422,6 @@ export class Node {
     // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
     if (token < 0) this.#handoff.completed(now, token, answer);
     else if (token > LOG_TOKENS_MIN) this.logs.completed(now, token, answer);
-    else if (token > CAS_TOKENS_MIN) this.registers.completed(now, token, answer);
     else if (token > LAYOUT_TOKENS_MIN) this.#layouts.completed(now, token, answer);
     else if (token > GC_TOKENS_MIN) this.#tombstoneGc.completed(now, token, answer);
     else {
@@ -643,11 +631,7 @@ export class Node {
         this.logs.recovery.onRefilled(now, partitions, result);
       },
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
-      migrateRegisters: (now, partition, done) =>
-        this.registers.migrate(now, partition, (at) =>
-          this.logs.recovery.move(at, partition, done),
-        ),
-      staleRegisterPartitions: () => this.registers.stalePartitions,
+      moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
       hintCount: () => this.#handoff.hintCount,
       onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
     });
@@ -756,18 +740,6 @@ export class Node {
     };
   }
 
-  #createRegisters(deps: NodeDeps): Registers {
-    return new Registers({
-      ...deps,
-      ...this.#backgroundDeps(),
-      deadlines: this.#deadlines,
-      random: deps.random.fork("registers"),
-      layouts: this.#layouts,
-      requests: () => this.#coordinator,
-      wallMs: () => this.#wall.lastReadingMs,
-    });
-  }
-
   #createLogs(deps: NodeDeps): CommitLogs {
     return new CommitLogs({
       ...deps,
@@ -796,7 +768,6 @@ export class Node {
       hints: this.#handoff,
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
-      registers: this.registers,
       logs: this.logs,
       deadlines: this.#deadlines,
       layout: () => this.layout,
@@ -850,7 +821,6 @@ export class Node {
     this.#membership.onLayout(now, layout.nodes, layout.removed);
     this.logs.onLayout(now, before);
     this.#coordinator.onLayout(now);
-    this.registers.onLayout(now);
     this.#handoff.onLayout(now);
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);

@@ -7,7 +7,6 @@ import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { Membership } from "../cluster/membership/membership.ts";
 import type { Reachability } from "../cluster/membership/reachability.ts";
 import type { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
-import type { Registers } from "../consensus/cas/registers.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import { type Hello, ping } from "../protocol/messages.ts";
@@ -33,7 +32,6 @@ export interface PeerEventListeners {
   readonly tombstoneGc: TombstoneGc;
   readonly sizeLimits: SizeLimits;
   readonly layouts: ClusterLayout;
-  readonly registers: Registers;
   readonly logs: CommitLogs;
   readonly keyWatches: KeyWatches;
 }
@@ -73,7 +71,7 @@ export class PeerEventDispatcher {
    */
   onHello(now: Instant, from: NodeId, { generation, layoutEpoch, gcEpoch }: Hello): boolean {
     const { effects, membership, peers, handoff, antiEntropy, tombstoneGc } = this.#listeners;
-    const { layouts, registers, sizeLimits } = this.#listeners;
+    const { layouts, sizeLimits } = this.#listeners;
     if (!peers.onConnected(from, generation)) return false;
     peers.onConfirmed(from, now);
     effects.emit({ kind: "peer-connected", peer: from, generation });
@@ -82,7 +80,6 @@ export class PeerEventDispatcher {
     antiEntropy.onPeerUp(now, from);
     tombstoneGc.onPeerUp(now, gcEpoch);
     layouts.onConnected(now, from, layoutEpoch);
-    registers.onPeerConnected(from);
     this.#listeners.logs.onPeerLost(from);
     this.#listeners.logs.recovery.schedule(now);
     sizeLimits.onConnected(now, from);
@@ -146,12 +143,11 @@ export class PeerEventDispatcher {
   }
 
   #onLost(now: Instant, peer: NodeId): void {
-    const { coordinator, handoff, antiEntropy, layouts, registers } = this.#listeners;
+    const { coordinator, handoff, antiEntropy, layouts } = this.#listeners;
     this.#listeners.logs.onPeerLost(peer);
     coordinator.onPeerLost(now, peer);
     this.#listeners.collections.onPeerLost(now, peer);
     layouts.onPeerLost(now, peer);
-    registers.onPeerLost(now, peer);
     handoff.onLost(now, peer);
     antiEntropy.onPeerLost(now, peer);
     this.#listeners.keyWatches.reroute(now);

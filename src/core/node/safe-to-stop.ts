@@ -7,7 +7,7 @@ import type { NodeStatus } from "./status.ts";
 /** The part of a member's status that the decision depends on. */
 export type MemberHealth = Pick<
   NodeStatus,
-  "id" | "state" | "notReady" | "hasVote" | "casRecovering" | "hints" | "quorum"
+  "id" | "state" | "notReady" | "hasVote" | "isRecoveringLogs" | "hints" | "quorum"
 > & {
   readonly refill: Pick<NodeStatus["refill"], "remaining">;
   /** Null for a node that stores its data in memory. */
@@ -65,7 +65,7 @@ function partitionReasons(
     const others = owners.filter((owner) => nodeOf(owner) !== node);
     if (others.length === owners.length) continue;
     const remaining = owners.filter(remains).length;
-    // Keys in `cas` buckets need a majority, however low R and W are.
+    // Linearizable buckets need a majority, however low R and W are.
     const isShort =
       remaining < Math.max(quorum, (owners.length >> 1) + 1) ||
       !layout.hasLocalQuorum(partition, layout.regionOf(node as NodeId), remains);
@@ -91,5 +91,5 @@ function problemOf(member: MemberHealth | undefined): string | undefined {
   if (member === undefined) return "is unreachable";
   if (member.state !== "running") return `is ${member.state}`;
   if (member.notReady.length > 0) return `is not ready (${member.notReady.join("; ")})`;
-  return member.casRecovering ? "is recovering its cas buckets" : undefined;
+  return member.isRecoveringLogs ? "is recovering the logs of linearizable buckets" : undefined;
 }

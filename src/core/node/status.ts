@@ -176,8 +176,8 @@ export interface NodeStatus {
   readonly buckets: readonly BucketUsageReport[];
   /** The size of the rows that the node stores of each unsharded bucket that has any. */
   readonly unsharded: readonly { readonly bucket: string; readonly bytes: number }[];
-  /** True while the node recovers lost acceptor state and cannot vote on keys of `cas` buckets. */
-  readonly casRecovering: boolean;
+  /** True while the node recovers lost commit logs, so that it cannot vote on some partitions. */
+  readonly isRecoveringLogs: boolean;
   /** The most recent partition transfers that this node received, or null if there were none. */
   readonly lastTransfer: TransferStatus | null;
   /** Expiry of the node's certificate in ISO 8601 format, or null without TLS. */

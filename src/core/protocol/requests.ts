@@ -45,10 +45,8 @@ export type Level = number | "default" | NamedLevel;
  *   of any concurrent values.
  * - `merge`: like `siblings`, but the client merges the siblings with the bucket's resolver.
  * - `linearizable`: the commit log of the partition orders all requests, so none are concurrent.
- * - `cas`: the key is a linearizable register, and a put can require a specific version. `context`
- *   has the format described in `cas-options.ts`.
  */
-export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "cas" | "linearizable";
+export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "linearizable";
 
 /** Whether a read returns only the newest sibling. Writes in another mode can leave several. */
 export function readsNewest(mode: BucketMode): boolean {
@@ -94,22 +92,20 @@ export interface ClientRequest {
 
 /**
  * Whether the request depends on the key's current state, and can miss a concurrent write if two
- * nodes coordinate the key. Consensus prevents that in a `cas` bucket.
+ * nodes coordinate the key. The commit log prevents that in a linearizable bucket.
  */
 export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
-  if (mode === "cas" || mode === "linearizable") return false;
+  if (mode === "linearizable") return false;
   if (operation === "batch" || operation === "transaction") return true;
   return operation === "mutate" || (operation === "delete" && context.length === 0);
 }
 
 /**
  * Whether the request runs on the key's preferred coordinator, its first responsive replica. For a
- * `cas` request, this only avoids contention.
+ * linearizable request, this only avoids contention.
  */
 export function needsPreferredCoordinator(request: ClientRequest): boolean {
-  return (
-    request.mode === "cas" || request.mode === "linearizable" || needsSingleCoordinator(request)
-  );
+  return request.mode === "linearizable" || needsSingleCoordinator(request);
 }
 
 export { TTL_MS_MAX } from "../model/ring/catalogue.ts";

@@ -5,8 +5,7 @@ import { COLLECTION_BUSY_DETAIL, failed } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { keyOf } from "../model/ring/key.ts";
-import { encodeSince, encodeCasOptions, decodeCasOptions } from "../protocol/cas-options.ts";
-import { asConnectionLoss, lostResponse, unavailable } from "./call-outcome.ts";
+import { asConnectionLoss, unavailable } from "./call-outcome.ts";
 import { isRetryable, Retries, retryBudget } from "./retries.ts";
 
 const KEY = keyOf("users", "ada@example.com");
@@ -124,36 +123,12 @@ test("isRetryable: after OUTCOME_UNKNOWN, the only retryable write is a delete w
   }
 });
 
-test("retries: a cas write is retried with its operation ID, and a definite result is reported", () => {
-  const context = encodeCasOptions({ operation: 9, since: 0, expected: undefined });
-  const request = clientRequest({ operation: "put", key: KEY, mode: "cas", context });
-  const retries = retriesOf(request, 3);
-  const unknown = failed("OUTCOME_UNKNOWN", "no majority", { context: encodeSince(7) });
-  assert.notEqual(retries.waitMsAfter(unknown, 0, 0), undefined);
-  assert.deepEqual(decodeCasOptions(retries.next(0)!.context)?.since, 7);
-  const conflict = failed("CONFLICT", "something else is there");
-  assert.equal(retries.waitMsAfter(conflict, 0, 0), undefined);
-  assert.equal(retries.failure, conflict);
-  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...request, context: new Uint8Array(0) }), false);
-});
-
-test("retries: a cas write that may still be queued is retried only if it expects a version", () => {
-  const timeout = lostResponse(false, "no answer in time");
-  const isRepeated = (operationId: number | undefined, failure = timeout): boolean => {
-    const expected =
-      operationId === undefined ? undefined : { operationId, counter: 3, expiresAtMs: 0 };
-    const context = encodeCasOptions({ operation: 7, since: 0, expected });
-    return (
-      retriesOf({ ...DELETE, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined
-    );
-  };
-  assert.deepEqual([isRepeated(undefined), isRepeated(0), isRepeated(5)], [false, false, true]);
-  assert.ok(!isRepeated(undefined, asConnectionLoss(timeout)), "the write may have been forwarded");
-  assert.ok(
-    !isRepeated(undefined, UNKNOWN),
-    "the forwarding node does not know how far the write got",
-  );
-  assert.ok(isRepeated(undefined, { ...UNKNOWN, context: encodeSince(7) }));
+test("retries: a linearizable write is not retried after an unknown outcome", () => {
+  const context = Uint8Array.of(1);
+  const request = clientRequest({ operation: "delete", key: KEY, mode: "linearizable", context });
+  assert.equal(isRetryable("QUORUM_NOT_MET", request), true);
+  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...request, operation: "get" }), true);
+  assert.equal(isRetryable("OUTCOME_UNKNOWN", request), false);
 });
 
 test("retries: a caller that waits for capacity retries OVERLOADED for a limited time", () => {

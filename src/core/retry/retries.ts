@@ -19,7 +19,6 @@ import { decodeBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
-import { casOptionsForRetry, decodeCasOptions } from "../protocol/cas-options.ts";
 import { COLLECTION_BUSY_DETAIL, type FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "../protocol/requests.ts";
 import type { CallFailure } from "./call-outcome.ts";
@@ -40,7 +39,7 @@ export function retryBudget(): RatioBudget {
 }
 
 export class Retries {
-  #request: ClientRequest;
+  readonly #request: ClientRequest;
   readonly #deadlineAt: Instant;
   readonly #budget: RatioBudget;
   readonly #waitsForCapacity: boolean;
@@ -73,9 +72,7 @@ export class Retries {
    * uniform random number in [0, 1).
    */
   waitMsAfter(failure: CallFailure, now: Instant, fraction: number): number | undefined {
-    const mayStillRun = mayRunLater(failure, this.#request);
     this.#recordFailure(failure);
-    if (mayStillRun) return undefined;
     if (this.#waitsForCapacity && failure.code === "OVERLOADED") {
       return this.#waitMsForCapacity(failure, now, fraction);
     }
@@ -125,34 +122,12 @@ export class Retries {
 
   /**
    * Records a failure. After OUTCOME_UNKNOWN, a later failure must not claim that the request had
-   * no effect. CONFLICT is the exception, because a register knows whether it applied the
-   * operation.
+   * no effect.
    */
   #recordFailure(failure: CallFailure): void {
-    const { code, context } = failure;
-    const isUnknown = code === "OUTCOME_UNKNOWN";
-    const isCertain = isUnknown || code === "CONFLICT";
-    if (isCertain || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
-    if (!isUnknown || this.#request.mode !== "cas") return;
-    this.#request = {
-      ...this.#request,
-      context: casOptionsForRetry(this.#request.context, context),
-    };
+    const isUnknown = failure.code === "OUTCOME_UNKNOWN";
+    if (isUnknown || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
   }
-}
-
-/**
- * Whether the first attempt of a `cas` write may still be queued somewhere, for example in the
- * socket of a paused node, or at a replica to which a failed node forwarded it. This is possible
- * unless the coordinator reported its ballot. A retry could then complete and be garbage collected
- * before the first attempt runs, and the write would be applied twice. A write that requires a
- * specific version is safe, because versions never repeat.
- */
-function mayRunLater(failure: CallFailure, { operation, mode, context }: ClientRequest): boolean {
-  if (mode !== "cas" || operation === "get") return false;
-  if (failure.code !== "OUTCOME_UNKNOWN" || failure.context.length > 0) return false;
-  const options = decodeCasOptions(context);
-  return options?.since === 0 && (options.expected?.operationId ?? 0) === 0;
 }
 
 /** These failures guarantee that the request had no effect, so a retry is always safe. */
@@ -169,16 +144,16 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * Whether a retry after this failure is equivalent to having sent the request once.
  *
  * After OUTCOME_UNKNOWN the first attempt may still run, for example on a paused node. It could do
- * so after the retry was acknowledged, and undo the writes that followed. Only two kinds of write
- * are safe from that. A `cas` register deduplicates operations by their ID, and a delete with a
- * context removes the same values whenever it runs.
+ * so after the retry was acknowledged, and undo the writes that followed. Only a delete with a
+ * context is safe from that, because it removes the same values whenever it runs. A linearizable
+ * write must take effect at one instant, so it is never repeated.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;
   if (code !== "OUTCOME_UNKNOWN") return false;
-  const { operation, mode, context } = request;
+  const { operation, mode } = request;
   if (isReadOnly(operation)) return true;
-  if (mode === "cas") return (decodeCasOptions(context)?.operation ?? 0) !== 0;
+  if (mode === "linearizable") return false;
   const batch = operation === "batch" ? decodeBatch(request.value) : undefined;
   const writes = batch === undefined ? [request] : writtenItemsOf(batch);
   // The checks of a retry would fail because of the first attempt, and deny that it had an effect.

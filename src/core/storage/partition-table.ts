@@ -1,8 +1,8 @@
 /**
  * Maps the partitions of an engine to values.
  *
- * Hints, registers and the node's own state use partition numbers far above those of keys. V8 would
- * store one array with such gaps as a hash table, so each range of numbers has its own array.
+ * Hints, commit logs and the node's own state use partition numbers far above those of keys. V8
+ * would store one array with such gaps as a hash table, so each range of numbers has its own array.
  */
 const PAGE_BITS = 10;
 const PAGE_MASK: number = (1 << PAGE_BITS) - 1;

@@ -5,7 +5,6 @@
  * The codec does not parse records or positions. Only the node that created a position can read it.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import type { ListRegistersResponse } from "../consensus/cas/messages.ts";
 import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
 import {
   type ChangeFeedRequest,
@@ -18,7 +17,6 @@ import {
   MessageTable,
   binary,
   blob,
-  bool,
   firstFlag,
   inRange,
   key,
@@ -88,8 +86,6 @@ export interface BulkRecordRequest {
   readonly kind: "record-request";
   readonly id: number;
   readonly epoch: number;
-  /** Reads the acceptor state of a `cas` key instead of a record. */
-  readonly isCas: boolean;
   readonly key: Key;
 }
 
@@ -129,30 +125,6 @@ export interface BulkMergeResponse {
   readonly results: readonly BulkMergeResult[];
 }
 
-/** Lists the registers of `cas` buckets that the node knows in a partition. */
-export interface RegisterKeysRequest {
-  readonly kind: "register-keys-request";
-  readonly id: number;
-  readonly epoch: number;
-  readonly partition: number;
-  /** A random id that the client chooses and uses for all pages of one listing. */
-  readonly list: number;
-  readonly page: number;
-  /** Only keys with this prefix are returned. It is empty for all keys. */
-  readonly prefix: string;
-}
-
-/** The inherited fields have the same meaning as between replicas (see `ListRegistersResponse`). */
-export interface RegisterKeysResponse extends Pick<
-  ListRegistersResponse,
-  "isLast" | "isUsed" | "isIntact" | "keys"
-> {
-  readonly kind: "register-keys-response";
-  readonly id: number;
-  /** The node stores no register in any partition and knows of none elsewhere. */
-  readonly hasNoRegisters: boolean;
-}
-
 /** The index is the wire code. Append only. */
 export const BULK_REJECTIONS = [
   "not-owner",
@@ -178,14 +150,8 @@ export type BulkRequest =
   | BulkKeysRequest
   | BulkRecordRequest
   | BulkMergeRequest
-  | RegisterKeysRequest
   | ChangeFeedRequest;
-export type BulkResponse =
-  | BulkRowsResponse
-  | BulkMergeResponse
-  | RegisterKeysResponse
-  | ChangeFeedResponse
-  | BulkRejected;
+export type BulkResponse = BulkRowsResponse | BulkMergeResponse | ChangeFeedResponse | BulkRejected;
 
 /** A request without its id. */
 export type BulkRequestBody =
@@ -193,14 +159,11 @@ export type BulkRequestBody =
   | Omit<BulkKeysRequest, "id">
   | Omit<BulkRecordRequest, "id">
   | Omit<BulkMergeRequest, "id">
-  | Omit<RegisterKeysRequest, "id">
   | Omit<ChangeFeedRequest, "id">;
 
 export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
 export const DAMAGED_KEYS_MAX = 4096;
-/** The exclusive upper bound of `RegisterKeysRequest.list`. */
-export const LIST_ID_LIMIT: number = 2 ** 48;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);
 const optionalName: WireField<string | undefined> = {
@@ -227,20 +190,11 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   },
   "record-request": {
     code: FRAME_KIND.recordRequest,
-    fields: { id: u64, epoch: varint, isCas: bool, key },
+    fields: { id: u64, epoch: varint, key },
   },
   "merge-request": {
     code: FRAME_KIND.mergeRequest,
     fields: { id: u64, epoch: varint, records: nonEmpty(restList(keyRecord, MERGE_RECORDS_MAX)) },
-  },
-  "register-keys-request": {
-    code: FRAME_KIND.registerKeysRequest,
-    fields: {
-      ...partitionHeader,
-      list: inRange(varint, 0, LIST_ID_LIMIT - 1),
-      page: varint,
-      prefix: binary(KEY_BYTES_MAX),
-    },
   },
   "change-feed-request": CHANGE_FEED_REQUEST,
 });
@@ -258,17 +212,6 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
   "merge-response": {
     code: FRAME_KIND.mergeResponse,
     fields: { id: u64, results: list(inRange(varint, 0, MERGE_RECORDS_MAX), oneOf(MERGE_RESULTS)) },
-  },
-  "register-keys-response": {
-    code: FRAME_KIND.registerKeysResponse,
-    fields: {
-      id: u64,
-      isLast: firstFlag(4),
-      isUsed: nextFlag(1),
-      isIntact: nextFlag(2),
-      hasNoRegisters: nextFlag(3),
-      keys: list(varint, key),
-    },
   },
   "change-feed-response": CHANGE_FEED_RESPONSE,
   "bulk-rejected": {

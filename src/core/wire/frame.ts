@@ -63,7 +63,6 @@ export const FRAME_KIND = {
   gcEnvelope: 42,
   diskHealth: 43,
   rebalanceEnvelope: 44,
-  casEnvelope: 45,
   overlayMessage: 46,
   sizeLimitEnvelope: 47,
 
@@ -80,8 +79,6 @@ export const FRAME_KIND = {
   mergeRequest: 68,
   mergeResponse: 69,
   bulkRejected: 70,
-  registerKeysRequest: 77,
-  registerKeysResponse: 78,
   keysRequest: 81,
   changeFeedRequest: 82,
   changeFeedResponse: 83,

@@ -140,7 +140,6 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
-  casEnvelope: messageReencoder(FRAME_KIND.casEnvelope),
   overlayMessage: (writer, bytes, start, end) => {
     const message = decodeKademlia(bytes, start, end);
     if (message !== undefined) encodeKademlia(writer, message);
@@ -168,8 +167,6 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   mergeResponse: bulkReencoder(FRAME_KIND.mergeResponse, decodeBulkResponse),
   bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),
   recordRequest: bulkReencoder(FRAME_KIND.recordRequest, decodeBulkRequest),
-  registerKeysRequest: bulkReencoder(FRAME_KIND.registerKeysRequest, decodeBulkRequest),
-  registerKeysResponse: bulkReencoder(FRAME_KIND.registerKeysResponse, decodeBulkResponse),
   adminRequest: adminReencoder("adminRequest"),
   adminResponse: adminReencoder("adminResponse"),
 };

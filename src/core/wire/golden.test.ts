@@ -13,7 +13,6 @@ import {
   LAYOUT_REQUEST,
   layoutResponse,
 } from "../cluster/rebalance/messages.ts";
-import { casEnvelope } from "../consensus/cas/messages.ts";
 import { PING } from "../kademlia/messages.ts";
 import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { withKeyspaceEvents, withPause } from "../model/ring/change-steps.ts";
@@ -23,7 +22,6 @@ import { Catalogue } from "../model/ring/catalogue.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
-import { NO_BALLOT } from "../protocol/ballot.ts";
 import * as messages from "../protocol/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
@@ -400,56 +398,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
     }),
   ],
-  [
-    "cas-talk-register",
-    casEnvelope({
-      kind: "accepted",
-      id: 7,
-      ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
-    }),
-  ],
-  ["cas-talk-enrol", casEnvelope({ kind: "enroll-request", high: 0x8123_4567, low: 1, since: 0 })],
-  ["cas-talk-enrol-ask", casEnvelope({ kind: "enroll-solicit" })],
-  [
-    "cas-talk-enrolled",
-    casEnvelope({ kind: "enroll-response", high: 0x8123_4567, low: 1, isAccepted: true }),
-  ],
-  [
-    "cas-talk-ask",
-    casEnvelope({ kind: "list-registers-request", id: 7, partition: 9, epoch: 300, page: 2 }),
-  ],
-  [
-    "cas-talk-told",
-    casEnvelope({
-      kind: "list-registers-response",
-      id: 7,
-      page: 2,
-      isLast: true,
-      isUsed: true,
-      isIntact: false,
-      floor: NO_BALLOT,
-      keys: [KEY],
-    }),
-  ],
-  [
-    "cas-talk-told-floor",
-    casEnvelope({
-      kind: "list-registers-response",
-      id: 7,
-      page: 2,
-      isLast: true,
-      isUsed: true,
-      isIntact: true,
-      floor: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
-      keys: [KEY],
-    }),
-  ],
-  [
-    "cas-talk-enrol-anew",
-    casEnvelope({ kind: "enroll-request", high: 0x8123_4567, low: 1, since: 300 }),
-  ],
-  ["cas-talk-wanted-ask", casEnvelope({ kind: "pending-check-request", request: 7, id: 8 })],
-  ["cas-talk-wanted", casEnvelope({ kind: "pending-check-response", id: 8, isPending: true })],
   ["commit-log", { kind: "commit-log", gcEpoch: 3, messages: logMessages() }],
   ["layout-ask", LAYOUT_REQUEST],
   ["layout-told", layoutResponse(smallLayout())],
@@ -472,10 +420,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       bucket: undefined,
     },
   ],
-  [
-    "record-request",
-    { kind: "record-request", id: 1, epoch: 300, isCas: false, key: keyOf("a", "b") },
-  ],
+  ["record-request", { kind: "record-request", id: 1, epoch: 300, key: keyOf("a", "b") }],
   ["news-ask", { kind: "change-feed-request", id: 1, from: 300, prefix: "a/" }],
   [
     "news-told",
@@ -522,30 +467,6 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
   ],
   ["join-told", { kind: "merge-response", id: 7, results: ["held", "damaged", "malformed"] }],
   ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "unknown-position", epoch: 300 }],
-  [
-    "register-keys-ask",
-    {
-      kind: "register-keys-request",
-      id: ID,
-      epoch: 300,
-      partition: 9,
-      list: 2 ** 47,
-      page: 1,
-      prefix: "b/",
-    },
-  ],
-  [
-    "register-keys-told",
-    {
-      kind: "register-keys-response",
-      id: 7,
-      hasNoRegisters: true,
-      isLast: true,
-      isUsed: false,
-      isIntact: true,
-      keys: [KEY, keyOf("b", "k")],
-    },
-  ],
 ];
 
 const ADMIN_FRAMES = [
@@ -624,7 +545,7 @@ function smallLayout(): Layout {
 function declaredLayout(): Layout {
   const catalogue = new Catalogue([
     ["cache", { r: "one", w: 2, ttlMs: 300, maxBytes: 2 ** 40, maxKeys: 7, policy: "lru" }],
-    ["locks", { mode: "cas", sharded: false }],
+    ["locks", { mode: "linearizable", sharded: false }],
   ]).withPlacement("locks", { partition: 3, closedAt: 300 });
   return new Layout({ ...smallLayout().data, catalogue });
 }
@@ -826,7 +747,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 58]]);
+  const kindsByVersion = new Map([[1, 55]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

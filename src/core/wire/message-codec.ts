@@ -40,7 +40,6 @@ import {
   type LayoutResponse,
   LAYOUT_REQUEST,
 } from "../cluster/rebalance/messages.ts";
-import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
@@ -83,7 +82,6 @@ import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
-import { readCas, writeCas } from "./cas-codec.ts";
 import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
@@ -153,8 +151,6 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeRebalanceEnvelope(writer, message);
     case "commit-log":
       return encodeLogEnvelope(writer, message);
-    case "cas":
-      return encodeCasEnvelope(writer, message);
     case "layout-request":
       return endFrame(writer, beginFrame(writer, FRAME_KIND.layoutRequest));
     case "layout-response":
@@ -235,8 +231,6 @@ export function decodeMessage(
       return decodeRebalanceEnvelope(reader);
     case FRAME_KIND.logEnvelope:
       return decodeLogEnvelope(reader);
-    case FRAME_KIND.casEnvelope:
-      return decodeCasEnvelope(reader);
     case FRAME_KIND.layoutRequest:
       return reader.finished ? LAYOUT_REQUEST : undefined;
     case FRAME_KIND.layoutResponse:
@@ -548,17 +542,6 @@ function encodeLogEnvelope(writer: ByteWriter, envelope: LogEnvelope): void {
 function decodeLogEnvelope(reader: ByteReader): LogEnvelope | undefined {
   const { gcEpoch, messages } = LOG_ENVELOPE.read(reader);
   return reader.finished ? { kind: "commit-log", gcEpoch, messages } : undefined;
-}
-
-function encodeCasEnvelope(writer: ByteWriter, { payload }: CasEnvelope): void {
-  const frame = beginFrame(writer, FRAME_KIND.casEnvelope);
-  writeCas(writer, payload);
-  endFrame(writer, frame);
-}
-
-function decodeCasEnvelope(reader: ByteReader): CasEnvelope | undefined {
-  const payload = readCas(reader);
-  return payload !== undefined && reader.finished ? { kind: "cas", payload } : undefined;
 }
 
 function encodeAntiEntropyEnvelope(writer: ByteWriter, { payload }: AntiEntropyEnvelope): void {

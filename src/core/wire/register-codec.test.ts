@@ -6,30 +6,26 @@ import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
 import type { PaxosMessage } from "../consensus/paxos/messages.ts";
 import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
-import { keyOf } from "../model/ring/key.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
 
-const key = keyOf("b", "k");
 const id = 2 ** 48 + 3;
 const ballot: Ballot = { counter: 300, proposer: Number.MAX_SAFE_INTEGER - 1 };
-const floor: Ballot = { counter: 7, proposer: 0 };
+const accepted: Ballot = { counter: 7, proposer: 0 };
 const value = Uint8Array.of(1, 0, 0, 0);
 
 const samples: readonly PaxosMessage[] = [
-  { kind: "prepare", id, epoch: 300, key, ballot },
-  { kind: "prepare", id, epoch: 0, key, ballot: NO_BALLOT },
-  { kind: "promised", id, ballot, accepted: floor, floor, value },
-  { kind: "promised", id, ballot: NO_BALLOT, accepted: NO_BALLOT, floor, value: EMPTY_BYTES },
-  { kind: "accept", id, epoch: 1, key, ballot, next: 300, value },
-  { kind: "accept", id, epoch: 1, key, ballot, next: COUNTER_MAX, value },
+  { kind: "prepare", id, epoch: 300, ballot },
+  { kind: "prepare", id, epoch: 0, ballot: NO_BALLOT },
+  { kind: "promised", id, ballot, accepted, value },
+  { kind: "promised", id, ballot: NO_BALLOT, accepted: NO_BALLOT, value: EMPTY_BYTES },
+  { kind: "accept", id, epoch: 1, ballot, value },
   { kind: "accepted", id, ballot },
   ...VOTE_REJECTION_REASONS.map((reason) => {
     return { kind: "vote-rejected", id, ballot, reason, promise: ballot, epoch: 300 } as const;
   }),
-  { kind: "remove", epoch: 300, key, ballot },
 ];
 
 function encoded(message: PaxosMessage): Uint8Array {
@@ -59,25 +55,23 @@ test("register codec: round-trips every message and rejects truncated or extende
 
 test("register codec: rejects values that a correct node never sends", () => {
   const wrong: readonly PaxosMessage[] = [
-    { kind: "promised", id, ballot, accepted: floor, floor, value: EMPTY_BYTES },
-    { kind: "promised", id, ballot, accepted: NO_BALLOT, floor, value },
-    { kind: "accept", id, epoch: 1, key, ballot: NO_BALLOT, next: 0, value },
-    { kind: "accept", id, epoch: 1, key, ballot, next: 300, value: EMPTY_BYTES },
-    { kind: "accept", id, epoch: 1, key, ballot, next: COUNTER_MAX + 1, value },
+    { kind: "promised", id, ballot, accepted, value: EMPTY_BYTES },
+    { kind: "promised", id, ballot, accepted: NO_BALLOT, value },
+    { kind: "accept", id, epoch: 1, ballot: NO_BALLOT, value },
+    { kind: "accept", id, epoch: 1, ballot, value: EMPTY_BYTES },
     { kind: "accepted", id, ballot: NO_BALLOT },
     { kind: "accepted", id, ballot: { counter: COUNTER_MAX + 1, proposer: 1 } },
-    { kind: "remove", epoch: 1, key, ballot: NO_BALLOT },
   ];
   for (const message of wrong) assert.equal(decoded(encoded(message)), undefined, message.kind);
   assert.equal(decoded(new Uint8Array()), undefined);
   assert.equal(decoded(encoded(samples[0]!).with(0, 0)), undefined);
-  assert.equal(decoded(encoded(samples[0]!).with(0, 7)), undefined);
+  assert.equal(decoded(encoded(samples[0]!).with(0, 6)), undefined);
 });
 
 test("register codec: mutated input never throws, and accepted input re-encodes identically", () => {
   const random = new Random("register codec");
   const originals = samples.map(encoded);
-  let accepted = 0;
+  let decodedCount = 0;
   for (let input = 0; input < INPUTS; input++) {
     const original = random.pick(originals);
     const bytes = new Uint8Array(MARGIN + original.length + MARGIN);
@@ -91,8 +85,8 @@ test("register codec: mutated input never throws, and accepted input re-encodes 
     }
     const message = readRegister(new ByteReader(bytes, MARGIN, end));
     if (message === undefined) continue;
-    accepted++;
+    decodedCount++;
     assert.deepEqual(encoded(message), bytes.slice(MARGIN, end));
   }
-  assert.ok(accepted > INPUTS / 20, `${accepted} accepted`);
+  assert.ok(decodedCount > INPUTS / 20, `${decodedCount} accepted`);
 });

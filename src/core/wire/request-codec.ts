@@ -39,7 +39,6 @@ const MODES = [
   "siblings",
   "lww",
   "merge",
-  "cas",
   "linearizable",
 ] as const satisfies readonly BucketMode[];
 const LEVEL_NAMES = ["default", ...NAMED_LEVELS] as const;

@@ -25,8 +25,7 @@ const MODES = {
   overwrite: Mode.OVERWRITE,
   siblings: Mode.SIBLINGS,
   lww: Mode.LWW,
-  cas: Mode.CAS,
-  linearizable: Mode.CAS,
+  linearizable: Mode.LINEARIZABLE,
 };
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
@@ -42,10 +41,10 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
       return { settings: toMessage(bucketFor(backend, request, call).settings()) };
     },
     setBucketSettings: async (request, call) => {
-      const { settings, force } = request;
+      const { settings } = request;
       const change = settings === undefined ? replacementBy({}) : toReplacement(settings);
       return {
-        settings: toMessage(await bucketFor(backend, request, call).configure(change, { force })),
+        settings: toMessage(await bucketFor(backend, request, call).configure(change)),
       };
     },
     countKeys: async (request, call) => {

@@ -142,11 +142,11 @@ test("grpc: a failure has the right status and a detail with needed and got", as
     "CONTEXT_INVALID",
   ]);
 
-  const options = { mode: Mode.CAS };
-  const { context } = await kv.put({ bucket: "seats", key, ifAbsent: true, options });
+  const options = { mode: Mode.LINEARIZABLE };
+  const { version: ifVersion } = await kv.put({ bucket: "seats", key, ifAbsent: true, options });
   const taken = kv.put({ bucket: "seats", key, ifAbsent: true, options });
   assert.deepEqual((await toFailure(taken)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
-  await kv.put({ bucket: "seats", key, value: text("Ada"), context, options });
+  await kv.put({ bucket: "seats", key, value: text("Ada"), ifVersion, options });
 
   await createClient(Sets, grpc).add({ location: { key: text("set") }, members: ["a"] });
   const wrong = createClient(Counters, grpc).add({ location: { key: text("set") } });

@@ -11,7 +11,6 @@ import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import { fencingTokenOf } from "../../client/request/version.ts";
 import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import {
@@ -64,14 +63,14 @@ export class KvService {
       values,
       context,
       receipt,
+      fencingToken = 0,
       version = "",
     } = await from.getSiblings(keyFrom(key, tuple), toCallOptions(options, scope));
-    const token = from.mode === "cas" ? fencingTokenOf(context.bytes) : undefined;
     return {
       values: [...values],
       context: context.bytes,
       receipt,
-      fencingToken: BigInt(token ?? 0),
+      fencingToken: BigInt(fencingToken),
       version,
     };
   };

@@ -50,7 +50,7 @@ const MODES: Readonly<Record<Mode, WireMode | undefined>> = {
   [Mode.OVERWRITE]: "overwrite",
   [Mode.SIBLINGS]: "siblings",
   [Mode.LWW]: "lww",
-  [Mode.CAS]: "cas",
+  [Mode.LINEARIZABLE]: "linearizable",
 };
 
 /** Disables the listener leak warning, because many concurrent requests share the call's signal. */
@@ -73,7 +73,8 @@ export function toMode(options: Pick<RequestOptions, "mode"> | undefined): WireM
   if (mode in MODES) return MODES[mode];
   throw new GrammeError(
     "INVALID_ARGUMENT",
-    `unknown mode ${options?.mode}; use MODE_OVERWRITE, MODE_SIBLINGS, MODE_LWW or MODE_CAS`,
+    `unknown mode ${options?.mode}; ` +
+      "use MODE_OVERWRITE, MODE_SIBLINGS, MODE_LWW or MODE_LINEARIZABLE",
   );
 }
 

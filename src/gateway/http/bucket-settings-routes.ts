@@ -4,15 +4,9 @@ import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
-import type { Route, RouteParameter } from "./route.ts";
+import type { Route } from "./route.ts";
 
 const PATH = "/v1/buckets/{bucket}/settings";
-const FORCE: RouteParameter = {
-  name: "force",
-  in: "query",
-  valueType: "flag",
-  description: "Changes the mode to or from cas even if that makes existing keys unreachable",
-};
 const RESPONSES: Route["responses"] = {
   200: {
     type: JSON_TYPE,
@@ -38,7 +32,7 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "changeBucketSettings",
     description: "Changes the settings of a bucket on all nodes",
-    parameters: [BUCKET, PATH_ENCODING, FORCE],
+    parameters: [BUCKET, PATH_ENCODING],
     requestBody: {
       type: JSON_TYPE,
       description: "The settings to change; null removes a setting",
@@ -47,9 +41,8 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     responses: RESPONSES,
     handle: async (request, ctx) => {
       const change = await readJsonBody(request, BUCKET_SETTINGS_CHANGE);
-      const force = request.query["force"] === true;
       const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(change, { force }));
+      return jsonResponse(await bucket.configure(change));
     },
   },
   {
@@ -58,12 +51,11 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "removeBucketSettings",
     description: "Removes all settings of a bucket, and keeps its keys",
-    parameters: [BUCKET, PATH_ENCODING, FORCE],
+    parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {
-      const force = request.query["force"] === true;
       const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(replacementBy({}), { force }));
+      return jsonResponse(await bucket.configure(replacementBy({})));
     },
   },
 ];

@@ -87,8 +87,8 @@ test("http: a get returns all siblings, and a put with its context replaces them
   assert.equal(await (await request(path)).text(), "milk, eggs");
 });
 
-test("http: a cas bucket exposes versions as entity tags", async () => {
-  const path = "/v1/kv/stock/shoes?mode=cas";
+test("http: a linearizable bucket exposes versions as entity tags", async () => {
+  const path = "/v1/kv/stock/shoes?mode=linearizable";
   const first = await request(path, {
     method: "PUT",
     body: "7",

@@ -5,24 +5,17 @@ import {
   answerOf,
   storedRecordOf,
 } from "../../client/api/collections/collection-handle.ts";
-import { readPlainValue } from "../../client/api/context-update.ts";
 import { sendRequest } from "../../client/api/key-request.ts";
 import { checkOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
+import { formatVersion, valueVersionOf } from "../../core/model/crdt/key-version.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
-import {
-  casContents,
-  MEMBERS_MAX,
-  NO_CONTENTS,
-  pageContents,
-  recordContents,
-} from "./key-contents.ts";
+import { MEMBERS_MAX, pageContents, recordContents } from "./key-contents.ts";
 import type { BucketsDocument, InspectedKey } from "./key-documents.ts";
 import { compareCopies } from "./replica-copies.ts";
 import {
@@ -76,9 +69,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
       const { access, rows } = ctx;
       const key = fullKeyParam(request);
       if (access !== undefined) assertReadable(access, key);
-      const { mode } = parseCallOptions(request);
-      const isCas = ctx.bucket(bucketParam(request), mode).mode === "cas";
-      return jsonResponse({ replicas: await compareCopies(rows, key, isCas) });
+      return jsonResponse({ replicas: await compareCopies(rows, key) });
     },
   },
 ];
@@ -90,18 +81,12 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
     const grant = parseGrant(text);
     return "permission" in grant && grant.permission === "read" ? [grant.prefix] : [];
   });
-  const plain = await pages.buckets(false, prefixes);
-  const cas = await pages.buckets(true, prefixes);
-  const buckets = [
-    ...plain.names.map((name) => ({ name, isCas: false })),
-    ...cas.names.map((name) => ({ name, isCas: true })),
-  ];
-  for (const [name, { mode }] of ctx.node.layout().catalogue.entries) {
-    const isListed = buckets.some((each) => each.name === name);
-    const isVisible = prefixes.some((prefix) => `${name}/`.startsWith(prefix));
-    if (!isListed && isVisible) buckets.push({ name, isCas: mode === "cas" });
-  }
-  return { buckets, isComplete: plain.isComplete && cas.isComplete };
+  const { names, isComplete } = await pages.buckets(prefixes);
+  const declared = ctx.node
+    .layout()
+    .catalogue.entries.map(([name]) => name)
+    .filter((name) => prefixes.some((prefix) => `${name}/`.startsWith(prefix)));
+  return { buckets: [...new Set([...names, ...declared])].sort(), isComplete };
 }
 
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
@@ -116,19 +101,14 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   if (ref.scope.backend.isOverlay) {
     throw new WrongNodeKindError("a Kademlia overlay node cannot inspect keys");
   }
-  if (mode === "cas") {
-    const read = await readPlainValue(ref, checked);
-    const context = new Context(read.context).toString();
-    if (read.kind !== "found") return { ...NO_CONTENTS, context };
-    const stored = { version: decodeVersion(read.context)!, value: read.siblings[0]!.value };
-    return { ...casContents(stored, Infinity), context };
-  }
   const query = { operation: "query", value: RECORD_QUERY } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
   const context = new Context(read.context).toString();
   const { dataType: shape = "text" } = answerOf(read).summary;
   if (shape === "text") {
-    return { ...recordContents(storedRecordOf(read), NO_EXPIRY_CHECK, Infinity), context };
+    const record = storedRecordOf(read);
+    const version = formatVersion(valueVersionOf(record, NO_EXPIRY_CHECK));
+    return { ...recordContents(record, NO_EXPIRY_CHECK, Infinity), context, version };
   }
   const selector = { limit: MEMBERS_MAX, cursor: cursor as string | undefined };
   const page = await requestHandle(ref, shape).page(selector, checked);

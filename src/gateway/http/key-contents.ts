@@ -1,9 +1,8 @@
-/** Describes a stored record or `cas` value of any type as JSON, with bounded sizes. */
+/** Describes a stored record of any type as JSON, with bounded sizes. */
 import type { PartsPage } from "../../client/api/collections/collection-handle.ts";
 import { readableEntries } from "../../client/api/collections/stream-entries.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
-import type { CasValue } from "../../core/consensus/cas/cas-value.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
 import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
@@ -54,15 +53,6 @@ export function recordContents(
     };
   });
   return { ...contents, siblings };
-}
-
-export function casContents({ version, value }: CasValue, bytesMax: number): KeyContents {
-  return {
-    ...NO_CONTENTS,
-    type: "value",
-    siblings: [{ ...valueDocument(value, bytesMax), version: String(version.counter) }],
-    ttlMs: ttlUntil(version.expiresAtMs || Infinity),
-  };
 }
 
 function membersOf(

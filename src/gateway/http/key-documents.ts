@@ -10,8 +10,7 @@ export type KeyFields =
 
 /** The response of `GET /v1/buckets`. */
 export interface BucketsDocument {
-  /** A name appears twice if it has both `cas` keys and other keys. */
-  readonly buckets: readonly { readonly name: string; readonly isCas: boolean }[];
+  readonly buckets: readonly string[];
   /** False if only some partitions were read, so that small buckets may be missing. */
   readonly isComplete: boolean;
 }
@@ -24,9 +23,9 @@ export interface ValueDocument {
 }
 
 export interface SiblingDocument extends ValueDocument {
-  /** Identifies the write: its dot, or its fencing token in a `cas` bucket. A counter has none. */
+  /** The dot that identifies the write. A counter has none. */
   readonly version?: string;
-  /** Unix milliseconds. Counters and `cas` values have no write time. */
+  /** Unix milliseconds. A counter has no write time. */
   readonly writtenMs?: number;
 }
 
@@ -53,8 +52,10 @@ export interface KeyContents {
 
 /** The response of `GET /v1/inspect/{bucket}/{key}`. */
 export interface InspectedKey extends KeyContents {
-  /** The `Gramme-Context` for a write, or the entity tag without quotes in a `cas` bucket. */
+  /** The `Gramme-Context` for a write. */
   readonly context: string;
+  /** The entity tag without quotes, for `If-Match`. A collection has none. */
+  readonly version?: string;
   /** The `cursor` for the next members of a collection, if there are more. */
   readonly next?: string;
 }

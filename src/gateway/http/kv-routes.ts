@@ -78,7 +78,7 @@ async function get(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
   const { mode, options } = parseCallOptions(request);
   const bucket = ctx.bucket(bucketParam(request), mode);
   const found = await bucket.getSiblings(keyParam(request), options);
-  const headers = responseHeaders(bucket.mode, found);
+  const headers = responseHeaders(found);
   const { values } = found;
   const [newest] = values;
   if (newest === undefined) return notFound(headers);
@@ -94,7 +94,7 @@ async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
   const preconditions = parsePreconditions(request);
   const value = await request.body();
   const stored = await bucket.put(keyParam(request), value, Object.assign(options, preconditions));
-  return { status: 204, headers: responseHeaders(bucket.mode, stored) };
+  return { status: 204, headers: responseHeaders(stored) };
 }
 
 async function remove(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {

@@ -42,7 +42,7 @@ async function compare(...copies: (CausalRecord | "absent" | "damaged")[]): Prom
       return Promise.resolve({ kind: "rows-response", id: 0, next: EMPTY_BYTES, damaged, records });
     },
   };
-  const compared = await compareCopies(rows, key, false);
+  const compared = await compareCopies(rows, key);
   return compared.map(({ state, isCurrent }) => state + (isCurrent ? "" : "!")).join(" ");
 }
 

@@ -2,16 +2,11 @@
 import { readCopy, readReplica, type StoredCopy } from "../../client/scan/read-replica.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
-import { casValueExpiry, decodeCasValue } from "../../core/consensus/cas/cas-value.ts";
-import { decodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.ts";
-import { decodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
-import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { chunkPrefix, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { isHigherBallot, NO_BALLOT } from "../../core/protocol/ballot.ts";
-import { casContents, PREVIEW_BYTES, recordContents } from "./key-contents.ts";
+import { PREVIEW_BYTES, recordContents } from "./key-contents.ts";
 import type { CopyDocument } from "./key-documents.ts";
 
 type ComparedCopy = Omit<CopyDocument, "node" | "isPending">;
@@ -27,16 +22,12 @@ interface ChunkListing {
 const REPLICA_TIMEOUT_MS = 1_500;
 const CHUNKS_MAX = 2_000;
 
-export async function compareCopies(
-  rows: RowBackend,
-  key: Key,
-  isCas: boolean,
-): Promise<readonly CopyDocument[]> {
+export async function compareCopies(rows: RowBackend, key: Key): Promise<readonly CopyDocument[]> {
   const layout = rows.layout();
   const { owners, all } = layout.holders(layout.partitioner.of(key));
   const calls = new RetryingCalls(rows, { timeoutMs: REPLICA_TIMEOUT_MS, triesMax: 1 });
-  const copies = await Promise.all(all.map((node) => readCopy(calls, node, key, isCas)));
-  let compared = isCas ? compareAcceptors(copies) : compareRecords(copies);
+  const copies = await Promise.all(all.map((node) => readCopy(calls, node, key)));
+  let compared = compareRecords(copies);
   if (compared.some(({ contents }) => contents?.hasChunks)) {
     const listings = await Promise.all(all.map((node) => listChunks(calls, node, key)));
     compared = compareChunks(compared, listings);
@@ -107,32 +98,6 @@ function compareChunks(
     const header = headers[at]!;
     const chunks = { compared: merged.size, behind, isPartial: end !== undefined };
     return { ...header, isCurrent: header.isCurrent && behind === 0, chunks };
-  });
-}
-
-/** The value with the highest ballot is the newest, although a majority may not have it yet. */
-function compareAcceptors(copies: readonly StoredCopy[]): readonly ComparedCopy[] {
-  const votes = copies.map((copy) => {
-    if (copy.kind === "stored") return decodeAcceptorState(copy.bytes);
-    return copy.kind === "absent" ? { accepted: NO_BALLOT, value: EMPTY_BYTES } : undefined;
-  });
-  let newest = { accepted: NO_BALLOT, value: EMPTY_BYTES };
-  for (const vote of votes) {
-    if (vote !== undefined && isHigherBallot(vote.accepted, newest.accepted)) newest = vote;
-  }
-  const newestValue = decodeEnvelope(newest.value)?.value;
-  return votes.map((vote, at) => {
-    if (vote === undefined) return unreadable(copies[at]!);
-    const value = decodeEnvelope(vote.value)?.value;
-    const isCurrent = bytesEqual(value ?? EMPTY_BYTES, newestValue ?? EMPTY_BYTES);
-    if (vote.value.length === 0) return { state: "absent", isCurrent };
-    if (value === undefined) return { state: "tombstone", isCurrent };
-    if (casValueExpiry(value) <= Date.now()) return { state: "expired", isCurrent };
-    return {
-      state: "live",
-      isCurrent,
-      contents: casContents(decodeCasValue(value), PREVIEW_BYTES),
-    };
   });
 }
 

@@ -5,14 +5,12 @@
  *     Gramme-Context: …                   the causal context from an earlier response
  *     If-Match: "…", If-None-Match: *     conditions on the key, whose version is an entity tag
  */
-import { fencingTokenOf } from "../../client/request/version.ts";
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
@@ -23,7 +21,7 @@ const CONTEXT_HEADER = "gramme-context";
 const FENCING_TOKEN_HEADER = "gramme-fencing-token";
 const RECEIPT_HEADER = "gramme-receipt";
 
-const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "cas"];
+const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "linearizable"];
 
 export function query(
   name: string,
@@ -176,22 +174,22 @@ export function parsePreconditions(
 }
 
 /** Returns the receipt header, and the context and ETag to send with the next write. */
-export function responseHeaders(
-  mode: BucketMode,
-  { context, receipt, version }: Pick<PutResult, "context" | "receipt" | "version">,
-): Record<string, string> {
+export function responseHeaders({
+  context,
+  receipt,
+  version,
+  fencingToken,
+}: PutResult): Record<string, string> {
   const { coordinator, epoch, needed, answered, stored, hinted, siblings } = receipt;
   const receiptHeader =
     `coordinator="${coordinator}", epoch=${epoch}, needed=${needed}, answered=${answered}, ` +
     `stored=${stored}, hinted=${hinted}, siblings=${siblings}`;
-  const token = context.toString();
-  if (mode !== "cas") {
-    const headers = { [CONTEXT_HEADER]: token, [RECEIPT_HEADER]: receiptHeader };
-    return version === undefined ? headers : { etag: `"${version}"`, ...headers };
-  }
-  const fencingToken = fencingTokenOf(context.bytes);
-  const fencing = fencingToken === undefined ? {} : { [FENCING_TOKEN_HEADER]: `${fencingToken}` };
-  return { etag: `"${token}"`, ...fencing, [RECEIPT_HEADER]: receiptHeader };
+  return {
+    ...(version !== undefined && { etag: `"${version}"` }),
+    ...(fencingToken !== undefined && { [FENCING_TOKEN_HEADER]: `${fencingToken}` }),
+    [CONTEXT_HEADER]: context.toString(),
+    [RECEIPT_HEADER]: receiptHeader,
+  };
 }
 
 function parseEntityTag(tag: string): string {

@@ -8,11 +8,10 @@ import {
   type LayoutReport,
 } from "../../core/cluster/rebalance/admin.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
-import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import {
-  type CasRecoveryReport,
-  EMPTY_CAS_RECOVERY_REPORT,
-} from "../../core/consensus/cas/admin.ts";
+  type LogRecoveryReport,
+  EMPTY_LOG_RECOVERY_REPORT,
+} from "../../core/consensus/commit-log/admin.ts";
 import {
   revertChange,
   withBucketSettings,
@@ -73,8 +72,8 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "repair.compare": ({ partition }) =>
       counted(host.repair({ kind: "compare", partition, from: 0 })),
     "repair.list": ({ partition, from }) => host.repair({ kind: "list", partition, from }),
-    "cas-recovery.list": () => host.registers.executeRecoveryCommand("list"),
-    "cas-recovery.force": () => counted(host.registers.executeRecoveryCommand("force")),
+    "log-recovery.list": () => host.logRecovery("list"),
+    "log-recovery.force": () => counted(host.logRecovery("force")),
     "layout.status": () => truncateLayoutReport(host.layoutReport()),
     "layout.change": (request) => changeLayout(host, request),
     "layout.revert": ({ changeId }) => controlChange(host, "revert", changeId),
@@ -101,7 +100,7 @@ export function createAdminHandlers(host: Host): AdminHandlers {
 export function createSuspendedAdminHandlers(generation: number, problem: string): AdminHandlers {
   const hints = (): HintReport => ({ isCounted: false, targets: [] });
   const repair = (): RepairReport => emptyRepairReport(generation);
-  const casRecovery = (): CasRecoveryReport => EMPTY_CAS_RECOVERY_REPORT;
+  const logRecovery = (): LogRecoveryReport => EMPTY_LOG_RECOVERY_REPORT;
   const layout = (): LayoutRejection => rejection(problem);
   return {
     "work.status": () => ({
@@ -117,8 +116,8 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "repair.status": repair,
     "repair.compare": repair,
     "repair.list": repair,
-    "cas-recovery.list": casRecovery,
-    "cas-recovery.force": casRecovery,
+    "log-recovery.list": logRecovery,
+    "log-recovery.force": logRecovery,
     "layout.status": layout,
     "layout.change": layout,
     "layout.revert": layout,
@@ -253,7 +252,7 @@ async function probeBucket(
   const { rows } = host;
   if (rows === undefined) return rejection("it has stopped");
   const { catalogue, partitionCount } = host.layout();
-  const hasRows = [0, HINT_PARTITIONS, ACCEPTOR_PARTITION_BASE].some((first) => {
+  const isStored = [0, HINT_PARTITIONS].some((first) => {
     for (let partition = first; partition < first + partitionCount; partition++) {
       for (const name of rows.keyspaces(partition).keys()) {
         if (bucketOf(name) === bucket) return true;
@@ -261,6 +260,7 @@ async function probeBucket(
     }
     return false;
   });
+  const hasRows = isStored || host.logs.holdsBucket(bucket);
   const closedAt = catalogue.placements.get(bucket)?.closedAt ?? 0;
   return { kind: "probed", isSharded: catalogue.isSharded(bucket), closedAt, hasRows };
 }

@@ -3,12 +3,12 @@
  *
  *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
- *     register-keys-request ─▶ queue ─▶ query the node, pause ─▶ register-keys-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
  *
  * Reads are the background job `scans`, so client requests continue however much bulk work is
- * queued.
+ * queued. An acknowledged write of a linearizable bucket may still be in the partition's commit
+ * log, so a read starts only once the log's last entry has reached the rows.
  *
  * A record to merge enters the node as a peer's write, from a sender id that no node can have. The
  * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
@@ -21,11 +21,7 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import {
-  type ListRegistersResponse,
-  type LocalListRegistersRequest,
-  casEnvelope,
-} from "../../core/consensus/cas/messages.ts";
+import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.ts";
 import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
 import {
@@ -56,7 +52,6 @@ import {
   type BulkMergeRequest,
   type BulkMergeResult,
   type KeyRecord,
-  type RegisterKeysRequest,
   type BulkRowsResponse,
   DAMAGED_KEYS_MAX,
   NO_TUPLES,
@@ -87,6 +82,7 @@ const TICK_BUDGET_MS = 0.5;
  * ones.
  */
 const SCAN_ROWS_MAX = 32;
+const LOG_POLL_MS = 5;
 const QUEUE_LENGTH_MAX = 256;
 /** Bounds the memory for a client that does not read, since each response may hold a large row. */
 const QUEUED_PER_REQUESTER_MAX = 8;
@@ -98,8 +94,16 @@ const MERGE_BYTES_MAX: number = 64 * MIB;
 const NO_DEADLINE_MS: number = Number.MAX_SAFE_INTEGER;
 
 interface QueuedRequest {
-  readonly request: BulkRowsRequest | BulkKeysRequest | BulkRecordRequest | RegisterKeysRequest;
+  readonly request: BulkRowsRequest | BulkKeysRequest | BulkRecordRequest;
   readonly requester: BulkRequester;
+  /** The log entry that must reach the rows first. */
+  readonly awaited: AwaitedEntry | undefined;
+}
+
+interface AwaitedEntry {
+  readonly partition: number;
+  readonly sequence: number;
+  readonly until: number;
 }
 
 /** A merge request whose records are not all durable yet. */
@@ -125,8 +129,6 @@ export class BulkDataService {
   );
   readonly #records: IdTable<PendingMergeRecord> = new IdTable();
   #mergeBytes = 0;
-  /** Receives the node's synchronous response in `#listRegisterKeys`. */
-  #registersResponse: ListRegistersResponse | undefined = undefined;
   #isScheduled = false;
 
   constructor(host: Host) {
@@ -144,15 +146,16 @@ export class BulkDataService {
     if (!this.#hasCapacityFor(requester) || !this.#queue.tryReserve(requester.tokenName)) {
       return this.#reject(request, requester, "busy");
     }
-    this.#queue.add(requester.tokenName, { request, requester });
+    this.#queue.add(requester.tokenName, {
+      request,
+      requester,
+      awaited: this.#entryBefore(request),
+    });
     this.#schedule();
   }
 
   /** Handles a message that the node sent to `BULK_SENDER_ID`. */
   onReply(message: Message): void {
-    if (message.kind === "cas" && message.payload.kind === "list-registers-response") {
-      this.#registersResponse = message.payload;
-    }
     if (message.kind === "ack-batch") {
       for (const ack of unbatched(message)) this.onReply(ack);
     }
@@ -173,10 +176,38 @@ export class BulkDataService {
     return count < QUEUED_PER_REQUESTER_MAX;
   }
 
+  #entryBefore(request: QueuedRequest["request"]): AwaitedEntry | undefined {
+    const isRecord = request.kind === "record-request";
+    if (!isRecord && request.position.length > 0) return undefined;
+    if (request.kind === "keys-request" && request.isHinted) return undefined;
+    const partition = isRecord
+      ? this.#host.layout().partitioner.of(request.key)
+      : request.partition;
+    const now = performance.now();
+    const sequence = this.#host.logs.unmergedSequence(now, partition);
+    return sequence === 0 ? undefined : { partition, sequence, until: now + MERGE_WAIT_MS_MAX };
+  }
+
+  /** Returns the oldest request that does not wait for a log. */
+  #next(now: number): QueuedRequest | undefined {
+    for (const queued of this.#queue) {
+      if (queued.awaited === undefined) return queued;
+      const { partition, sequence, until } = queued.awaited;
+      if (now >= until || this.#host.logs.unmergedSequence(now, partition) !== sequence) {
+        return queued;
+      }
+    }
+    return undefined;
+  }
+
   #schedule(): void {
     if (this.#isScheduled || this.#queue.size === 0) return;
     this.#isScheduled = true;
-    const waitMs = this.#host.background.job("scans").readyAt - performance.now();
+    const now = performance.now();
+    const waitMs = Math.max(
+      this.#host.background.job("scans").readyAt - now,
+      this.#next(now) === undefined ? LOG_POLL_MS : 0,
+    );
     if (waitMs <= 0) setImmediate(this.#serve);
     else setTimeout(this.#serve, waitMs).unref();
   }
@@ -185,15 +216,15 @@ export class BulkDataService {
     this.#isScheduled = false;
     const startedAt = performance.now();
     let endedAt = startedAt;
-    do {
-      const [oldest] = this.#queue;
-      this.#queue.delete(oldest!);
-      const { request, requester } = oldest!;
-      if (request.kind === "register-keys-request") this.#listRegisterKeys(request, requester);
-      else if (request.kind === "record-request") this.#readRecord(request, requester);
+    while (endedAt - startedAt < TICK_BUDGET_MS) {
+      const next = this.#next(endedAt);
+      if (next === undefined) break;
+      this.#queue.delete(next);
+      const { request, requester } = next;
+      if (request.kind === "record-request") this.#readRecord(request, requester);
       else this.#read(request, requester);
       endedAt = performance.now();
-    } while (this.#queue.size > 0 && endedAt - startedAt < TICK_BUDGET_MS);
+    }
     this.#host.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
     this.#schedule();
   };
@@ -221,7 +252,7 @@ export class BulkDataService {
   }
 
   #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {
-    const { id, isCas, key } = request;
+    const { id, key } = request;
     const layout = this.#host.layout();
     const partition = layout.partitioner.of(key);
     if (layout.epochOf(partition) > request.epoch) {
@@ -232,50 +263,11 @@ export class BulkDataService {
     if (this.#host.isRefilling(partition)) return this.#reject(request, requester, "refilling");
     // A host that has stopped would report the row as absent.
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
-    const row = isCas ? this.#host.acceptorRow(key) : this.#host.row(key);
+    const row = this.#host.row(key);
     const records =
-      row === undefined || row === DAMAGED
-        ? []
-        : [{ key, record: isCas ? row : recordBytesOf(row) }];
+      row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
     const damaged = row === DAMAGED ? [key] : [];
     requester.respond({ kind: "rows-response", id, next: EMPTY_BYTES, damaged, records });
-  }
-
-  /**
-   * Fetches one page of a list of `cas` keys. The node responds synchronously, or not at all if it
-   * does not know the list.
-   */
-  #listRegisterKeys(request: RegisterKeysRequest, requester: BulkRequester): void {
-    const { id, partition, list, page, prefix } = request;
-    const layout = this.#host.layout();
-    const isHolder = partition < layout.partitionCount && layout.isHolder(this.#host.id, partition);
-    if (!isHolder) return this.#reject(request, requester, "not-owner");
-    const epoch = layout.epochOf(partition);
-    if (epoch > request.epoch) return this.#reject(request, requester, "stale-epoch");
-    this.#registersResponse = undefined;
-    const query: LocalListRegistersRequest = {
-      kind: "list-registers-request",
-      id: list,
-      partition,
-      epoch,
-      page,
-      ...(prefix.includes("/") && { keyspaces: listedKeyspaces(prefix) }),
-    };
-    this.#host.receive(BULK_SENDER_ID, casEnvelope(query));
-    if (this.#registersResponse === undefined) {
-      return this.#reject(request, requester, "unknown-position");
-    }
-    const { isLast, isUsed, isIntact, keys } = this.#registersResponse as ListRegistersResponse;
-    const hasNoRegisters = !this.#host.registers.isUsed;
-    requester.respond({
-      kind: "register-keys-response",
-      id,
-      hasNoRegisters,
-      isLast,
-      isUsed,
-      isIntact,
-      keys: keys.filter((key) => isListed(key, prefix)),
-    });
   }
 
   /**

@@ -10,7 +10,6 @@ import type { TokenAccess } from "../../net/auth/token-access.ts";
 export function checkBulkPermission(access: TokenAccess, request: BulkRequest): Failed | undefined {
   switch (request.kind) {
     case "keys-request":
-    case "register-keys-request":
     case "change-feed-request":
       return access.checkPermission("read", request.prefix);
     case "rows-request":

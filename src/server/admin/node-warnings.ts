@@ -18,7 +18,7 @@ export function nodeWarnings(node: NodeStatus, wallMs: number): readonly string[
 }
 
 function* warningsOf(node: NodeStatus, wallMs: number): Iterable<string> {
-  const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
+  const { restoreCheck, load, tombstones, isRecoveringLogs, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   for (const reason of node.notReady) yield `is not ready: ${reason}`;
   for (const key of node.refill.damagedKeys) {
@@ -36,7 +36,9 @@ function* warningsOf(node: NodeStatus, wallMs: number): Iterable<string> {
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
   const blockedGc = formatBlockedGc(tombstones);
   if (blockedGc !== "") yield blockedGc;
-  if (casRecovering) yield "is recovering its cas buckets: see gramme cas-recovery status";
+  if (isRecoveringLogs) {
+    yield "is recovering the logs of linearizable buckets: see gramme log-recovery status";
+  }
   if (
     certificateExpiresAt !== null &&
     Date.parse(certificateExpiresAt) < wallMs + RENEW_BEFORE_MS

@@ -14,7 +14,6 @@ import { Random } from "../../core/base/random.ts";
 import { type SipKey, parseSipKey } from "../../core/base/siphash.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
-import { DEFAULT_REGISTER_GC_CONFIG } from "../../core/consensus/cas/register-gc.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
@@ -169,7 +168,6 @@ export function createHost(
       intervalMs: config.gcIntervalMs,
       gcEpochMs: config.gcEpochMs,
     },
-    registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, graceMs: config.requestTimeoutMsMax },
     layout: layout ?? initialLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
     trustRestoredData: settings.trustRestoredData,

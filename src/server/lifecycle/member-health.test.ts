@@ -10,7 +10,7 @@ test("member health: the status fields of release 0.1.0 are sufficient", () => {
     state: "running",
     notReady: [],
     hasVote: true,
-    casRecovering: false,
+    isRecoveringLogs: false,
     hints: 0,
     quorum: 2,
     refill: { remaining: 0 },

@@ -14,7 +14,7 @@ const HEALTH = v.object({
   notReady: v.array(v.string()),
   isWaitingToStop: v.optional(v.boolean()),
   hasVote: v.boolean(),
-  casRecovering: v.boolean(),
+  isRecoveringLogs: v.boolean(),
   hints: v.number(),
   quorum: v.number(),
   refill: v.object({ remaining: v.number() }),

@@ -20,7 +20,7 @@ const REFILLED: RefillReport = {
 class Fixture {
   readonly id = SETTINGS.id;
   readonly state = "running";
-  readonly registers = { isUsed: false, isIntact: false };
+  readonly logs = { recovery: { hasAllVotes: true } };
   hasVote = true;
   connected: readonly string[] = [];
   refill = REFILLED;
@@ -54,15 +54,15 @@ test("readiness: waits 3 s for the last peer, and losing peers later has no effe
   assert.equal(node.reasonsAt(9_000), "");
 });
 
-test("readiness: waits for the layout vote and the acceptor state", () => {
+test("readiness: waits for the layout vote and the votes on commit logs", () => {
   const node = new Fixture();
   node.connected = ["n1", "n2"];
   node.hasVote = false;
-  node.registers.isUsed = true;
+  node.logs.recovery.hasAllVotes = false;
   assert.match(node.reasonsAt(0), /layout voter/);
   node.hasVote = true;
-  assert.match(node.reasonsAt(1), /acceptor state/);
-  node.registers.isIntact = true;
+  assert.match(node.reasonsAt(1), /commit logs/);
+  node.logs.recovery.hasAllVotes = true;
   assert.equal(node.reasonsAt(2), "");
 });
 

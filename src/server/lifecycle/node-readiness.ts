@@ -22,7 +22,7 @@ import type { Host } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
   readonly host: Pick<Host, "id" | "state" | "layout" | "refillReport" | "hasVote"> & {
-    readonly registers: Pick<Host["registers"], "isUsed" | "isIntact">;
+    readonly logs: { readonly recovery: Pick<Host["logs"]["recovery"], "hasAllVotes"> };
   };
   readonly config: Pick<NodeConfig, "r" | "w">;
   readonly peers: () => readonly Pick<PeerStatus, "id" | "state" | "problem">[];
@@ -108,8 +108,7 @@ export class NodeReadiness {
     });
     if (missing.length === 0) {
       if (!host.hasVote) return "waiting to become a layout voter";
-      const { isUsed, isIntact } = host.registers;
-      return !isUsed || isIntact ? undefined : "waiting for the acceptor state of cas buckets";
+      return host.logs.recovery.hasAllVotes ? undefined : "waiting to vote on commit logs";
     }
     const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));
     const hasQuorum = this.#hasQuorumWithout(missing.map(({ id }) => id));

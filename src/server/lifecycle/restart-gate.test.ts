@@ -15,7 +15,7 @@ const HEALTHY = {
   state: "running",
   notReady: [],
   hasVote: true,
-  casRecovering: false,
+  isRecoveringLogs: false,
   hints: 0,
   quorum: 2,
   refill: { remaining: 0 },

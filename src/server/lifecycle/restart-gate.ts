@@ -98,7 +98,7 @@ function temporaryReasons(
     state: "running",
     notReady: [],
     hasVote: true,
-    casRecovering: false,
+    isRecoveringLogs: false,
   }));
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
   const { reasons } = checkSafeToStop(layout, own.id, members);

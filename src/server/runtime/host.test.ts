@@ -6,7 +6,6 @@ import { parseSipKey } from "../../core/base/siphash.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
-import { DEFAULT_REGISTER_GC_CONFIG } from "../../core/consensus/cas/register-gc.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
@@ -78,7 +77,6 @@ function hostOf(
     membership: LAN_MEMBERSHIP,
     antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
     tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
-    registerGc: DEFAULT_REGISTER_GC_CONFIG,
     rebalance: DEFAULT_LAYOUT_CONFIG,
     layout: initialLayout(settings),
     seeds: [],

@@ -19,8 +19,12 @@ import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/adm
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
-import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
-import type { Registers } from "../../core/consensus/cas/registers.ts";
+import {
+  EMPTY_LOG_RECOVERY_REPORT,
+  type LogRecoveryCommand,
+  type LogRecoveryReport,
+} from "../../core/consensus/commit-log/admin.ts";
+import type { CommitLogs } from "../../core/consensus/commit-log/commit-logs.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
@@ -341,12 +345,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
   }
 
-  /** Like `row`, for the acceptor state of a `cas` key. */
-  acceptorRow(key: Key): RowRead {
-    if (this.#stopped !== undefined) return undefined;
-    return this.#engine.get(ACCEPTOR_PARTITION_BASE + this.#node.layout.partitioner.of(key), key);
-  }
-
   /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
   #rowLength(key: Key): number {
     if (this.#stopped !== undefined) return 0;
@@ -362,12 +360,17 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node.openRequests;
   }
 
-  /** The state of `cas` buckets: whether any are in use, and the recovery of acceptor state. */
-  get registers(): Pick<
-    Registers,
-    "isUsed" | "isIntact" | "isRecovering" | "executeRecoveryCommand"
-  > {
-    return this.#node.registers;
+  /** The state of the commit logs of linearizable buckets. */
+  get logs(): Pick<CommitLogs, "unmergedSequence" | "holdsBucket"> & {
+    readonly recovery: Pick<CommitLogs["recovery"], "isRecovering" | "hasAllVotes">;
+  } {
+    return this.#node.logs;
+  }
+
+  /** Executes a recovery command. The report is empty once the node has stopped. */
+  logRecovery(command: LogRecoveryCommand): LogRecoveryReport {
+    const report = this.#callNode((now) => this.#node.logs.recovery.execute(now, command));
+    return report ?? EMPTY_LOG_RECOVERY_REPORT;
   }
 
   /** Returns the progress of tombstone GC. */

@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
-import { encodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.ts";
-import { encodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
+import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
@@ -55,21 +53,14 @@ test("memory budget: a full node rejects the write of an update", () => {
   assert.equal(budget.checkRequest(request)?.code, "OUT_OF_MEMORY");
 });
 
-test("memory budget: a full replica rejects new cas values, but votes on reads and deletes", () => {
-  const registerOf = (key: string, bytes: number | undefined, counter: number): RowWrite => {
-    const value = bytes === undefined ? undefined : new Uint8Array(bytes);
-    const row = encodeAcceptorState({
-      promise: { counter, proposer: 1 },
-      accepted: { counter: 1, proposer: 1 },
-      value: encodeEnvelope({ value, operations: [], evictedCounter: 0 }),
-    });
-    return { partition: ACCEPTOR_PARTITION_BASE, key: key as Key, row };
+test("memory budget: a full replica accepts only the log entries that can use the reserve", () => {
+  const entryOf = (bytes: number, canUseReserve: boolean): RowWrite => {
+    const row = new Uint8Array(bytes);
+    return { partition: LOG_PARTITION, key: "log/1-0" as Key, row, canUseReserve };
   };
   const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2 * MIB, MIB, engine);
-  engine.write([registerOf("b/a", MIB, 1)], 0);
-  assert.ok(!budget.allows([registerOf("b/b", 10, 1)]));
-  assert.ok(!budget.allows([registerOf("b/a", MIB + 1, 1)]));
-  assert.ok(budget.allows([registerOf("b/a", MIB, 1_000_000)]));
-  assert.ok(budget.allows([registerOf("b/b", undefined, 1)]));
+  engine.write([entryOf(MIB, false)], 0);
+  assert.ok(!budget.allows([entryOf(10, false)]));
+  assert.ok(budget.allows([entryOf(10, true)]));
 });

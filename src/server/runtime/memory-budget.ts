@@ -11,8 +11,7 @@
  * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on.
  */
 import { getHeapStatistics } from "node:v8";
-import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
-import { decodeAcceptorState, isEmpty } from "../../core/consensus/paxos/acceptor-state.ts";
+import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
@@ -29,7 +28,7 @@ const COLLECTIONS_SHARE = 0.15;
 const BUFFERS_SHARE = 0.25;
 /** The buffers always have space for this many values of the maximum size. */
 const BUFFERED_VALUES_MIN = 4;
-/** The partitions from here to the `cas` registers hold the node's own state, such as layouts. */
+/** The partitions from here on hold the node's own state, such as layouts. */
 const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
 
 /** Returns the most memory that stored rows and indexes may take. */
@@ -109,18 +108,12 @@ export class MemoryBudget {
 
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
     if (row === undefined || canUseReserve === true) return true;
-    const isRegister = partition >= ACCEPTOR_PARTITION_BASE;
-    if (partition >= SYSTEM_PARTITIONS_FROM && !isRegister) return true;
+    // A log entry becomes rows later. Promises and the entries of deletes can use the reserve.
+    if (partition === LOG_PARTITION) return false;
+    if (partition >= SYSTEM_PARTITIONS_FROM) return true;
     const before = this.#engine.get(partition, key);
     if (before === DAMAGED || (before !== undefined && row.length <= before.length)) return true;
-    if (isRegister) return registerBytes(row) <= registerBytes(before);
     // At time 0 no value has expired, so this is true only for a tombstone.
     return partition < PARTITION_COUNT_MAX && isDeadRow(row, 0);
   }
-}
-
-/** Promises and tombstones do not count, because reads and deletes of a register write them. */
-function registerBytes(row: Uint8Array | undefined): number {
-  const state = row && decodeAcceptorState(row);
-  return state === undefined || isEmpty(state) ? 0 : state.value.length;
 }

@@ -84,7 +84,7 @@ export function buildNodeStatus(
     tombstones: host.tombstones(),
     buckets: host.bucketUsage(),
     unsharded: unshardedSizes(host),
-    casRecovering: host.registers.isRecovering,
+    isRecoveringLogs: host.logs.recovery.isRecovering,
     lastTransfer,
     certificateExpiresAt,
     listeners,

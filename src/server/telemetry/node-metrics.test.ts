@@ -145,7 +145,7 @@ function report(n: number): MetricsSnapshot {
     },
     unsharded: [],
     buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
-    casRecovering: isUp,
+    isRecoveringLogs: isUp,
     blockedHints: n,
     regionLag: [{ region: "us", lagMs: n }],
     isWaitingToStop: false,

@@ -276,9 +276,9 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     "gramme_anti_entropy_oldest_sync_age_seconds",
     "Time since the least recently verified pair was verified",
   );
-  const casRecovering = registry.gauge(
-    "gramme_cas_recovering",
-    "1 while the node is recovering its acceptor state for cas buckets",
+  const isRecoveringLogs = registry.gauge(
+    "gramme_log_recovering",
+    "1 while the node is recovering the commit logs of linearizable buckets",
   );
   const scrubbed = registry.gauge(
     "gramme_scrub_damaged_rows",
@@ -302,7 +302,7 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
       ({ repair: { oldestVerifiedMs } }) => oldestVerifiedMs && oldestVerifiedMs / 1_000,
     ),
     ...tombstoneGc(registry),
-    single(casRecovering, (status) => (status.casRecovering ? 1 : 0)),
+    single(isRecoveringLogs, (status) => (status.isRecoveringLogs ? 1 : 0)),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
   ];
 }

@@ -78,7 +78,6 @@ class ScriptedRun implements RunView {
   now = 0;
   phase: Phase = "done";
   readonly history: HistoryEntry[] = [];
-  readonly registerHistory: readonly HistoryEntry[] = [];
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
   readonly commandHistory: RunView["commandHistory"] = [];

@@ -23,13 +23,13 @@ function write(value: RegisterState, ...at: Times): RegisterEvent {
   return { kind: "write", value, ...times(at) };
 }
 
-function cas(
+function swap(
   expected: RegisterState,
   value: RegisterState,
   isDone: boolean,
   ...at: Times
 ): RegisterEvent {
-  return { kind: "cas", expected, value, isDone, ...times(at) };
+  return { kind: "swap", expected, value, isDone, ...times(at) };
 }
 
 test("linearizability: returns the expected verdict for known histories", () => {
@@ -72,30 +72,30 @@ test("linearizability: returns the expected verdict for known histories", () => 
     ],
     ["unknown write observed before its invocation", "violated", [read("a", 0, 1), write("a", 2)]],
     [
-      "two successful cas on the same value",
+      "two successful swap on the same value",
       "violated",
-      [cas(none, "a", true, 0, 9), cas(none, "b", true, 0, 9)],
+      [swap(none, "a", true, 0, 9), swap(none, "b", true, 0, 9)],
     ],
     [
-      "one of two cas fails",
+      "one of two swap fails",
       "linearizable",
-      [cas(none, "a", true, 0, 9), cas(none, "b", false, 0, 9)],
+      [swap(none, "a", true, 0, 9), swap(none, "b", false, 0, 9)],
     ],
-    ["cas fails without a conflict", "violated", [cas(none, "a", false, 0, 1)]],
+    ["swap fails without a conflict", "violated", [swap(none, "a", false, 0, 1)]],
     [
-      "cas chain out of order",
+      "swap chain out of order",
       "linearizable",
       [
-        cas("b", "c", true, 0, 9),
-        cas("a", "b", true, 0, 9),
-        cas(none, "a", true, 0, 9),
+        swap("b", "c", true, 0, 9),
+        swap("a", "b", true, 0, 9),
+        swap(none, "a", true, 0, 9),
         read("c", 10, 11),
       ],
     ],
     [
-      "unknown cas in a chain",
+      "unknown swap in a chain",
       "linearizable",
-      [cas(none, "a", true, 0), cas("a", "b", true, 1, 2)],
+      [swap(none, "a", true, 0), swap("a", "b", true, 1, 2)],
     ],
     ["touching intervals overlap", "linearizable", [read("a", 0, 1), write("a", 1, 2)]],
   ];
@@ -117,7 +117,7 @@ function checkByBruteForce(history: readonly RegisterEvent[]): LinearizabilityVe
     return left.some((event) => {
       const others = left.filter((other) => other !== event);
       if (others.some(({ completedAt }) => completedAt! < event.invokedAt)) return false;
-      if (event.kind === "cas") {
+      if (event.kind === "swap") {
         if (event.isDone !== (event.expected === state)) return false;
         return tryFrom(others, event.isDone ? event.value : state);
       }
@@ -135,9 +135,9 @@ test("linearizability: matches brute force for every history of three operations
     (...at) => read("b", ...at),
     (...at) => write("a", ...at),
     (...at) => write("b", ...at),
-    (...at) => cas("a", "b", true, ...at),
-    (...at) => cas("a", "b", false, ...at),
-    (...at) => cas(undefined, "a", true, ...at),
+    (...at) => swap("a", "b", true, ...at),
+    (...at) => swap("a", "b", false, ...at),
+    (...at) => swap(undefined, "a", true, ...at),
   ];
   const spans: readonly Times[] = [[0, 1], [0, 3], [0, 5], [2, 3], [2, 5], [4, 5], [0], [2]];
   const events = kinds.flatMap((make) => spans.map((span) => make(...span)));
@@ -168,7 +168,7 @@ test("linearizability: matches brute force for random histories with unknown out
     const value = random.pick(values);
     if (at.length === 2 && random.chance(0.4)) return read(value, ...at);
     if (random.chance(0.3)) return write(value, ...at);
-    return cas(random.pick(values), value, at.length === 1 || random.chance(0.6), ...at);
+    return swap(random.pick(values), value, at.length === 1 || random.chance(0.6), ...at);
   };
   for (let run = 0; run < 20_000; run++) {
     const values = [undefined, "a", "b", "c", "d"].slice(0, random.between(2, 5));
@@ -183,7 +183,7 @@ test("linearizability: matches brute force for random histories with unknown out
 
 test("linearizability: decides a history with many unobserved unknown outcomes", () => {
   const lost = Array.from({ length: 200 }, (_, index) => write(`lost ${index}`, index));
-  const rejected = cas("a", "b", false, 300, 301);
+  const rejected = swap("a", "b", false, 300, 301);
   const history = [...lost, write("a", 250, 251), rejected];
   assert.equal(checkLinearizability(history, STEPS_MAX), "linearizable");
   assert.equal(checkLinearizability([...history, read("a", 400, 401)], STEPS_MAX), "violated");
@@ -193,7 +193,7 @@ test("linearizability: decides a history in which any unknown write explains eac
   const lost = Array.from({ length: 40 }, (_, index) => write(`lost ${index}`, index));
   const rounds = Array.from({ length: 20 }, (_, index) => 100 + 10 * index).flatMap((at) => [
     write(`v${at}`, at, at + 1),
-    cas(`v${at}`, "rejected", false, at + 2, at + 3),
+    swap(`v${at}`, "rejected", false, at + 2, at + 3),
   ]);
   const history = [...lost, ...rounds, read("v100", 400, 401), write("v100", 500, 501)];
   assert.equal(checkLinearizability(history, 10_000), "violated");

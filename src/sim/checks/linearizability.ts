@@ -30,7 +30,7 @@ import type { Instant } from "../../core/base/instant.ts";
 export type RegisterState = string | undefined;
 
 /**
- * An operation on a register. A `write` stores `value` and a `read` observed `value`. A `cas` with
+ * An operation on a register. A `write` stores `value` and a `read` observed `value`. A `swap` with
  * `isDone` observed `expected` and stored `value`; without `isDone` it observed a different value.
  */
 export type RegisterEvent = {
@@ -40,7 +40,7 @@ export type RegisterEvent = {
   readonly value: RegisterState;
 } & (
   | { readonly kind: "read" | "write" }
-  | { readonly kind: "cas"; readonly expected: RegisterState; readonly isDone: boolean }
+  | { readonly kind: "swap"; readonly expected: RegisterState; readonly isDone: boolean }
 );
 
 export type LinearizabilityVerdict = "linearizable" | "violated" | "undecided";
@@ -97,7 +97,7 @@ class LinearizabilitySearch {
       if (isMutation(event)) append(this.#writersByValue, event.value, index);
       if (event.completedAt !== undefined) continue;
       const { kind, value } = event;
-      const name = JSON.stringify([kind, value, kind === "cas" ? event.expected : ""]);
+      const name = JSON.stringify([kind, value, kind === "swap" ? event.expected : ""]);
       const equivalent = last.get(name);
       if (equivalent !== undefined) this.#previousEquivalent.set(index, equivalent);
       last.set(name, index);
@@ -127,12 +127,12 @@ class LinearizabilitySearch {
     if (completedAt === undefined) return undefined;
     const useful: Configuration[] = [];
     const others: Configuration[] = [];
-    let blocksFailedCas = false;
+    let blocksFailedSwap = false;
     for (const [index, event] of this.#events.entries()) {
       if (event.invokedAt > completedAt) break;
       if (hasBit(linearized, index)) continue;
       if (!isPossible(event, state)) {
-        blocksFailedCas ||= event.kind === "cas" && !event.isDone;
+        blocksFailedSwap ||= event.kind === "swap" && !event.isDone;
         continue;
       }
       const left = isMutation(event) ? event.value : state;
@@ -146,14 +146,14 @@ class LinearizabilitySearch {
       const isUseful = event.completedAt !== undefined || this.#hasPendingReader(successor);
       (isUseful ? useful : others).push(successor);
     }
-    return blocksFailedCas ? [...others, ...useful] : useful;
+    return blocksFailedSwap ? [...others, ...useful] : useful;
   }
 
   /** Registers a reader and, recursively, the unknown events that store the value it observes. */
   #addReader(index: number): void {
     const event = this.#events[index]!;
-    if (event.kind === "write" || (event.kind === "cas" && !event.isDone)) return;
-    const found = event.kind === "cas" ? event.expected : event.value;
+    if (event.kind === "write" || (event.kind === "swap" && !event.isDone)) return;
+    const found = event.kind === "swap" ? event.expected : event.value;
     const isFirst = !this.#readersByValue.has(found);
     append(this.#readersByValue, found, index);
     if (!isFirst) return;
@@ -191,7 +191,7 @@ class LinearizabilitySearch {
 function mergeUnobservedValues(history: readonly RegisterEvent[]): readonly RegisterEvent[] {
   const observed = new Set<RegisterState>();
   for (const event of history) {
-    if (event.kind !== "write") observed.add(event.kind === "cas" ? event.expected : event.value);
+    if (event.kind !== "write") observed.add(event.kind === "swap" ? event.expected : event.value);
   }
   const first = history.find(({ value }) => !observed.has(value));
   return history.map((event) =>
@@ -200,12 +200,12 @@ function mergeUnobservedValues(history: readonly RegisterEvent[]): readonly Regi
 }
 
 function isPossible(event: RegisterEvent, state: RegisterState): boolean {
-  if (event.kind === "cas") return event.isDone === (event.expected === state);
+  if (event.kind === "swap") return event.isDone === (event.expected === state);
   return event.kind === "write" || event.value === state;
 }
 
 function isMutation(event: RegisterEvent): boolean {
-  return event.kind === "write" || (event.kind === "cas" && event.isDone);
+  return event.kind === "write" || (event.kind === "swap" && event.isDone);
 }
 
 function append(lists: Map<RegisterState, number[]>, value: RegisterState, index: number): void {

@@ -243,8 +243,9 @@ class Search {
       const hasRead = (each: Access): boolean =>
         each.kind === "read" && each.cells.get(cell) === value;
       const readers = rest.map((at) => this.#transactions[at]!);
-      if (readers.some((each) => each.endedAt < Infinity && each.accesses.some(hasRead)))
+      if (readers.some((each) => each.endedAt < Infinity && each.accesses.some(hasRead))) {
         return true;
+      }
     }
     return false;
   }

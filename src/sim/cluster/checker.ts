@@ -34,8 +34,6 @@ export interface RunView {
   readonly phase: Phase;
   /** Client operations in invocation order. Each entry is filled in when its operation ends. */
   readonly history: readonly HistoryEntry[];
-  /** Operations on `cas` buckets, which are not included in `history`. */
-  readonly registerHistory: readonly HistoryEntry[];
   /** Mutations of counters, which are not included in `history` either. */
   readonly mutationHistory: readonly HistoryEntry[];
   /** The requests of a collection run. */

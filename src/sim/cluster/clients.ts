@@ -27,7 +27,6 @@ import {
   decodeBatchResults,
   encodeBatch,
 } from "../../core/protocol/atomic-batch.ts";
-import { encodeCasOptions, decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -126,7 +125,6 @@ export class Clients {
   readonly #backoffRandom: Random;
   readonly #pending: Map<number, PendingRequest> = new Map();
   #lastId = 0;
-  #lastOperation = 0;
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps;
@@ -146,8 +144,7 @@ export class Clients {
     },
   ): ClientOperation {
     const { value, update } = input;
-    const options =
-      input.options.mode === "cas" ? this.#casOptions(input.options) : withoutLevels(input.options);
+    const options = withoutLevels(input.options);
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
     const key = this.#key(options.mode ?? "overwrite", input.key);
@@ -376,7 +373,7 @@ export class Clients {
     const { host, value, options } = input;
     return new RecordedEntry(secret, {
       client,
-      sequence: recorder.history.length + recorder.registerHistory.length,
+      sequence: recorder.history.length,
       node: (host ?? hosts[0]!).id,
       region: this.#deps.regionOf((host ?? hosts[0]!).id),
       operation,
@@ -390,13 +387,6 @@ export class Clients {
       inputContext: options.context,
       invokedAt: scheduler.now,
     });
-  }
-
-  /** Builds the options for a `cas` bucket as the client library does, with an operation id. */
-  #casOptions({ r: _r, w: _w, context, ...others }: OperationOptions): OperationOptions {
-    const expected = context === undefined ? undefined : decodeVersion(context);
-    const casOptions = { operation: ++this.#lastOperation, since: 0, expected };
-    return { ...others, context: encodeCasOptions(casOptions) };
   }
 
   /** Returns the key, creating and validating it on first use. */

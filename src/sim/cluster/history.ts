@@ -13,12 +13,6 @@ import type { CausalContext } from "../../core/model/causality/context.ts";
 import { openContext } from "../../core/model/causality/sealed-context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import {
-  type CasOptions,
-  decodeCasOptions,
-  type Version,
-  decodeVersion,
-} from "../../core/protocol/cas-options.ts";
 import type { FailureCode, CoreReceipt } from "../../core/protocol/outcomes.ts";
 import type { RangeQuery } from "../../core/protocol/range.ts";
 import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
@@ -74,10 +68,6 @@ export interface HistoryEntry {
   readonly batch?: readonly HistoryEntry[] | undefined;
   /** The bounds and limit of a range, whose prefix is `key`. */
   readonly range?: RangeQuery | undefined;
-  /** The conditions of an operation on a `cas` bucket, which has no contexts. */
-  readonly casOptions?: CasOptions | undefined;
-  /** The current version according to the response from a `cas` bucket. */
-  readonly version?: Version | undefined;
   /** The start time in virtual milliseconds. */
   readonly invokedAt: number;
   /** The end time, or undefined while the operation is open. */
@@ -169,14 +159,6 @@ export class RecordedEntry implements HistoryEntry {
 
   get inputContext(): CausalContext | undefined {
     return (this.#decodedInputContext ??= this.#unseal(this.#sealedInput));
-  }
-
-  get casOptions(): CasOptions | undefined {
-    return this.mode === "cas" ? decodeCasOptions(this.#sealedInput) : undefined;
-  }
-
-  get version(): Version | undefined {
-    return this.mode === "cas" ? decodeVersion(this.sealed) : undefined;
   }
 
   get context(): CausalContext | undefined {

@@ -7,14 +7,16 @@
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { assert } from "../../core/base/assert.ts";
-import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
+import type {
+  LogRecoveryCommand,
+  LogRecoveryReport,
+} from "../../core/consensus/commit-log/admin.ts";
 import type { Clients } from "./clients.ts";
 import type { Connections } from "./connections.ts";
 import type {
@@ -81,7 +83,7 @@ export class NodeHandle {
     return this.#deps.host.refillReport;
   }
 
-  /** True if the node is up and has all of its acceptor state for registers and layouts. */
+  /** True if the node is up and has all of its acceptor state for commit logs and layouts. */
   get hasAcceptorState(): boolean {
     return this.#deps.host.hasAcceptorState;
   }
@@ -91,12 +93,9 @@ export class NodeHandle {
     return this.#deps.host.hasLayoutVote;
   }
 
-  /**
-   * Runs an operator's recovery command for lost acceptor state. Returns undefined if the node is
-   * down.
-   */
-  casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
-    return this.#deps.host.casRecovery(command);
+  /** Runs a `log-recovery` command. Returns undefined if the node is down. */
+  logRecovery(command: LogRecoveryCommand): LogRecoveryReport | undefined {
+    return this.#deps.host.logRecovery(command);
   }
 
   /** The latest wall time that the node has seen since it booted. */
@@ -127,11 +126,6 @@ export class NodeHandle {
   /** The keys for which the node stores hints. Empty if the node is down. */
   get hints(): readonly Key[] {
     return this.#rowsFromPartition(HINT_PARTITIONS).map(({ key }) => key);
-  }
-
-  /** The readable acceptor rows of the node's registers. */
-  get acceptorRows(): readonly RowEntry[] {
-    return this.#rowsFromPartition(ACCEPTOR_PARTITION_BASE);
   }
 
   /**
@@ -208,14 +202,14 @@ export class NodeHandle {
    * only if the row is known to be damaged.
    */
   damage(key: Key): boolean {
-    const damaged = this.#faults.damage(this.#storagePartitionOf(key), key);
+    const damaged = this.#faults.damage(this.#deps.partitionOf(key), key);
     if (damaged) this.#deps.recorder.fault("row-damaged", this.id, key);
     return damaged;
   }
 
   /** Returns true if the row of this key is known to be unreadable. */
   isDamaged(key: Key): boolean {
-    return this.#deps.host.storage.visible(this.#storagePartitionOf(key), key) === DAMAGED;
+    return this.#deps.host.storage.visible(this.#deps.partitionOf(key), key) === DAMAGED;
   }
 
   /**
@@ -251,18 +245,6 @@ export class NodeHandle {
       rows.push(...host.storage.scan(first + partition, undefined, Infinity).entries);
     }
     return rows;
-  }
-
-  /**
-   * Returns the storage partition of the key, which holds either a record or a register, never
-   * both.
-   */
-  #storagePartitionOf(key: Key): number {
-    const partition = this.#deps.partitionOf(key);
-    const acceptorRows = ACCEPTOR_PARTITION_BASE + partition;
-    return this.#deps.host.storage.visible(acceptorRows, key) === undefined
-      ? partition
-      : acceptorRows;
   }
 
   get #faults(): StorageFaults {

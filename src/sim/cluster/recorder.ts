@@ -44,8 +44,6 @@ type Hooks = { readonly [Hook in keyof Observer]-?: NonNullable<Observer[Hook]>[
 export class Recorder {
   readonly trace: Trace = new Trace();
   readonly history: HistoryEntry[] = [];
-  /** Operations on `cas` buckets, which have no contexts or siblings and use their own checker. */
-  readonly registerHistory: HistoryEntry[] = [];
   /** Mutations of counters, whose values do not identify a write. They use their own checker. */
   readonly mutationHistory: HistoryEntry[] = [];
   /** Event counts by kind, or by kind and detail where the detail matters. */
@@ -104,7 +102,6 @@ export class Recorder {
       for (const hook of this.#hooks.onRangeInvoke) hook(entry);
       return;
     }
-    if (entry.mode === "cas") return void this.registerHistory.push(entry);
     if (entry.operation === "mutate") return void this.mutationHistory.push(entry);
     this.history.push(entry);
     for (const hook of this.#hooks.onInvoke) hook(entry, this.#clock.now);
@@ -116,7 +113,7 @@ export class Recorder {
       for (const hook of this.#hooks.onRange) hook(entry, result);
       return;
     }
-    if (entry.mode === "cas" || entry.operation === "mutate") return;
+    if (entry.operation === "mutate") return;
     for (const hook of this.#hooks.onReply) hook(entry, outcome, this.#clock.now);
   }
 

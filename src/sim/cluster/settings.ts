@@ -7,10 +7,6 @@ import {
   type LayoutConfig,
   DEFAULT_LAYOUT_CONFIG,
 } from "../../core/cluster/rebalance/layout-config.ts";
-import {
-  type RegisterGcConfig,
-  DEFAULT_REGISTER_GC_CONFIG,
-} from "../../core/consensus/cas/register-gc.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import { withBucketSettings } from "../../core/model/ring/change-steps.ts";
@@ -60,8 +56,6 @@ export interface SimulationSettings {
   readonly config: NodeConfig;
   /** The settings of tombstone GC. */
   readonly tombstoneGc: TombstoneGcConfig;
-  /** The settings of garbage collection for deleted registers. */
-  readonly registerGc: RegisterGcConfig;
   /** Overrides the sizes of large collections. */
   readonly collections: Partial<CollectionsConfig>;
   /** The settings for layout changes. */
@@ -100,15 +94,7 @@ export interface SimulationSettings {
 export interface SimulationOptions extends Partial<
   Omit<
     SimulationSettings,
-    | "config"
-    | "tombstoneGc"
-    | "registerGc"
-    | "rebalance"
-    | "network"
-    | "connections"
-    | "disk"
-    | "log"
-    | "wall"
+    "config" | "tombstoneGc" | "rebalance" | "network" | "connections" | "disk" | "log" | "wall"
   >
 > {
   /** The seed of all randomness in the run. */
@@ -117,8 +103,6 @@ export interface SimulationOptions extends Partial<
   readonly config?: Partial<NodeConfig>;
   /** Overrides the settings of tombstone GC. */
   readonly tombstoneGc?: Partial<TombstoneGcConfig>;
-  /** Overrides the settings of garbage collection for deleted registers. */
-  readonly registerGc?: Partial<RegisterGcConfig>;
   /** Overrides the settings for layout changes. */
   readonly rebalance?: Partial<LayoutConfig>;
   /** Overrides the latency and fault rates of the network. */
@@ -158,7 +142,6 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     buckets: options.buckets ?? {},
     config,
     tombstoneGc: { ...DEFAULT_TOMBSTONE_GC_CONFIG, ...options.tombstoneGc },
-    registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, ...options.registerGc },
     collections: options.collections ?? {},
     rebalance: { ...DEFAULT_LAYOUT_CONFIG, ...options.rebalance },
     network: { ...RELIABLE_NETWORK, ...options.network },

@@ -21,8 +21,10 @@ import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.t
 import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
-import type { RegisterGcConfig } from "../../core/consensus/cas/register-gc.ts";
+import type {
+  LogRecoveryCommand,
+  LogRecoveryReport,
+} from "../../core/consensus/commit-log/admin.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -78,7 +80,6 @@ interface SimulatedHostDeps {
   readonly config: NodeConfig;
   readonly tombstoneGc: TombstoneGcConfig;
   readonly collections: Partial<CollectionsConfig>;
-  readonly registerGc: RegisterGcConfig;
   readonly rebalance: LayoutConfig;
   readonly layout: Layout;
   readonly secret: SipKey;
@@ -223,10 +224,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#wallMs;
   }
 
-  /** True if the node has all of its acceptor state, for both registers and layouts. */
+  /** True if the node has all of its acceptor state, for both commit logs and layouts. */
   get hasAcceptorState(): boolean {
     const node = this.#node;
-    if (node?.registers.isUsed === true && !node.registers.isIntact) return false;
     return node?.logs.recovery.hasAllVotes === true && node.layoutReport().hasVote;
   }
 
@@ -238,8 +238,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.isRefilling(partition) === true;
   }
 
-  casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
-    return this.#node?.registers.executeRecoveryCommand(command);
+  logRecovery(command: LogRecoveryCommand): LogRecoveryReport | undefined {
+    const node = this.#node;
+    if (node === undefined) return undefined;
+    const report = node.logs.recovery.execute(this.#scheduler.now + this.#originMs, command);
+    this.#scheduleWake(node);
+    return report;
   }
 
   /** The node's current layout, or the initial one if it is down. */
@@ -444,8 +448,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   #startNode({ actor, generation, epochs, restart }: OpenedStorage): void {
-    const { random, config, tombstoneGc, registerGc, rebalance, layout, secret } = this.#deps;
-    const shared = { config, tombstoneGc, registerGc, rebalance, layout, secret };
+    const { random, config, tombstoneGc, rebalance, layout, secret } = this.#deps;
+    const shared = { config, tombstoneGc, rebalance, layout, secret };
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
     this.#wallMs = 0;

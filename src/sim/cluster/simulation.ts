@@ -6,7 +6,6 @@
  * seed and the same calls produce the same run. Each component has its own random generator, so
  * extra draws in one do not affect the others.
  */
-import { garbageFromMs } from "../../core/consensus/cas/cas-value.ts";
 import { assert, AssertionFailure } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -15,10 +14,6 @@ import type { SipKey } from "../../core/base/siphash.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
-import {
-  decodeAcceptorState,
-  type AcceptorState,
-} from "../../core/consensus/paxos/acceptor-state.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import {
@@ -36,7 +31,6 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { isHigherBallot } from "../../core/protocol/ballot.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import {
@@ -302,11 +296,6 @@ export class Simulation implements RunView {
     return this.settings.config;
   }
 
-  /** Operations on `cas` buckets, which are not included in `history`. */
-  get registerHistory(): readonly HistoryEntry[] {
-    return this.#recorder.registerHistory;
-  }
-
   /** The requests of a collection run, which its workload records. */
   readonly collectionHistory: CollectionEntry[] = [];
 
@@ -443,9 +432,7 @@ export class Simulation implements RunView {
     const members = this.members.map((node) => this.node(node));
     const clockMs = Math.min(...this.nodes.map((node) => this.#host(node).wall.read(this.now)));
     const cutoff = (ms: number): number => Math.max(0, Math.min(ms, wallMs) - marginMs);
-    const rows = deadRows(members, cutoff(wallMs), cutoff(clockMs));
-    // A register expires by the current clock, which may have jumped back.
-    return [...rows, ...deletedRegisters(members, Math.min(wallMs, clockMs))];
+    return deadRows(members, cutoff(wallMs), cutoff(clockMs));
   }
 
   /** The live rows whose version vectors garbage collection has yet to prune. */
@@ -567,7 +554,7 @@ export class Simulation implements RunView {
   }
 
   #createHost(index: number, random: Random): SimulatedHost {
-    const { config, tombstoneGc, registerGc, rebalance, storage, disk, log } = this.settings;
+    const { config, tombstoneGc, rebalance, storage, disk, log } = this.settings;
     const { leaseBlock, wire, wall, turnMsMax } = this.settings;
     const drawn = random.fork("wall");
     const host: SimulatedHost = new SimulatedHost({
@@ -579,7 +566,6 @@ export class Simulation implements RunView {
       config,
       tombstoneGc,
       collections: this.settings.collections,
-      registerGc,
       rebalance,
       layout: this.#layouts.first,
       secret: this.secret,
@@ -641,14 +627,7 @@ function randomSecret(random: Random): SipKey {
   return { k0Hi: random.next(), k0Lo: random.next(), k1Hi: random.next(), k1Lo: random.next() };
 }
 
-/**
- * Identifies a row on a node. `tombstonesOf` returns one for each row that GC must remove: records
- * without a live value, and registers whose highest accepted ballot has no value.
- *
- *     n1: x at ballot 4    n2: tombstone at ballot 3    live: n2 is behind and may stay so
- *     n1: x at ballot 4    n2: tombstone at ballot 6    deleted: both rows must be removed
- */
-
+/** Identifies a row on a node. */
 interface NodeKey {
   readonly node: NodeId;
   readonly key: Key;
@@ -671,20 +650,6 @@ function deadRows(
       .filter(({ row }) => isDeadRow(row, isMarkedRow(row) ? clockMs : wallMs))
       .map(({ key }) => ({ node: node.id, key })),
   );
-}
-
-function deletedRegisters(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
-  const last = new Map<Key, AcceptorState>();
-  const rows = nodes.flatMap(({ id, acceptorRows }) =>
-    acceptorRows.map(({ key, row }) => ({ id, key, row })),
-  );
-  for (const { key, row } of rows) {
-    const vote = decodeAcceptorState(row)!;
-    const known = last.get(key);
-    if (known === undefined || isHigherBallot(vote.accepted, known.accepted)) last.set(key, vote);
-  }
-  const left = rows.filter(({ key }) => garbageFromMs(last.get(key)!) <= wallMs);
-  return left.map(({ id, key }) => ({ node: id, key }));
 }
 
 /**

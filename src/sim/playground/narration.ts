@@ -16,7 +16,6 @@ const TOPICS: Partial<Record<Message["kind"], Topic>> = {
   "tombstone-gc": "gc",
   "size-limit": "gossip",
   rebalance: "transfer",
-  cas: "transfer",
   "commit-log": "transfer",
   "layout-request": "transfer",
   "layout-response": "transfer",

@@ -27,8 +27,6 @@ export function withRegions(drawn: RunOptions): RunOptions {
     simulation.config?.requestTimeoutMs ?? 1_000,
     10 * regionDelayMs,
   );
-  // The removals of a register by different owners would otherwise always overlap.
-  const scanIntervalMs = Math.max(simulation.registerGc?.scanIntervalMs ?? 0, 100 * regionDelayMs);
   const isLinearizable = workload.modes.includes("linearizable");
   const [r, w] = [workload.r.flatMap(regionalLevels), workload.w.flatMap(regionalLevels)];
   return {
@@ -40,7 +38,6 @@ export function withRegions(drawn: RunOptions): RunOptions {
       replicas,
       regions: Array.from({ length: nodes }, (_, index) => NAMES[index % count]!),
       regionDelayMs,
-      registerGc: { ...simulation.registerGc, scanIntervalMs },
       config: { ...simulation.config, r: level, w: level, requestTimeoutMs },
     },
     workload: { ...workload, r, w },

@@ -565,7 +565,7 @@ class Run {
   ): RunResult {
     const sim = this.#sim;
     const operations: Record<OperationStatus, number> = { open: 0, ok: 0, fail: 0, info: 0 };
-    for (const { status } of [...sim.history, ...sim.registerHistory]) operations[status]++;
+    for (const { status } of sim.history) operations[status]++;
     return {
       seed: this.#seed,
       options: this.#options,

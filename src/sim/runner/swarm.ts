@@ -210,13 +210,6 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       retryMsMax: draws.pick("gcRetryMsMax", [1_000, 5_000]),
       watchedBytesMax: draws.pick("gcWatchedBytesMax", [1 << 24, 1 << 24, 60_000]),
     },
-    registerGc: {
-      // Shorter than any practical setting, because GC must be safe at any time.
-      graceMs: draws.pick("forgetRestMs", [0, 100, 3_000]),
-      scanIntervalMs: draws.pick("forgetWalkMs", [1_000, 5_000]),
-      candidatesMax: draws.pick("forgetRestingMax", [16_384, 2]),
-      sliceRows: draws.pick("forgetSliceRows", [64, 1]),
-    },
     network: drawNetwork(draws),
     connections: {
       connectMs: draws.pick("connectMs", [1, 10, 100]),

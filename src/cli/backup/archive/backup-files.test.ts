@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { test } from "node:test";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { BackupError } from "./backup-error.ts";
-import { decodeBackedUpValue, decodeEntries } from "./backup-format.ts";
+import { decodeEntries } from "./backup-format.ts";
 import { readBlocks } from "./backup-reader.ts";
 import { BackupWriter } from "./backup-writer.ts";
 import { verifyBackup, type VerifiedBackup } from "./verify-backup.ts";
@@ -20,7 +20,6 @@ import {
   filesIn,
   keyRecord,
   newDirectory,
-  SMALL_EXPIRY_MS,
   SMALL_ID,
   valueOf,
   writeSmall,
@@ -58,7 +57,7 @@ async function damageIn(dir: string): Promise<readonly string[]> {
 
 test("backup: golden bytes", async () => {
   const dir = newDirectory();
-  await writeSmall(dir, undefined, true);
+  await writeSmall(dir);
   assert.deepEqual(filesIn(dir), filesIn(FIXTURE));
   for (const name of filesIn(FIXTURE)) {
     const [ours, theirs] = [dir, FIXTURE].map((each) => fs.readFileSync(join(each, name)));
@@ -66,27 +65,15 @@ test("backup: golden bytes", async () => {
   }
 });
 
-test("backup: the fixture decodes to its original records and registers", async () => {
-  const { manifest, entries, tombstones, registers, damage, missing } = await check(FIXTURE);
+test("backup: the fixture decodes to its original records", async () => {
+  const { manifest, entries, tombstones, damage, missing } = await check(FIXTURE);
   assert.deepEqual(
-    { entries, tombstones, registers, damage, missing },
-    { entries: 4, tombstones: 1, registers: 2, damage: [], missing: [] },
+    { entries, tombstones, damage, missing },
+    { entries: 4, tombstones: 1, damage: [], missing: [] },
   );
   const records = await recordsIn(FIXTURE, manifest);
-  const registerKeys = ["locks/one", "locks/empty"];
-  assert.deepEqual(
-    [...records.keys()],
-    ["b/one", "b/\xff\x00", "b/gone", "b/two", ...registerKeys],
-  );
+  assert.deepEqual([...records.keys()], ["b/one", "b/\xff\x00", "b/gone", "b/two"]);
   assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
-  const decoded = registerKeys.map((key) => {
-    const register = decodeBackedUpValue(Buffer.from(records.get(key)!, "hex"));
-    return [Buffer.from(register.value).toString("hex"), register.expiresAtMs];
-  });
-  assert.deepEqual(decoded, [
-    ["010203", SMALL_EXPIRY_MS],
-    ["", 0],
-  ]);
 });
 
 test("backup: data can span several files, and swapped files are detected", async () => {
@@ -104,7 +91,7 @@ test("backup: data can span several files, and swapped files are detected", asyn
 
 test("backup: a change to any byte is detected", async () => {
   const dir = newDirectory();
-  await writeSmall(dir, undefined, true);
+  await writeSmall(dir);
   for (const name of filesIn(dir)) {
     const path = join(dir, name);
     const good = fs.readFileSync(path);
@@ -286,7 +273,6 @@ test("backup: a manifest field of the wrong type is named in the error", () => {
       const here = Array.isArray(at) ? `${block}[${name}]` : `${block}.${name}`;
       for (const wrong of [null, undefined, -1, 1e300, {}, "\u001b[31m", { toString: 1 }]) {
         if (typeof wrong === "string" && /findings|key$/.test(name)) continue;
-        if (wrong === undefined && name === "registers") continue;
         Object.assign(at, { [name]: wrong });
         const decoded = decodeManifest(encodeManifest(root as Manifest));
         assert.ok("problem" in decoded, `${here}: ${JSON.stringify(wrong)}`);

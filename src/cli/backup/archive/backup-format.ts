@@ -3,7 +3,7 @@
  * `docs/internals/formats/backup.md`; update that page before changing it here.
  *
  *     file    "GRMB" │ version u16 │ 0 u16 │ id u8 x 8 │ number u32 │ checksum u32 │ block …
- *     block   length u32 │ partition u16 │ content u16 │ checksum u32 │ entries │ checksum u32
+ *     block   length u32 │ partition u16 │ 0 u16 │ checksum u32 │ entries │ checksum u32
  *     entry   key: varint length, bytes │ record: varint length, bytes
  *
  * For example, a block with one entry, the key "b/k" with a two-byte record:
@@ -33,14 +33,9 @@ const MAGIC = 0x4752_4d42;
 const ID_BYTES = 8;
 const CHECKSUM_BYTES = 4;
 
-/** The kinds of entries in a block. The index is stored on disk, so only append to this list. */
-export const BLOCK_CONTENTS = ["records", "registers"] as const;
-export type BlockContent = (typeof BLOCK_CONTENTS)[number];
-
 /** A decoded entry and its position in the block body. */
 export interface BlockEntry {
   readonly key: Key;
-  /** The encoded record, or an encoded `BackedUpValue` in a block of registers. */
   readonly record: Uint8Array;
   /** The byte range of the whole entry. */
   readonly start: number;
@@ -51,29 +46,8 @@ export interface BlockHeader {
   /** The length of the entries in bytes. */
   readonly length: number;
   readonly partition: number;
-  readonly content: BlockContent;
   /** The header checksum, which seeds the checksum of the entries. */
   readonly checksum: number;
-}
-
-/** The value of a register. */
-export interface BackedUpValue {
-  readonly value: Uint8Array;
-  /** The wall-clock time at which the value expires, or 0 if it has no TTL. */
-  readonly expiresAtMs: number;
-}
-
-export function encodeBackedUpValue({ value, expiresAtMs }: BackedUpValue): Uint8Array {
-  const writer = new ByteWriter(8 + value.length);
-  writer.varint(expiresAtMs);
-  writer.raw(value);
-  return writer.finish();
-}
-
-export function decodeBackedUpValue(bytes: Uint8Array): BackedUpValue {
-  const reader = new ByteReader(bytes);
-  const expiresAtMs = reader.varint();
-  return { value: reader.raw(reader.remaining), expiresAtMs };
 }
 
 export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {
@@ -96,12 +70,10 @@ export function fileHeaderChecksum(header: Uint8Array): number {
 /** A block under construction. */
 export class Block {
   readonly partition: number;
-  readonly #content: BlockContent;
   readonly #writer: ByteWriter = new ByteWriter(64 * 1024);
 
-  constructor(partition: number, content: BlockContent) {
+  constructor(partition: number) {
     this.partition = partition;
-    this.#content = content;
     this.clear();
   }
 
@@ -127,7 +99,7 @@ export class Block {
     const writer = this.#writer;
     const { length } = this;
     writer.patchU32(0, length);
-    writer.patchU32(4, this.partition * 0x1_0000 + BLOCK_CONTENTS.indexOf(this.#content));
+    writer.patchU32(4, this.partition * 0x1_0000);
     const header = blockHeaderChecksum(writer.bytes, fileChecksum, offset);
     writer.patchU32(8, header);
     writer.u32(crc32c(writer.bytes, BLOCK_HEADER_BYTES, BLOCK_HEADER_BYTES + length, header));
@@ -144,11 +116,11 @@ export function decodeBlockHeader(
   const reader = new ByteReader(header);
   const length = reader.u32();
   const partition = reader.u16();
-  const content = BLOCK_CONTENTS[reader.u16()];
+  const reserved = reader.u16();
   const checksum = reader.u32();
-  if (reader.failed || content === undefined || partition >= PARTITION_COUNT_MAX) return undefined;
+  if (reader.failed || reserved !== 0 || partition >= PARTITION_COUNT_MAX) return undefined;
   if (checksum !== blockHeaderChecksum(header, fileChecksum, offset)) return undefined;
-  return { length, partition, content, checksum };
+  return { length, partition, checksum };
 }
 
 /** Checks `body` (the entries followed by their checksum) against the block header. */

@@ -8,7 +8,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { open, readdir, readFile, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { BlockContent, BlockHeader } from "./backup-format.ts";
+import type { BlockHeader } from "./backup-format.ts";
 import {
   BLOCK_OVERHEAD_BYTES,
   BLOCK_HEADER_BYTES,
@@ -27,7 +27,6 @@ export interface ReadBlock {
   readonly file: string;
   readonly offset: number;
   readonly partition: number;
-  readonly content: BlockContent;
   /** The entries, followed by their checksum. */
   readonly body: Uint8Array;
   /** The length of the entries in bytes. */
@@ -119,10 +118,10 @@ async function* readBlockRange(
       const problem = `invalid block header; the remaining ${end - offset} bytes are unreadable`;
       return yield { kind: "bad", file: file.name, offset, problem };
     }
-    const { length, partition, content } = header;
+    const { length, partition } = header;
     const body = await readBytesAt(handle, offset + BLOCK_HEADER_BYTES, length + 4);
     if (body !== undefined && isValidBlockBody(header, body)) {
-      yield { kind: "block", file: file.name, offset, partition, content, body, length };
+      yield { kind: "block", file: file.name, offset, partition, body, length };
     } else {
       const problem = `checksum mismatch in ${length} bytes of partition ${partition}`;
       yield { kind: "bad", file: file.name, offset, problem };

@@ -2,7 +2,7 @@
 import { sipHash, type SipKey, parseSipKey } from "../../../core/base/siphash.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { Block, type BlockContent } from "./backup-format.ts";
+import { Block } from "./backup-format.ts";
 
 /** The destination of blocks. `BackupWriter` implements it. */
 export interface BlockSink {
@@ -16,8 +16,8 @@ export class BlockBuffer {
   readonly #block: Block;
   readonly #sink: BlockSink;
 
-  constructor(partition: number, content: BlockContent, sink: BlockSink) {
-    this.#block = new Block(partition, content);
+  constructor(partition: number, sink: BlockSink) {
+    this.#block = new Block(partition);
     this.#sink = sink;
   }
 

@@ -66,18 +66,6 @@ export interface BackedUpPartition {
   readonly entries: number;
   readonly bytes: number;
   readonly digest: string;
-  /** Present only if the partition has registers, or may have some that could not be read. */
-  readonly registers?: BackedUpRegisters;
-}
-
-/** Totals for the registers (keys of `cas` buckets) in one partition. */
-export interface BackedUpRegisters {
-  readonly count: number;
-  /** The total size of the keys and values. */
-  readonly bytes: number;
-  readonly digest: string;
-  /** False if some registers could not be listed or read. */
-  readonly complete: boolean;
 }
 
 /** A row that a replica could not read. */
@@ -127,9 +115,6 @@ const PARTITION = v.object({
   entries: COUNT,
   bytes: COUNT,
   digest: HEX,
-  registers: v.exactOptional(
-    v.object({ count: COUNT, bytes: COUNT, digest: HEX, complete: v.boolean() }),
-  ),
 });
 const ROW = v.object({
   node: PRINTABLE,
@@ -217,12 +202,6 @@ export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   }
   const problem = checkConsistency(result.output);
   return problem === undefined ? result.output : manifestError(problem);
-}
-
-/** Returns the partitions in which some registers may be missing. */
-export function missingRegisters({ partitions }: Manifest): readonly number[] {
-  const incomplete = partitions.filter(({ registers }) => registers?.complete === false);
-  return incomplete.map(({ partition }) => partition);
 }
 
 /** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */

@@ -36,7 +36,7 @@ export class PartitionCopy {
   constructor(partition: number, sink: BlockSink, bufferedBytesMax: number = BUFFERED_BYTES_MAX) {
     this.partition = partition;
     this.#bufferedBytesMax = bufferedBytesMax;
-    this.#blocks = new BlockBuffer(partition, "records", sink);
+    this.#blocks = new BlockBuffer(partition, sink);
   }
 
   get sum(): PartitionDigest {

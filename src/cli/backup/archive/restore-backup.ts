@@ -3,10 +3,10 @@
  *
  *     entry ─▶ selected? ─▶ read the key from a majority ─▶ compare ─▶ write, or report why not
  *
- * An ordinary key is compared in `restore-plan.ts`, and its record is sent to all its replicas,
- * which acknowledge it once it is durable. A register (a key of a `cas` bucket) is written through
- * consensus. A key that already has the backup's content is not written, so an interrupted restore
- * can be run again. A restore never deletes a key, so it only counts the backup's tombstones.
+ * A key is compared in `restore-plan.ts`, and its record is sent to all its replicas, which
+ * acknowledge it once it is durable. A key that already has the backup's content is not written, so
+ * an interrupted restore can be run again. A restore never deletes a key, so it only counts the
+ * backup's tombstones.
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,11 +33,11 @@ import {
 } from "../../../core/wire/bulk-codec.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../../core/wire/frame.ts";
 import { BackupError } from "./backup-error.ts";
-import { type BlockContent, decodeBackedUpValue, decodeEntries } from "./backup-format.ts";
+import { decodeEntries } from "./backup-format.ts";
 import { readBlocks } from "./backup-reader.ts";
 import type { Manifest } from "./manifest.ts";
 import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
-import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
+import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { type CollectionPlan, planCollectionRestore } from "./restore-collection.ts";
 import { planRestore } from "./restore-plan.ts";
 import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
@@ -69,15 +69,12 @@ export interface RestoreReport {
 }
 
 interface BackupEntry extends KeyRecord {
-  readonly content: BlockContent;
   readonly partition: number;
 }
 
 /** The limits of a group of keys that are read concurrently. */
 const GROUP_KEYS_MAX = 64;
 const GROUP_BYTES_MAX: number = 4 * 1024 * 1024;
-/** A register is restored with a relative TTL, so latency and clock skew shift its expiry time. */
-const EXPIRY_DRIFT_MS_MAX = 10_000;
 
 /** Rejects with a BackupError, before sending any record, if the backup fails verification. */
 export async function restoreBackup(
@@ -114,8 +111,8 @@ function ownerOf(key: Key): Key {
 /** Returns the headers of large collections, which may come after their chunks in the backup. */
 async function readHeaders(dir: string, manifest: Manifest): Promise<ReadonlyMap<Key, Uint8Array>> {
   const headers = new Map<Key, Uint8Array>();
-  for await (const { key, content, record } of readKeys(dir, manifest, () => {})) {
-    if (content === "records" && isMarkedRecord(record)) headers.set(key, new Uint8Array(record));
+  for await (const { key, record } of readKeys(dir, manifest, () => {})) {
+    if (isMarkedRecord(record)) headers.set(key, new Uint8Array(record));
   }
   return headers;
 }
@@ -130,7 +127,7 @@ async function* readKeys(
   const merged = new Map<Key, Uint8Array>();
   for await (const entry of readEntries(dir, manifest, onRead)) {
     const { key } = entry;
-    const remaining = entry.content === "records" ? repeats.get(key) : undefined;
+    const remaining = repeats.get(key);
     if (remaining === undefined) {
       yield entry;
       continue;
@@ -154,9 +151,9 @@ async function countRepeats(dir: string, manifest: Manifest): Promise<Map<Key, n
       .map(({ partition, entries }) => [partition, { entries, seen: new Set<Key>() }]),
   );
   if (pending.size === 0) return repeats;
-  for await (const { key, content, partition } of readEntries(dir, manifest, () => {})) {
+  for await (const { key, partition } of readEntries(dir, manifest, () => {})) {
     const state = pending.get(partition);
-    if (state === undefined || content !== "records") continue;
+    if (state === undefined) continue;
     if (state.seen.has(key)) repeats.set(key, (repeats.get(key) ?? 0) + 1);
     state.seen.add(key);
     if (--state.entries === 0) pending.delete(partition);
@@ -173,10 +170,10 @@ async function* readEntries(
   for await (const block of readBlocks(dir, manifest)) {
     // The file passed verification, so it must have changed since.
     if (block.kind === "bad") throw changedError(dir, block.file);
-    const { content, partition } = block;
+    const { partition } = block;
     for (const entry of decodeEntries(block.body, block.length)) {
       if (entry === undefined) throw changedError(dir, block.file);
-      yield { key: entry.key, record: entry.record, content, partition };
+      yield { key: entry.key, record: entry.record, partition };
     }
     onRead(block.body.length, totalBytes);
   }
@@ -185,7 +182,7 @@ async function* readEntries(
 /** Compares keys with the cluster, a group at a time, and writes those that need it. */
 class KeyRestore {
   readonly #options: RestoreOptions;
-  readonly #client: BackupRegisterClient;
+  readonly #client: KeyClient;
   readonly #tally: RestoreTally = new RestoreTally();
   readonly #writer: RecordWriter;
   readonly #headers: ReadonlyMap<Key, Uint8Array>;
@@ -208,12 +205,12 @@ class KeyRestore {
   ) {
     this.#headers = headers;
     this.#options = options;
-    this.#client = new BackupRegisterClient(calls.backend);
+    this.#client = new KeyClient(calls.backend);
     this.#writer = new RecordWriter(calls, this.#tally);
   }
 
   async add(entry: BackupEntry): Promise<void> {
-    const isHeader = entry.content === "records" && this.#headers.has(entry.key);
+    const isHeader = this.#headers.has(entry.key);
     if (isHeader || kindOf(entry.key) === "chunk") return this.#addCollectionRow(entry);
     this.#group.push(entry);
     this.#groupBytes += entry.record.length;
@@ -241,7 +238,7 @@ class KeyRestore {
   async #restoreHeader(key: Key, header: Uint8Array): Promise<CollectionPlan["rows"]> {
     const { overwrite = false, dryRun = false } = this.#options;
     try {
-      const current = await this.#client.getRecord(key);
+      const { record: current } = await this.#client.read(key);
       const saved = decodeRecord(header)!;
       const { result, rows } = planCollectionRestore(saved, current, Date.now(), overwrite);
       if (dryRun || result !== "restored") this.#tally.add(key, result);
@@ -269,10 +266,7 @@ class KeyRestore {
 
   #countFailure(key: Key, error: unknown): void {
     if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
-    // With a valid key and no options, a request is invalid only if the key has the other mode.
-    const isOtherMode = error.code === "INVALID_REQUEST" || error.code === "MODE_MISMATCH";
-    if (isOtherMode) this.#tally.add(key, "other-mode");
-    else this.#tally.fail(key, error.code);
+    this.#tally.fail(key, error.code);
   }
 
   async #restoreGroup(): Promise<void> {
@@ -286,12 +280,10 @@ class KeyRestore {
   }
 
   /** Returns a record that remains to be written, or else counts the key's result. */
-  async #restore({ key, record, content }: BackupEntry): Promise<KeyRecord | undefined> {
+  async #restore({ key, record }: BackupEntry): Promise<RecordWrite | undefined> {
     try {
-      const result = await (content === "registers"
-        ? this.#restoreRegister(key, record)
-        : this.#planRecord(key, record));
-      if (typeof result !== "string") return { key, record: result };
+      const result = await this.#planRecord(key, record);
+      if (typeof result !== "string") return result;
       if (result === "tombstone") this.#tombstones++;
       else this.#tally.add(key, result);
     } catch (error) {
@@ -303,11 +295,12 @@ class KeyRestore {
   async #planRecord(
     key: Key,
     record: Uint8Array,
-  ): Promise<Uint8Array | KeyRestoreResult | "tombstone"> {
+  ): Promise<RecordWrite | KeyRestoreResult | "tombstone"> {
     const saved = decodeRecord(record)!;
     if (saved.isTombstone) return "tombstone";
     if (isDead(saved, Date.now())) return "expired";
-    let current = await this.#client.getRecord(key);
+    const { record: found, leader } = await this.#client.read(key);
+    let current = found;
     // A value that expired during the read must not be reported as deleted.
     const wallMs = Date.now();
     if (isDead(saved, wallMs)) return "expired";
@@ -323,30 +316,18 @@ class KeyRestore {
     const plan = planRestore({ saved, current, wallMs, overwriteAs });
     if (typeof plan === "string") return plan;
     if (dryRun === true) return "restored";
-    return plan === saved ? record : encodeRecord(plan);
+    return { key, record: plan === saved ? record : encodeRecord(plan), leader };
   }
+}
 
-  /** By default, a recent delete stays, so that a released lock stays free. */
-  async #restoreRegister(key: Key, entry: Uint8Array): Promise<KeyRestoreResult> {
-    const { overwrite = false, dryRun = false } = this.#options;
-    const { value, expiresAtMs } = decodeBackedUpValue(entry);
-    const found = await this.#client.get(key);
-    const ttlMs = expiresAtMs === 0 ? 0 : expiresAtMs - Date.now();
-    if (expiresAtMs > 0 && ttlMs <= 0) return "expired";
-    const hasSameExpiry = Math.abs(found.expiresAtMs - expiresAtMs) <= EXPIRY_DRIFT_MS_MAX;
-    const hasSameValue = found.value !== undefined && Buffer.compare(found.value, value) === 0;
-    if (hasSameValue && hasSameExpiry) return "present";
-    if (!overwrite && found.value !== undefined) return "changed";
-    if (!overwrite && found.isDeleted) return "deleted";
-    // The write is rejected only if another client created the key first.
-    const isStored = dryRun || (await this.#client.put(key, value, ttlMs, !overwrite));
-    return isStored ? "restored" : "changed";
-  }
+interface RecordWrite extends KeyRecord {
+  /** A replica that must store the record, because reads would not find it on the others. */
+  readonly leader?: NodeId | undefined;
 }
 
 /** A record to resend because its partition moved to other replicas. */
 interface MovedRecord {
-  readonly record: KeyRecord;
+  readonly record: RecordWrite;
   readonly attempts: number;
 }
 
@@ -369,27 +350,30 @@ class RecordWriter {
     this.#byReplicaCount = new Array<number>(calls.backend.layout().ownersEach + 1).fill(0);
   }
 
-  async send(record: KeyRecord): Promise<void> {
+  async send(record: RecordWrite): Promise<void> {
     await this.#send({ record, attempts: 1 });
     if (this.#moved.length >= MOVED_MAX) await this.#sendMoved();
   }
 
   /** Sends a record to all replicas of its key, including those that the partition is moving to. */
-  async #send({ record: { key, record }, attempts }: MovedRecord): Promise<void> {
+  async #send({ record: write, attempts }: MovedRecord): Promise<void> {
+    const { key, record, leader } = write;
     const layout = this.#calls.backend.layout();
     const { owners, all } = layout.holders(layout.partitioner.of(key));
     const fragments = splitRecord(record, FRAGMENT_BYTES_MAX);
     const results: RestoreResult[] = [];
     let storedCount = 0;
+    let lacksLeader = false;
     let nodesRemaining = all.length;
     const onNode = (): void => {
       if (--nodesRemaining > 0) return;
       const isMoved = results.some((result) => result === "stale-epoch" || result === "not-owner");
       if (isMoved && attempts < MOVED_ATTEMPTS_MAX) {
-        this.#moved.push({ record: { key, record }, attempts: attempts + 1 });
+        this.#moved.push({ record: write, attempts: attempts + 1 });
       } else {
         this.#count(storedCount, results);
-        if (storedCount <= owners.length / 2) this.#tally.fail(ownerOf(key), results[0]!);
+        const isLost = lacksLeader || storedCount <= owners.length / 2;
+        if (isLost) this.#tally.fail(ownerOf(key), results[0]!);
         else if (kindOf(key) !== "chunk") this.#tally.add(key, "restored");
       }
     };
@@ -403,6 +387,7 @@ class RecordWriter {
         }
         if (--fragmentsRemaining > 0) return;
         if (isStored && owners.includes(node)) storedCount++;
+        lacksLeader ||= !isStored && node === leader;
         onNode();
       };
       for (const fragment of fragments) {

@@ -16,7 +16,7 @@ import type { KeyRestoreResult } from "./restore-tally.ts";
 
 export interface CollectionPlan {
   /** The key's result, unless its header is written. */
-  readonly result: Exclude<KeyRestoreResult, "other-mode">;
+  readonly result: KeyRestoreResult;
   /** `copy` sends the backup's rows, and `rewrite` their content under new dots. */
   readonly rows: "skip" | "copy" | "rewrite";
 }

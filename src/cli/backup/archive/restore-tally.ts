@@ -2,11 +2,8 @@
 import type { Key } from "../../../core/model/ring/key.ts";
 import { printableKey } from "./manifest.ts";
 
-/**
- * The reason why a key was left alone. `other-mode` means that the key is a `cas` key in the backup
- * and an ordinary key in the cluster, or the reverse.
- */
-export type RestoreSkipReason = "changed" | "deleted" | "expired" | "other-mode";
+/** The reason why a key was left alone. */
+export type RestoreSkipReason = "changed" | "deleted" | "expired";
 export type KeyRestoreResult = "restored" | "present" | RestoreSkipReason;
 
 export interface ReportedKey<Reason extends string> extends ReturnType<typeof printableKey> {
@@ -22,7 +19,6 @@ export class RestoreTally {
     changed: 0,
     deleted: 0,
     expired: 0,
-    "other-mode": 0,
     failed: 0,
   };
   /** The first skipped keys. Expired keys are not listed, because they need no action. */

@@ -13,14 +13,12 @@ import {
 } from "../../../core/model/causality/record.ts";
 import { keyOf } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
-import { BACKUP_VERSION, encodeBackedUpValue } from "./backup-format.ts";
+import { BACKUP_VERSION } from "./backup-format.ts";
 import { BackupWriter } from "./backup-writer.ts";
-import { BlockBuffer } from "./block-buffer.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
 
 export const SMALL_ID: Uint8Array = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-export const SMALL_EXPIRY_MS = 1_800_000_000_000;
 const PARTITIONS = 16;
 
 let root: string | undefined = undefined;
@@ -47,15 +45,8 @@ export function keyRecord(name: string, record: CausalRecord): KeyRecord {
   return { key: keyOf("b", name), record: encodeRecord(record) };
 }
 
-/**
- * Writes two keys and a tombstone to partition 2, and one key (optionally with two registers) to
- * partition 5.
- */
-export async function writeSmall(
-  dir: string,
-  fileBytesMax?: number,
-  hasRegisters = false,
-): Promise<Manifest> {
+/** Writes two keys and a tombstone to partition 2, and one key to partition 5. */
+export async function writeSmall(dir: string, fileBytesMax?: number): Promise<Manifest> {
   const writer = await BackupWriter.create(dir, SMALL_ID, fileBytesMax);
   const two = new PartitionCopy(2, writer);
   two.add(keyRecord("one", valueOf(1)));
@@ -65,24 +56,7 @@ export async function writeSmall(
   const five = new PartitionCopy(5, writer);
   five.add(keyRecord("two", valueOf(4, 5)));
   await five.end();
-  if (!hasRegisters) return writer.finish((files) => buildManifest([two, five], files));
-  const blocks = new BlockBuffer(5, "registers", writer);
-  blocks.add(
-    keyOf("locks", "one"),
-    encodeBackedUpValue({ value: Uint8Array.of(1, 2, 3), expiresAtMs: SMALL_EXPIRY_MS }),
-  );
-  blocks.add(
-    keyOf("locks", "empty"),
-    encodeBackedUpValue({ value: new Uint8Array(0), expiresAtMs: 0 }),
-  );
-  await blocks.write();
-  const { entries: count, bytes } = blocks.sum;
-  const registers = { count, bytes, digest: blocks.sum.digest(), complete: true };
-  return writer.finish((files) => {
-    const manifest = buildManifest([two, five], files);
-    const partitions = manifest.partitions.with(5, { ...manifest.partitions[5]!, registers });
-    return { ...manifest, partitions };
-  });
+  return writer.finish((files) => buildManifest([two, five], files));
 }
 
 export function buildManifest(

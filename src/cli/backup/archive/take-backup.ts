@@ -3,26 +3,21 @@
  *
  *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
  *               └▶ PartitionCopy: merged by key ─▶ BackupWriter
- *               └▶ RegisterBackup: read like a client would ─▶ BackupWriter
  *
  * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
  * of a partition can be read completely, the backup fails, or lists the partition as missing if a
  * partial backup is allowed.
  */
-import { BACKUP_VERSION, encodeBackedUpValue } from "./backup-format.ts";
+import { BACKUP_VERSION } from "./backup-format.ts";
 import { setTimeout as sleep } from "node:timers/promises";
-import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
-import { RegisterKeys } from "../../../client/scan/register-keys.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
 import { BackupError } from "./backup-error.ts";
 import type { BackupWriter } from "./backup-writer.ts";
-import { type BlockSink, BlockBuffer } from "./block-buffer.ts";
 import {
-  type BackedUpRegisters,
   type BackedUpPartition,
   type DamagedRow,
   type DataFile,
@@ -31,7 +26,6 @@ import {
   printableKey,
 } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
-import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
 
 export interface BackupOptions {
   readonly owners: "all" | "one";
@@ -43,7 +37,7 @@ export interface BackupOptions {
   /** The storage problems that each node found at startup, recorded in the manifest. */
   readonly findings: ReadonlyMap<NodeId, string>;
   /** Called after each partition. */
-  readonly onPartition: (bytes: number, registers: number) => void;
+  readonly onPartition: (bytes: number) => void;
 }
 
 const PAGE_BYTES: number = 128 * 1024;
@@ -51,7 +45,7 @@ const CONCURRENT_PARTITIONS = 4;
 
 /** On failure, removes the files written so far and rejects with a BackupError. */
 export async function takeBackup(
-  calls: RetryingCalls<BackupBackend>,
+  calls: RetryingCalls,
   writer: BackupWriter,
   options: BackupOptions,
 ): Promise<Manifest> {
@@ -65,28 +59,19 @@ export async function takeBackup(
 }
 
 class BackupRun {
-  readonly #calls: RetryingCalls<BackupBackend>;
+  readonly #calls: RetryingCalls;
   readonly #writer: BackupWriter;
   readonly #options: BackupOptions;
-  readonly #registers: RegisterBackup;
   readonly #startedAt: Date = new Date();
   readonly #partitions: BackedUpPartition[] = [];
   readonly #damaged: DamagedRow[] = [];
   #damagedCount = 0;
   #hasFailed = false;
 
-  constructor(calls: RetryingCalls<BackupBackend>, writer: BackupWriter, options: BackupOptions) {
+  constructor(calls: RetryingCalls, writer: BackupWriter, options: BackupOptions) {
     this.#calls = calls;
     this.#writer = writer;
     this.#options = options;
-    this.#registers = new RegisterBackup(calls, writer, {
-      isPartial: options.isPartial,
-      prefix: options.bucket === undefined ? "" : `${options.bucket}/`,
-      onUnreadable: (partition, key) => {
-        const [node = ""] = calls.backend.layout().owners(partition);
-        this.#listDamaged({ node, partition, ...printableKey(key), isSaved: false });
-      },
-    });
   }
 
   async run(): Promise<Manifest> {
@@ -116,11 +101,8 @@ class BackupRun {
     await copy.end();
     const { keys, sum } = copy;
     const { entries, bytes } = sum;
-    const records = { partition, read, keys, entries, bytes, digest: sum.digest() };
-    // If no replica is readable, none can list the registers either.
-    const registers = read.length === 0 ? undefined : await this.#registers.copy(partition);
-    this.#partitions[partition] = registers === undefined ? records : { ...records, registers };
-    this.#options.onPartition(bytes + (registers?.bytes ?? 0), registers?.count ?? 0);
+    this.#partitions[partition] = { partition, read, keys, entries, bytes, digest: sum.digest() };
+    this.#options.onPartition(bytes);
   }
 
   /** Returns the replicas that were read completely. */
@@ -238,9 +220,7 @@ class BackupRun {
       ...(buckets.length > 0 && { buckets }),
       ...(bucket !== undefined && { bucket }),
       owners: this.#options.owners,
-      complete: this.#partitions.every(({ read, registers }) => {
-        return read.length > 0 && registers?.complete !== false;
-      }),
+      complete: this.#partitions.every(({ read }) => read.length > 0),
       files,
       partitions: this.#partitions,
       damaged: { count: this.#damagedCount, rows: this.#damaged },
@@ -252,102 +232,4 @@ function addTo(damaged: Map<NodeId, Set<Key>>, node: NodeId, key: Key): void {
   const keys = damaged.get(node);
   if (keys === undefined) damaged.set(node, new Set([key]));
   else keys.add(key);
-}
-
-/**
- * Options for `RegisterBackup`, which copies registers into a backup. The replicas of a partition
- * list the keys, and each key is then read with an ordinary `cas` read. That read settles any value
- * that only some acceptors have accepted, so the backup never guesses.
- */
-
-interface RegisterBackupOptions {
-  /** If true, registers without a reachable majority do not fail the backup. */
-  readonly isPartial: boolean;
-  readonly prefix: string;
-  /** Called for a register that no client can read, because the key also has a non-cas value. */
-  readonly onUnreadable: (partition: number, key: Key) => void;
-}
-
-/** The limit applies per partition. */
-const CONCURRENT_READS = 8;
-const NO_QUORUM = "short";
-
-class RegisterBackup {
-  readonly #keys: RegisterKeys;
-  readonly #calls: BackupRegisterClient;
-  readonly #sink: BlockSink;
-  readonly #options: RegisterBackupOptions;
-
-  constructor(
-    calls: RetryingCalls<BackupBackend>,
-    sink: BlockSink,
-    options: RegisterBackupOptions,
-  ) {
-    this.#keys = new RegisterKeys(calls);
-    this.#calls = new BackupRegisterClient(calls.backend);
-    this.#sink = sink;
-    this.#options = options;
-  }
-
-  /**
-   * Returns undefined if the partition has no registers. Rejects with a BackupError if some are
-   * unreadable, unless a partial backup is allowed.
-   */
-  async copy(partition: number): Promise<BackedUpRegisters | undefined> {
-    const { keys, problem } = await this.#keys.list(partition, this.#options.prefix);
-    if (problem !== undefined) {
-      this.#failUnlessPartial(
-        `too few replicas of partition ${partition} can list its cas keys: ${problem}`,
-      );
-    }
-    const blocks = new BlockBuffer(partition, "registers", this.#sink);
-    const isRead = await this.#readAll(partition, [...keys], blocks);
-    await blocks.write();
-    const complete = isRead && problem === undefined;
-    const { sum } = blocks;
-    if (sum.entries === 0 && complete) return undefined;
-    return { count: sum.entries, bytes: sum.bytes, digest: sum.digest(), complete };
-  }
-
-  /**
-   * Stops and returns false at the first read without a majority: the other keys have the same
-   * replicas.
-   */
-  async #readAll(partition: number, keys: readonly Key[], blocks: BlockBuffer): Promise<boolean> {
-    for (let at = 0; at < keys.length; at += CONCURRENT_READS) {
-      const some = keys.slice(at, at + CONCURRENT_READS);
-      const values = await Promise.all(some.map((key) => this.#read(partition, key)));
-      for (const [index, value] of values.entries()) {
-        if (value === undefined || value === NO_QUORUM) continue;
-        if (!blocks.hasCapacityFor(value)) await blocks.write();
-        blocks.add(some[index]!, value);
-      }
-      if (values.includes(NO_QUORUM)) return false;
-    }
-    return true;
-  }
-
-  /** Returns undefined if the register is deleted or permanently unreadable. */
-  async #read(partition: number, key: Key): Promise<Uint8Array | undefined | typeof NO_QUORUM> {
-    try {
-      const { value, expiresAtMs } = await this.#calls.get(key);
-      return value === undefined ? undefined : encodeBackedUpValue({ value, expiresAtMs });
-    } catch (error) {
-      if (!(error instanceof GrammeError)) throw error;
-      if (error.retryable) {
-        this.#failUnlessPartial(`cannot read cas key ${JSON.stringify(key)}: ${error.message}`);
-        return NO_QUORUM;
-      }
-      // A former cas bucket lists its deleted registers until they are collected.
-      if (error.code === "MODE_MISMATCH" && (await this.#calls.isOrdinary(key))) return undefined;
-      this.#options.onUnreadable(partition, key);
-      return undefined;
-    }
-  }
-
-  #failUnlessPartial(problem: string): void {
-    if (this.#options.isPartial) return;
-    const hint = "retry when a majority of replicas is up, or add --partial to skip these keys";
-    throw new BackupError("unavailable", problem, hint);
-  }
 }

@@ -6,14 +6,13 @@ import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { decodeEntries } from "./backup-format.ts";
 import { type CorruptRegion, type ReadBlock, readBlocks, readManifest } from "./backup-reader.ts";
 import { PartitionDigest } from "./block-buffer.ts";
-import type { BackedUpPartition, BackedUpRegisters, Manifest } from "./manifest.ts";
+import type { BackedUpPartition, Manifest } from "./manifest.ts";
 
 export interface VerifiedBackup {
   readonly manifest: Manifest;
-  /** These four totals count only intact data. */
+  /** These three totals count only intact data. */
   readonly entries: number;
   readonly tombstones: number;
-  readonly registers: number;
   readonly bytes: number;
   /** The corrupt locations and mismatched partitions. Empty for an intact backup. */
   readonly damage: readonly BackupDamage[];
@@ -47,14 +46,12 @@ export async function verifyBackup(
 class BackupVerifier {
   readonly #manifest: Manifest;
   readonly #digests: PartitionDigest[];
-  readonly #registerDigests: PartitionDigest[];
   readonly #damage: BackupDamage[] = [];
   #tombstones = 0;
 
   constructor(manifest: Manifest) {
     this.#manifest = manifest;
     this.#digests = manifest.partitions.map(() => new PartitionDigest());
-    this.#registerDigests = manifest.partitions.map(() => new PartitionDigest());
   }
 
   add(block: ReadBlock | CorruptRegion): void {
@@ -63,15 +60,15 @@ class BackupVerifier {
       this.#damage.push({ file, offset, partition: null, problem: block.problem });
       return;
     }
-    const { partition, content, body, length } = block;
-    const sum = (content === "registers" ? this.#registerDigests : this.#digests)[partition];
+    const { partition, body, length } = block;
+    const sum = this.#digests[partition];
     const damage = (problem: string): number =>
       this.#damage.push({ file, offset, partition, problem });
     if (sum === undefined) return void damage("the block's partition is not in the manifest");
     for (const entry of decodeEntries(body, length)) {
       if (entry === undefined) return void damage("the entries are malformed");
       const { key, record, start, end } = entry;
-      if (content === "records" && !this.#isRecord(record)) {
+      if (!this.#isRecord(record)) {
         damage(`the record of ${JSON.stringify(key)} is malformed`);
         continue;
       }
@@ -82,23 +79,18 @@ class BackupVerifier {
   end(): VerifiedBackup {
     const missing: number[] = [];
     let entries = 0;
-    let registers = 0;
     let bytes = 0;
     for (const expected of this.#manifest.partitions) {
       const { partition, read } = expected;
       const sum = this.#digests[partition]!;
-      const registerDigest = this.#registerDigests[partition]!;
       entries += sum.entries;
-      registers += registerDigest.entries;
-      bytes += sum.bytes + registerDigest.bytes;
+      bytes += sum.bytes;
       if (read.length === 0) missing.push(partition);
-      this.#compare(partition, describeMismatch(sum, expected, "entries"));
-      const registersExpected = registerTotals(expected.registers);
-      this.#compare(partition, describeMismatch(registerDigest, registersExpected, "cas keys"));
+      this.#compare(partition, describeMismatch(sum, expected));
     }
     const damage = this.#damage;
     const tombstones = this.#tombstones;
-    return { manifest: this.#manifest, entries, tombstones, registers, bytes, damage, missing };
+    return { manifest: this.#manifest, entries, tombstones, bytes, damage, missing };
   }
 
   #isRecord(bytes: Uint8Array): boolean {
@@ -114,20 +106,11 @@ class BackupVerifier {
 
 type PartitionTotals = Pick<BackedUpPartition, "entries" | "bytes" | "digest">;
 
-function registerTotals(registers: BackedUpRegisters | undefined): PartitionTotals {
-  if (registers === undefined) {
-    return { entries: 0, bytes: 0, digest: new PartitionDigest().digest() };
-  }
-  const { count, bytes, digest } = registers;
-  return { entries: count, bytes, digest };
-}
-
 function describeMismatch(
   sum: PartitionDigest,
   { entries, bytes, digest }: PartitionTotals,
-  unit: string,
 ): string | undefined {
-  if (sum.entries !== entries) return `found ${sum.entries} ${unit}, expected ${entries}`;
+  if (sum.entries !== entries) return `found ${sum.entries} entries, expected ${entries}`;
   if (sum.bytes !== bytes) return `found ${sum.bytes} bytes, expected ${bytes}`;
   const found = sum.digest();
   return found === digest ? undefined : `found digest ${found}, expected ${digest}`;

@@ -209,6 +209,4 @@ test("collections: a key has one type, and can be reused after it expires", asyn
   await db.set("k").expire(1);
   while (await db.set("k").has("x")) await sleep(1);
   assert.equal(await db.delete("k"), false, "an expired key does not count as existing");
-  const cas = db.bucket("registers", undefined, { mode: "cas" });
-  await assert.rejects(cas.counter("k").add(), (error) => GrammeError.is(error, "INVALID_REQUEST"));
 });

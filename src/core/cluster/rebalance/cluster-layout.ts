@@ -15,7 +15,6 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
-import { withFence } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
@@ -76,13 +75,7 @@ export interface ClusterLayoutDeps {
   /** Called when a peer turns out to be refilling its partitions. */
   readonly onPeerRefilling: (now: Instant, peer: NodeId) => void;
   /** See `TransferReceiverDeps`. */
-  readonly migrateRegisters: (
-    now: Instant,
-    partition: number,
-    done: (now: Instant) => void,
-  ) => void;
-  /** Partitions that this node no longer holds but may still have acceptor state for. */
-  readonly staleRegisterPartitions: () => readonly number[];
+  readonly moveLog: (now: Instant, partition: number, done: (now: Instant) => void) => void;
   /** The number of hints that this node stores for other nodes. */
   readonly hintCount: () => number;
   /** Called when a new layout is durable and takes effect. */
@@ -145,7 +138,7 @@ export class ClusterLayout {
     this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch, (partition) =>
       this.isRefilling(partition),
     );
-    const { isGcEpochStale, job, migrateRegisters, onRefilled } = deps;
+    const { isGcEpochStale, job, moveLog, onRefilled } = deps;
     this.#pageRequests = new PageQueue({
       job,
       handle: (now, to, request) => this.#sendPage(now, to, request),
@@ -175,7 +168,7 @@ export class ClusterLayout {
       requestId: firstId,
     }));
     this.#receiver = new TransferReceiver(
-      { ...shared, downtime, isGcEpochStale, job, refill, migrateRegisters, onTransferred },
+      { ...shared, downtime, isGcEpochStale, job, refill, moveLog, onTransferred },
       this.current,
       firstId,
     );
@@ -263,20 +256,6 @@ export class ClusterLayout {
       done(at, agreement);
     });
     this.#drainLoopback(now);
-  }
-
-  /**
-   * Starts a new epoch for all partitions that this node holds, and passes the new layout to
-   * `done`. It passes undefined if another change won or the voters are unreachable; the caller may
-   * retry. A node that knows of a later layout must learn it first, because the successor of an old
-   * layout would not be a new epoch for other nodes.
-   */
-  fence(now: Instant, done: (now: Instant, layout?: Layout) => void): void {
-    if (this.#freshness.isBehind) return done(now);
-    this.change(now, withFence(this.current, this.#deps.self), (at, agreement) => {
-      if (agreement.kind === "agreed" && agreement.isOurs) done(at, agreement.layout);
-      else done(at);
-    });
   }
 
   /** Called with the layout or partition epoch seen in a peer's message. */
@@ -498,7 +477,7 @@ export class ClusterLayout {
 
   /** Sends this node's progress to the voters, and schedules the next report if one is needed. */
   #reportProgress(now: Instant): void {
-    const { hintCount, staleRegisterPartitions } = this.#deps;
+    const { hintCount } = this.#deps;
     const { epoch, voters, change } = this.current;
     // A voter that receives a report with an older epoch responds with the current layout.
     const { isBehind } = this.#freshness;
@@ -511,7 +490,7 @@ export class ClusterLayout {
       kind: "progress-report",
       epoch,
       transferred: this.#receiver.transferred,
-      stalePartitions: [...new Set([...this.#cleanup.partitions, ...staleRegisterPartitions()])],
+      stalePartitions: this.#cleanup.partitions,
       pendingHandoffs: this.#cleanup.pendingCount + hintCount(),
       isVoting: this.#register.isVoting,
     };

@@ -5,7 +5,6 @@ import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { encodeAcceptorState } from "../../consensus/paxos/acceptor-state.ts";
 import type { Accept, PaxosMessage } from "../../consensus/paxos/messages.ts";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
-import { keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { planLayout } from "../../model/ring/placement.ts";
@@ -48,8 +47,7 @@ test("layout register: a repeated accept is not acknowledged until it is durable
   });
   const ballot = { counter: 3, proposer: 7 };
   const value = Uint8Array.of(1);
-  const key = keyOf("layout", "layout");
-  const accept: Accept = { kind: "accept", id: 5, epoch: 1, key, ballot, next: 3, value };
+  const accept: Accept = { kind: "accept", id: 5, epoch: 1, ballot, value };
   register.receive(0, nodeId("b"), accept);
   systemRows.completed(1, tokens.shift()!, "full");
   register.receive(2, nodeId("b"), accept);

@@ -36,9 +36,8 @@ import { copiesNeeded, joinCopies } from "../../consensus/paxos/rejoin.ts";
 import {
   decodeAcceptorState,
   encodeAcceptorState,
-  type StoredRegister,
+  type AcceptorState,
 } from "../../consensus/paxos/acceptor-state.ts";
-import { keyOf } from "../../model/ring/key.ts";
 import { survivorsOf } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -78,7 +77,6 @@ interface OpenProposal {
 }
 
 const ROW = "vote";
-const KEY = keyOf("layout", "layout");
 const REQUEST_INTERVAL_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
 /** Longer than any election or earlier proposal can take. */
@@ -95,14 +93,14 @@ export class LayoutRegister {
   readonly #open: Map<number, OpenProposal> = new Map();
   /** The ID of the open proposal that has started. The others wait for it. */
   #running: number | undefined = undefined;
-  #state: StoredRegister = { vote: undefined, floor: NO_BALLOT };
+  #vote: AcceptorState | undefined;
   /** The number of acceptor state writes in flight. */
   #storing = 0;
   /** The last write failed on a full disk, so the state in memory is not durable. */
   #isUnstored = false;
   #lastId: number;
   /** The other voters' states, collected while this node does not vote. */
-  readonly #copies: Map<NodeId, StoredRegister> = new Map();
+  readonly #copies: Map<NodeId, AcceptorState | undefined> = new Map();
   #copiesSince = 0;
   /** Other voters have voted, and this disk has seen no election since. */
   #hasLost = false;
@@ -113,12 +111,11 @@ export class LayoutRegister {
 
   constructor(deps: LayoutRegisterDeps) {
     this.#deps = deps;
-    this.#proposer = new Proposer(deps.random.integer(PROPOSER_ID_LIMIT), 0);
+    this.#proposer = new Proposer(deps.random.integer(PROPOSER_ID_LIMIT));
     this.#lastId = deps.random.integer(ID_MAX);
     const row = deps.systemRows.getStamped(ROW);
-    const vote = row === undefined ? undefined : decodeAcceptorState(row);
-    if (vote !== undefined) this.#state = { vote, floor: NO_BALLOT };
-    this.#acceptor.isVoting = vote !== undefined;
+    this.#vote = row === undefined ? undefined : decodeAcceptorState(row);
+    this.#acceptor.isVoting = this.#vote !== undefined;
   }
 
   /** False for a voter that has lost its acceptor state or does not know yet whether it has. */
@@ -180,7 +177,7 @@ export class LayoutRegister {
     const { random, isUp, send, layout } = this.#deps;
     const base = layout();
     const id = ++this.#lastId;
-    const deps = { id, key: KEY, deadlineAt: now + timeoutMs, operation: change && { id, change } };
+    const deps = { id, deadlineAt: now + timeoutMs, operation: change && { id, change } };
     const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random };
     const acceptorSet = { epoch: base.votersSince, voters: countedVoters(base, lost) };
     const proposal = new Proposal({ ...deps, ...parts, isUp, send }, acceptorSet);
@@ -209,8 +206,6 @@ export class LayoutRegister {
         return this.#scheduleRead(now);
       case "prepare":
         if (message.id === 0) this.#onCopyRequest(now, from, message.epoch);
-        return this.#handleRequest(from, message);
-      case "remove":
         return this.#handleRequest(from, message);
       case "promised":
         if (message.id === 0) return this.#onCopy(now, from, message);
@@ -264,7 +259,7 @@ export class LayoutRegister {
   }
 
   #scheduleRead(now: Instant): void {
-    const { vote } = this.#state;
+    const vote = this.#vote;
     const value = vote && decodeEnvelope(vote.value)?.value;
     const accepted = value === undefined ? 0 : (decodeLayoutEpoch(value) ?? 0);
     const isUnconfirmed = this.#isVoter && accepted > this.#deps.layout().epoch;
@@ -304,8 +299,6 @@ export class LayoutRegister {
   #handleRequest(from: NodeId, request: PaxosRequest): void {
     const { layout, send } = this.#deps;
     const { votersSince: epoch } = layout();
-    // The layout register is never removed.
-    if (request.kind === "remove") return;
     const { id, ballot } = request;
     if (request.epoch !== epoch || !this.#isVoter) {
       const reason = request.epoch !== epoch ? "stale-epoch" : "not-owner";
@@ -315,9 +308,9 @@ export class LayoutRegister {
     // A non-voting acceptor still returns its state, because a read makes no promise.
     const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
     const { stored: state, response: result } = isReadOnly
-      ? this.#acceptor.prepare(this.#state, request)
-      : this.#acceptor.handle(this.#state, request);
-    if (state !== undefined) this.#state = state;
+      ? this.#acceptor.prepare(this.#vote, request)
+      : this.#acceptor.handle(this.#vote, request);
+    if (state !== undefined) this.#vote = state;
     if (result === undefined) return;
     const isStored = state === undefined && this.#storing === 0 && !this.#isUnstored;
     if (isStored) return send(from, result);
@@ -326,7 +319,7 @@ export class LayoutRegister {
 
   /** Calls `done` once the state is durable. Even a response that changes nothing must wait. */
   #store(done: (now: Instant) => void): void {
-    const { vote } = this.#state;
+    const vote = this.#vote;
     if (vote === undefined) return;
     this.#storing++;
     this.#deps.systemRows.putStamped(ROW, encodeAcceptorState(vote), (now, result) => {
@@ -344,7 +337,7 @@ export class LayoutRegister {
     const { voters, votersSince: epoch } = layout();
     if (epoch !== this.#copiesSince) this.#copies.clear();
     this.#copiesSince = epoch;
-    const readRequest = { kind: "prepare", id: 0, epoch, key: KEY, ballot: NO_BALLOT } as const;
+    const readRequest = { kind: "prepare", id: 0, epoch, ballot: NO_BALLOT } as const;
     for (const voter of allVoters(voters)) if (voter !== self) send(voter, readRequest);
     this.#tryStartVoting(now);
   }
@@ -356,15 +349,15 @@ export class LayoutRegister {
   #onCopyRequest(now: Instant, from: NodeId, epoch: number): void {
     if (this.#acceptor.isVoting || !this.#isVoter || this.#copies.has(from)) return;
     if (epoch !== this.#copiesSince || epoch !== this.#deps.layout().votersSince) return;
-    this.#copies.set(from, { vote: undefined, floor: NO_BALLOT });
+    this.#copies.set(from, undefined);
     this.#tryStartVoting(now);
   }
 
   #onCopy(now: Instant, from: NodeId, promised: Promised): void {
-    const { ballot, accepted, floor, value } = promised;
+    const { ballot, accepted, value } = promised;
     if (this.#acceptor.isVoting || ballot.counter !== 0) return;
     const vote = accepted.counter === 0 ? undefined : voteOf(accepted, value);
-    this.#copies.set(from, { vote, floor });
+    this.#copies.set(from, vote);
     this.#tryStartVoting(now);
   }
 
@@ -380,14 +373,11 @@ export class LayoutRegister {
       return others.filter((voter) => this.#copies.has(voter)).length >= needed;
     });
     if (!isEnough || this.#storing > 0) return;
-    const joined = [...this.#copies.values()].reduce(
-      (all, copy) => joinCopies([all, copy]),
-      this.#state,
-    );
-    const isNew = joined.vote === undefined;
+    const joined = joinCopies([this.#vote, ...this.#copies.values()]);
+    const isNew = joined === undefined;
     this.#hasLost = !isNew && votersSince <= firstElection();
     if (this.#hasLost && !this.#isElectionOverdue(now)) return this.#deps.onLost(now);
-    this.#state = isNew ? { ...joined, vote: voteOf(NO_BALLOT, new Uint8Array(0)) } : joined;
+    this.#vote = joined ?? voteOf(NO_BALLOT, new Uint8Array(0));
     this.#store(() => {
       this.#acceptor.isVoting = true;
       this.#requestAt = NEVER;
@@ -412,6 +402,6 @@ function countedVoters({ voters, change }: Layout, lost = change?.lost): LayoutV
   return voters.map((set) => survivorsOf(set, lost));
 }
 
-function voteOf(accepted: Ballot, value: Uint8Array): NonNullable<StoredRegister["vote"]> {
+function voteOf(accepted: Ballot, value: Uint8Array): AcceptorState {
   return { promise: accepted, accepted, value: value.slice() };
 }

@@ -29,12 +29,8 @@ export interface TransferReceiverDeps extends RebalanceDeps {
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge" | "isThrottled">;
   readonly refill: Refill;
-  /** Copies a partition's CAS registers to its new owners. They are stored apart from its rows. */
-  readonly migrateRegisters: (
-    now: Instant,
-    partition: number,
-    done: (now: Instant) => void,
-  ) => void;
+  /** Calls `done` once the new owners of the partition have its commit log. */
+  readonly moveLog: (now: Instant, partition: number, done: (now: Instant) => void) => void;
   /** Called when a transfer completes, so that progress can be reported. */
   readonly onTransferred: (now: Instant) => void;
 }
@@ -332,7 +328,7 @@ export class TransferReceiver {
     for (const { transfer } of this.#refills.values()) yield transfer;
   }
 
-  /** Completes a fully read transfer, once the registers are migrated and everything is durable. */
+  /** Completes a fully read transfer, once the commit log has moved and everything is durable. */
   #finish(now: Instant, transfer: Transfer): void {
     if (!transfer.isComplete) return;
     transfer.store();
@@ -342,7 +338,7 @@ export class TransferReceiver {
     const refill = this.#refills.get(partition);
     if (refill?.transfer === transfer) return this.#finishRefill(partition, refill);
     this.#reportLostKeys(transfer);
-    this.#deps.migrateRegisters(now, partition, () => {
+    this.#deps.moveLog(now, partition, () => {
       if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
     });
   }

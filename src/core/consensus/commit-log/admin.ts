@@ -33,3 +33,6 @@ export interface LogRecoveryReport {
   /** Sorted by node ID. */
   readonly waits: readonly LogRecoveryWait[];
 }
+
+/** The report for a node that is not running. */
+export const EMPTY_LOG_RECOVERY_REPORT: LogRecoveryReport = { partitions: 0, forced: 0, waits: [] };

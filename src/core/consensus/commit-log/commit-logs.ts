@@ -13,7 +13,7 @@ import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/de
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
@@ -39,6 +39,8 @@ import { Voters } from "./voters.ts";
 const ENVELOPE_BYTES_MAX = 128 * 1024;
 /** The first holder completes a log after this silence, and each further one a step later. */
 const ABANDONED_MS = { first: 1_000, step: 500, check: 250 };
+/** With a majority, an entry reaches the rows within this time, even if its leader is gone. */
+export const MERGE_WAIT_MS_MAX = 3_000;
 /** How long a node passes requests on to other replicas after its disk was full. */
 const FULL_MS = 1_000;
 
@@ -144,13 +146,24 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
     return this.#unsettled.has(partition) && this.#env.acceptor.holds(partition, key);
   }
 
+  /** Whether any log of this node has a delta of the bucket. */
+  holdsBucket(bucket: string): boolean {
+    return [...this.#unsettled].some((partition) => {
+      const { tail } = this.#env.store.log(partition);
+      const rows = tail === undefined ? [] : [...tail.previous.rows, ...tail.entry.rows];
+      return rows.some(({ key }) => bucketOf(key) === bucket);
+    });
+  }
+
   /**
    * Returns the sequence of an entry that may be acknowledged, but is not in this node's rows yet.
-   * A scan of the rows should wait until the result changes. Returns 0 if there is no such entry.
+   * A scan of the rows should wait until the result changes. Returns 0 if there is no such entry,
+   * or if no majority has been available to complete it.
    */
-  unmergedSequence(partition: number): number {
+  unmergedSequence(now: Instant, partition: number): number {
     if (!this.#unsettled.has(partition)) return 0;
-    const { tail, isMerged } = this.#env.store.log(partition);
+    const { tail, isMerged, writtenAt } = this.#env.store.log(partition);
+    if (now >= writtenAt + MERGE_WAIT_MS_MAX) return 0;
     return tail === undefined || isMerged || tail.entry.rows.length === 0 ? 0 : tail.sequence;
   }
 

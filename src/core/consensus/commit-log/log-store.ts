@@ -37,7 +37,7 @@ import { type LogEntry, type LogTail, rowBytes } from "./messages.ts";
 
 export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 /** The first write token of this module. Layout rows use the range below it. */
-export const LOG_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50 + 2 ** 49;
+export const LOG_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50;
 
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;

@@ -3,24 +3,18 @@
  *
  *     │ version 1 │ hasValue u8 │ evictedCounter │ count u8 │ operations │ value … │
  *
- *     operation   id u64 · counter · isNoOp u8
+ *     operation   id u64 · counter
  *
- * An operation that was never confirmed is retried and must not be applied twice. The envelope
- * therefore records the IDs of the last eight operations, newest first, each with the counter of
- * its ballot. `evictedCounter` is the highest counter among the operations dropped from that
- * history:
+ * A proposal repeats a round that was never confirmed, and must not apply its change twice. The
+ * envelope therefore records the IDs of the last eight operations, newest first, each with the
+ * counter of its ballot. `evictedCounter` is the highest counter among the operations dropped from
+ * that history:
  *
  *     in the history                                it was applied
  *     absent, first tried above `evictedCounter`    not applied; only a new attempt can apply it
  *     absent, first tried at or below it            the outcome stays unknown
  *
- * A retried operation that had nothing to change is recorded too. An earlier attempt may still be
- * running, and would otherwise change the register as soon as its condition held.
- *
- * An envelope without a value is a tombstone. Once the tombstone is removed, the acceptors' floor
- * takes the place of `evictedCounter`. An empty value is still a value.
- *
- * A partition's floor is the highest ballot of a removed tombstone.
+ * An envelope has no value until the first change.
  */
 import { assert } from "../../base/assert.ts";
 import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -34,8 +28,6 @@ const OPERATION_BYTES = 16;
 export interface AppliedOperation {
   readonly id: number;
   readonly counter: number;
-  /** The operation changed nothing and never will. */
-  readonly isNoOp?: true;
 }
 
 export interface RegisterEnvelope {
@@ -48,16 +40,11 @@ export interface RegisterEnvelope {
 export function applyOperation(
   before: RegisterEnvelope,
   operation: AppliedOperation,
-  value: Uint8Array | undefined,
+  value: Uint8Array,
 ): RegisterEnvelope {
   const operations = [operation, ...before.operations];
   const dropped = operations.length > OPERATION_HISTORY_MAX ? operations.pop()!.counter : 0;
   return { value, operations, evictedCounter: Math.max(before.evictedCounter, dropped) };
-}
-
-/** Returns an upper bound on the counters of all operations that were applied to the register. */
-export function highestCounter({ operations, evictedCounter }: RegisterEnvelope): number {
-  return operations.reduce((highest, { counter }) => Math.max(highest, counter), evictedCounter);
 }
 
 export function findOperation(
@@ -85,10 +72,9 @@ export function encodeEnvelope({
   writer.u8(value === undefined ? 0 : 1);
   writer.varint(evictedCounter);
   writer.u8(operations.length);
-  for (const { id, counter, isNoOp } of operations) {
+  for (const { id, counter } of operations) {
     writer.u64(id);
     writer.varint(counter);
-    writer.u8(isNoOp ? 1 : 0);
   }
   if (value !== undefined) writer.raw(value);
   return writer.view();
@@ -106,17 +92,11 @@ export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined 
   while (operations.length < count) {
     const id = reader.u64();
     const counter = reader.varint();
-    const isNoOp = reader.u8();
-    if (reader.failed || counter > COUNTER_MAX || isNoOp > 1) return undefined;
-    operations.push(isNoOp === 1 ? { id, counter, isNoOp: true } : { id, counter });
+    if (reader.failed || counter > COUNTER_MAX) return undefined;
+    operations.push({ id, counter });
   }
   if (reader.failed || evictedCounter > COUNTER_MAX) return undefined;
   if (hasValue === 0 && reader.remaining > 0) return undefined;
   const value = hasValue === 1 ? reader.raw(reader.remaining) : undefined;
   return { value, operations, evictedCounter };
-}
-
-/** Checks whether an encoded envelope has no value, without decoding it. */
-export function isTombstone(bytes: Uint8Array): boolean {
-  return bytes[0] === VERSION && bytes[1] === 0;
 }

@@ -29,26 +29,21 @@ test("joint quorum: evaluates every combination of votes for one and two sets", 
       const ballots = new Map(
         all.map((acceptor, at) => [acceptor, Math.floor(votes / 3 ** at) % 3]),
       );
-      for (const isComplete of [false, true]) {
-        const tally = isComplete
-          ? new JointQuorum(voters, (set) => set.length)
-          : new JointQuorum(voters);
-        for (const [acceptor, entry] of ballots) {
-          if (entry === 1) tally.accept(acceptor);
-          if (entry === 2) tally.reject(acceptor);
-        }
-        const needed = (set: readonly NodeId[]): number =>
-          isComplete ? set.length : Math.floor(set.length / 2) + 1;
-        const count = (set: readonly NodeId[], entry: number): number =>
-          set.filter((acceptor) => ballots.get(acceptor) === entry).length;
-        const label = `${voters.join(" and ")}, ${[...ballots.values()].join()}, all ${isComplete}`;
-        const isMet = voters.every((set) => count(set, 1) >= needed(set));
-        const isLost = voters.some((set) => set.length - count(set, 2) < needed(set));
-        assert.equal(tally.isMet, isMet, label);
-        assert.equal(tally.isImpossible, isLost, label);
-        assert.equal(tally.isComplete, ![...ballots.values()].includes(0), label);
-        assert.ok(isMet === tally.shortfall.got >= tally.shortfall.needed, label);
+      const tally = new JointQuorum(voters);
+      for (const [acceptor, entry] of ballots) {
+        if (entry === 1) tally.accept(acceptor);
+        if (entry === 2) tally.reject(acceptor);
       }
+      const needed = (set: readonly NodeId[]): number => Math.floor(set.length / 2) + 1;
+      const count = (set: readonly NodeId[], entry: number): number =>
+        set.filter((acceptor) => ballots.get(acceptor) === entry).length;
+      const label = `${voters.join(" and ")}, ${[...ballots.values()].join()}`;
+      const isMet = voters.every((set) => count(set, 1) >= needed(set));
+      const isLost = voters.some((set) => set.length - count(set, 2) < needed(set));
+      assert.equal(tally.isMet, isMet, label);
+      assert.equal(tally.isImpossible, isLost, label);
+      assert.equal(tally.isComplete, ![...ballots.values()].includes(0), label);
+      assert.ok(isMet === tally.shortfall.got >= tally.shortfall.needed, label);
     }
   }
 });

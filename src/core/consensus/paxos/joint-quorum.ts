@@ -19,26 +19,19 @@ export interface QuorumShortfall {
   readonly got: number;
 }
 
-/** Returns the number of yes votes required from a set. */
-export type QuorumSize = (set: readonly NodeId[]) => number;
-
-const MAJORITY: QuorumSize = (set) => (set.length >> 1) + 1;
-
 /** Each set has this many bits in a mask of votes. */
 const SET_SIZE_MAX = 16;
 
 export class JointQuorum {
   readonly #voters: VoterSets;
-  readonly #needed: QuorumSize;
   /** One bit for each position in each set. */
   #yes = 0;
   #no = 0;
 
-  constructor(voters: VoterSets, needed: QuorumSize = MAJORITY) {
+  constructor(voters: VoterSets) {
     assert(voters.length === 1 || voters.length === 2, "a quorum needs one or two voter sets");
     for (const set of voters) assert(set.length <= SET_SIZE_MAX, "too many voters: {}", set.length);
     this.#voters = voters;
-    this.#needed = needed;
   }
 
   accept(acceptor: NodeId): void {
@@ -49,21 +42,13 @@ export class JointQuorum {
     this.#no |= this.#bitsOf(acceptor);
   }
 
-  hasAccepted(acceptor: NodeId): boolean {
-    return (this.#yes & this.#bitsOf(acceptor)) !== 0;
-  }
-
-  get hasRejection(): boolean {
-    return this.#no !== 0;
-  }
-
   get isMet(): boolean {
-    return this.#voters.every((set, index) => countIn(this.#yes, index) >= this.#needed(set));
+    return this.#voters.every((set, index) => countIn(this.#yes, index) >= majorityOf(set));
   }
 
   get isImpossible(): boolean {
     const no = this.#no & ~this.#yes;
-    return this.#voters.some((set, index) => set.length - countIn(no, index) < this.#needed(set));
+    return this.#voters.some((set, index) => set.length - countIn(no, index) < majorityOf(set));
   }
 
   /** Whether every acceptor has voted. */
@@ -74,7 +59,7 @@ export class JointQuorum {
   /** The counts for the set that is furthest from its quorum. */
   get shortfall(): QuorumShortfall {
     const shortfalls = this.#voters.map((set, index) => ({
-      needed: this.#needed(set),
+      needed: majorityOf(set),
       got: countIn(this.#yes, index),
     }));
     return shortfalls.reduce((worst, shortfall) =>
@@ -90,6 +75,10 @@ export class JointQuorum {
     }
     return bits;
   }
+}
+
+function majorityOf(set: readonly NodeId[]): number {
+  return (set.length >> 1) + 1;
 }
 
 function countIn(votes: number, setIndex: number): number {

@@ -1,5 +1,5 @@
 /**
- * The CASPaxos messages between a proposer and the acceptors of a register. Each key holds one
+ * The CASPaxos messages between a proposer and the acceptors of the register. It holds one
  * value, which is replaced in two rounds. See docs/internals/caspaxos.md.
  *
  *     proposer                             acceptor
@@ -8,21 +8,18 @@
  *        │── accept (ballot, new value) ─────▶│   stored unless a higher ballot is promised
  *        │◀──────────────────────── accepted ─│
  *        │◀─────────────────── vote-rejected ─│   in response to either, with a reason
- *        │── remove (ballot) ────────────────▶│   a tombstone that all accepted; no response
  *
  * Any message may be lost, duplicated or delayed. A response is sent only when the state that it
  * reports is durable. Requests carry the epoch of the proposer's acceptor set. A node in a
  * different epoch rejects them before they reach its acceptor.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
-import type { Key } from "../../model/ring/key.ts";
 
 export interface Prepare {
   readonly kind: "prepare";
   /** The proposal's ID, which the responses echo. */
   readonly id: number;
   readonly epoch: number;
-  readonly key: Key;
   /** `NO_BALLOT` reads the state without a promise. */
   readonly ballot: Ballot;
 }
@@ -33,8 +30,6 @@ export interface Promised {
   readonly ballot: Ballot;
   /** The ballot of the accepted value, or `NO_BALLOT` if there is none. */
   readonly accepted: Ballot;
-  /** The partition's floor: the highest ballot of a removed tombstone. */
-  readonly floor: Ballot;
   /** An encoded envelope, or empty. */
   readonly value: Uint8Array;
 }
@@ -43,13 +38,7 @@ export interface Accept {
   readonly kind: "accept";
   readonly id: number;
   readonly epoch: number;
-  readonly key: Key;
   readonly ballot: Ballot;
-  /**
-   * The counter of the proposer's next ballot, which the acceptor promises now. It equals the
-   * counter of `ballot` if no next ballot is prepared.
-   */
-  readonly next: number;
   readonly value: Uint8Array;
 }
 
@@ -81,13 +70,6 @@ export interface VoteRejected {
   readonly epoch: number;
 }
 
-export interface Remove {
-  readonly kind: "remove";
-  readonly epoch: number;
-  readonly key: Key;
-  readonly ballot: Ballot;
-}
-
-export type PaxosRequest = Prepare | Accept | Remove;
+export type PaxosRequest = Prepare | Accept;
 export type PaxosResponse = Promised | Accepted | VoteRejected;
 export type PaxosMessage = PaxosRequest | PaxosResponse;

@@ -1,39 +1,31 @@
 /**
  * The proposer's state machine for one register operation, either a read or a change.
  *
- *     change ──prepared ballot──▶ accepting ◀─majority── preparing ◀────────┐
- *                                  │    │                    │              │
- *     read ─▶ reading              │    └─ rejected, timeout ┴─▶ backoff ───┘
- *                │                 ▼
- *                └─────chosen────▶ done
+ *     change ───────────────▶ preparing ──majority──▶ accepting ──majority──▶ done
+ *                              ▲     ▲ │ rejected          │ rejected          ▲
+ *                   not chosen │     └─┴───── backoff ◀────┘                   │
+ *     read ─▶ reading ─────────┴─────────────────── chosen ────────────────────┘
  *
  * The result of the change function is proposed to all voters. If it keeps the value, that value is
  * accepted again before it is returned, unless a majority already holds it (see `promise-set.ts`).
  * A read starts with a round that makes no promises and writes nothing, and proposes only if the
- * acceptors disagree. It may ask only a majority at first. The others, its spares, get the same
- * request after a short delay, or as soon as that majority fails or disagrees.
+ * acceptors disagree.
  *
  * The caller passes in every response, disconnect and deadline, and checks `outcome` and `dueAt`
  * after each.
  */
-import { copyTransient } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type Ballot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import type { AcceptorState } from "./acceptor-state.ts";
 import {
   type RegisterEnvelope,
   applyOperation,
-  decodeEnvelope,
   findOperation,
-  highestCounter,
   encodeEnvelope,
 } from "./envelope.ts";
-import { allVoters, JointQuorum, type VoterSets } from "./joint-quorum.ts";
-import type { Accepted, Prepare, Promised, VoteRejected } from "./messages.ts";
-import type { ExpiryCheck, RegisterOperation, RegisterOutcome } from "./operation.ts";
+import type { Accepted, Promised, VoteRejected } from "./messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
 import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
 import { PromiseSet } from "./promise-set.ts";
@@ -54,35 +46,15 @@ export const DEFAULT_REGISTER_CONFIG: RegisterConfig = {
   backoffMsMax: 500,
 };
 
-export interface SpareSelector {
-  /** Returns the acceptors that a read skips at first. */
-  select(voters: VoterSets): readonly NodeId[];
-  /** Reports an acceptor that had not responded when the spares were due. */
-  onSlow(acceptor: NodeId): void;
-}
-
 export interface ProposalDeps extends PaxosTransport {
   /** Must be unique among this node's proposals. Every response echoes it. */
   readonly id: number;
-  readonly key: Key;
   readonly deadlineAt: Instant;
   /** Undefined for a read. */
   readonly operation: RegisterOperation | undefined;
-  /** Omitted if values never expire. */
-  readonly isExpired?: ExpiryCheck;
-  /** Omitted if a read asks all acceptors at once. */
-  readonly spares?: SpareSelector;
   readonly config: RegisterConfig;
   readonly proposer: Proposer;
   readonly random: Random;
-}
-
-/** The envelope in the accept phase, and the operation's outcome if it is accepted. */
-interface Intent {
-  readonly envelope: RegisterEnvelope;
-  readonly outcome: RegisterOutcome;
-  /** The next ballot, which the acceptors promise along with the value. */
-  readonly next: Ballot | undefined;
 }
 
 type Phase = "reading" | "preparing" | "accepting" | "backoff" | "done";
@@ -92,8 +64,6 @@ const NEVER = Number.POSITIVE_INFINITY;
  * Once a majority has responded, a read waits for the rest for the round timeout divided by this.
  */
 const READ_WAIT_DIVISOR = 8;
-const SPARES_DELAY_MS = 10;
-const NO_SPARES: readonly NodeId[] = [];
 
 export class Proposal {
   readonly #deps: ProposalDeps;
@@ -101,11 +71,10 @@ export class Proposal {
   #phase: Phase = "backoff";
   #round: PaxosRound;
   #promises: PromiseSet;
-  #intent: Intent | undefined = undefined;
-  /** The acceptors that the current round has not asked yet. */
-  #spares: readonly NodeId[] = NO_SPARES;
+  /** The outcome if the accept phase succeeds. */
+  #pending: RegisterOutcome | undefined = undefined;
   /** The counter of the first accept that carried the change. From then on it may take effect. */
-  #since: number | undefined;
+  #since: number | undefined = undefined;
   #wakeAt: Instant = NEVER;
   #roundTimeoutMs: number;
   #backoffMs: number;
@@ -116,7 +85,6 @@ export class Proposal {
     this.#acceptorSet = acceptorSet;
     this.#round = new PaxosRound(NO_BALLOT, acceptorSet.voters);
     this.#promises = new PromiseSet(acceptorSet.voters);
-    this.#since = deps.operation?.since;
     this.#roundTimeoutMs = deps.config.roundTimeoutMs;
     this.#backoffMs = deps.config.backoffMs;
   }
@@ -130,28 +98,9 @@ export class Proposal {
     return this.#phase === "done" ? NEVER : Math.min(this.#wakeAt, this.#deps.deadlineAt);
   }
 
-  /** The envelope on which the outcome is based, or undefined if the acceptors have none. */
-  get envelope(): RegisterEnvelope | undefined {
-    if (this.#intent !== undefined) return this.#intent.envelope;
-    return this.#promises.accepted.counter === 0 ? undefined : this.#promises.envelope;
-  }
-
-  /** The acceptors that acknowledged the last round. */
-  get acks(): readonly NodeId[] {
-    return this.#round.acks;
-  }
-
-  /** `local` is the state of this node's own acceptor, which may hold a prepared ballot. */
-  start(now: Instant, local?: AcceptorState): void {
-    const { operation, proposer, isExpired } = this.#deps;
-    if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
-    const isPrepared = local !== undefined && proposer.takePrepared(local, this.#acceptorSet.epoch);
-    // An accept without a majority leaves the outcome unknown, whereas a prepare fails cleanly.
-    if (!isPrepared || !this.#isMajorityUp()) return this.#prepare(now);
-    const envelope = decodeEnvelope(copyTransient(local.value));
-    if (envelope === undefined) return this.#prepare(now);
-    if (envelope.value !== undefined && isExpired?.(envelope.value)) return this.#prepare(now);
-    this.#decide(now, local.promise, envelope, false);
+  start(now: Instant): void {
+    if (this.#deps.operation === undefined) this.#sendPrepare(now, "reading", NO_BALLOT);
+    else this.#prepare(now);
   }
 
   onPromised(now: Instant, from: NodeId, promised: Promised): void {
@@ -197,13 +146,6 @@ export class Proposal {
     if (this.#phase === "done") return;
     if (now >= this.#deps.deadlineAt) return this.#fail();
     if (now < this.#wakeAt) return;
-    if (this.#isInRound() && this.#spares.length > 0) {
-      const { acks } = this.#round;
-      for (const acceptor of this.#asked()) {
-        if (!acks.includes(acceptor)) this.#deps.spares!.onSlow(acceptor);
-      }
-      return this.#askSpares(now);
-    }
     if (this.#isInRound()) this.#roundTimeoutMs *= 2;
     this.#prepare(now);
   }
@@ -212,37 +154,16 @@ export class Proposal {
     return this.#phase !== "backoff" && this.#phase !== "done";
   }
 
-  #isMajorityUp(): boolean {
-    const { voters } = this.#acceptorSet;
-    const quorum = new JointQuorum(voters);
-    for (const voter of allVoters(voters)) if (this.#deps.isUp(voter)) quorum.accept(voter);
-    return quorum.isMet;
-  }
-
-  #asked(): readonly NodeId[] {
-    return allVoters(this.#acceptorSet.voters).filter((voter) => !this.#spares.includes(voter));
-  }
-
-  #askSpares(now: Instant): void {
-    const spares = this.#spares;
-    this.#spares = NO_SPARES;
-    this.#wakeAt = now + this.#roundTimeoutMs;
-    this.#round.broadcast(this.#deps, this.#prepareRequest(), spares);
-    this.#onResponse(now);
-  }
-
   #onResponse(now: Instant): void {
-    if (this.#spares.length > 0 && this.#round.hasNack) return this.#askSpares(now);
     const { ballot, isMet, isImpossible, isComplete } = this.#round;
     const { envelope } = this.#promises;
     if (isImpossible) return this.#onNoMajority(now);
     if (!isMet) return;
-    if (this.#phase === "accepting") return this.#onMajority();
+    if (this.#phase === "accepting") return this.#finish(this.#pending!);
     const isChosen = this.#promises.isChosen;
     if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
     else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
     else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
-    else if (this.#spares.length > 0) this.#askSpares(now);
     // The remaining acceptors may hold the value too, or may be down, so wait only briefly.
     else {
       this.#wakeAt = Math.min(
@@ -259,19 +180,11 @@ export class Proposal {
   }
 
   #sendPrepare(now: Instant, phase: "reading" | "preparing", ballot: Ballot): void {
-    const { voters } = this.#acceptorSet;
-    this.#intent = undefined;
-    this.#promises = new PromiseSet(voters, this.#deps.isExpired);
+    const { epoch, voters } = this.#acceptorSet;
+    this.#promises = new PromiseSet(voters);
     this.#startRound(now, phase, ballot);
-    if (phase === "reading") this.#spares = this.#deps.spares?.select(voters) ?? NO_SPARES;
-    if (this.#spares.length > 0) this.#wakeAt = now + SPARES_DELAY_MS;
-    this.#round.broadcast(this.#deps, this.#prepareRequest(), this.#asked());
+    this.#round.broadcast(this.#deps, { kind: "prepare", id: this.#deps.id, epoch, ballot });
     this.#onResponse(now);
-  }
-
-  #prepareRequest(): Prepare {
-    const { id, key } = this.#deps;
-    return { kind: "prepare", id, epoch: this.#acceptorSet.epoch, key, ballot: this.#round.ballot };
   }
 
   /**
@@ -279,67 +192,47 @@ export class Proposal {
    * of them accepted. `isChosen` means that a majority holds exactly this envelope.
    */
   #decide(now: Instant, ballot: Ballot, envelope: RegisterEnvelope, isChosen: boolean): void {
-    const { operation, proposer } = this.#deps;
+    const { operation } = this.#deps;
     const { value } = envelope;
-    const { counter } = ballot;
-    const earlier = operation === undefined ? undefined : findOperation(envelope, operation.id);
-    const isDuplicate = earlier !== undefined && earlier.isNoOp === undefined;
-    if (
-      earlier === undefined &&
-      this.#since !== undefined &&
-      envelope.evictedCounter >= this.#since
-    ) {
+    const isApplied =
+      operation !== undefined && findOperation(envelope, operation.id) !== undefined;
+    if (!isApplied && this.#since !== undefined && envelope.evictedCounter >= this.#since) {
       return this.#fail();
     }
-    const isReadOnly = operation === undefined || earlier !== undefined;
-    const changed = isReadOnly ? "keep" : operation.change(value, counter);
+    const isReadOnly = operation === undefined || isApplied;
+    const changed = isReadOnly ? "keep" : operation.change(value);
     if (changed === "keep") {
-      const outcome = isDuplicate
-        ? ({ kind: "changed", value, isDuplicate } as const)
-        : ({ kind: "kept", value } as const);
+      const outcome = { kind: isApplied ? "changed" : "kept", value } as const;
       // After an earlier attempt, run the accept phase anyway. A minority may hold that attempt's
       // value, which a later round could otherwise find and apply.
       if (isChosen && (isReadOnly || this.#since === undefined)) return this.#finish(outcome);
-      const recordsNoOp = !isReadOnly && operation.since !== undefined;
-      const unchanged = recordsNoOp
-        ? applyOperation(envelope, { id: operation.id, counter, isNoOp: true }, value)
-        : envelope;
-      return this.#accept(now, ballot, { envelope: unchanged, outcome, next: undefined });
+      return this.#accept(now, ballot, envelope, outcome);
     }
-    // Two proposers may use the same counter, but the counters of changes must strictly increase.
-    const highest = highestCounter(envelope);
-    if (counter <= highest) {
-      proposer.onSeen({ ...ballot, counter: highest });
-      return this.#prepare(now);
-    }
+    const { counter } = ballot;
     this.#since ??= counter;
     const updated = applyOperation(envelope, { id: operation!.id, counter }, changed);
-    const outcome = { kind: "changed", value: changed, isDuplicate } as const;
-    this.#accept(now, ballot, { envelope: updated, outcome, next: proposer.next() });
+    this.#accept(now, ballot, updated, { kind: "changed", value: changed });
   }
 
-  #accept(now: Instant, ballot: Ballot, intent: Intent): void {
-    const { id, key } = this.#deps;
+  #accept(
+    now: Instant,
+    ballot: Ballot,
+    envelope: RegisterEnvelope,
+    outcome: RegisterOutcome,
+  ): void {
+    const { id } = this.#deps;
     const { epoch } = this.#acceptorSet;
-    const next = intent.next?.counter ?? ballot.counter;
-    this.#intent = intent;
+    this.#pending = outcome;
     this.#startRound(now, "accepting", ballot);
-    const value = encodeEnvelope(intent.envelope);
-    this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, key, ballot, next, value });
+    const value = encodeEnvelope(envelope);
+    this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, ballot, value });
     if (this.#round.isImpossible) this.#onNoMajority(now);
   }
 
   #startRound(now: Instant, phase: Phase, ballot: Ballot): void {
     this.#phase = phase;
-    this.#spares = NO_SPARES;
     this.#round = new PaxosRound(ballot, this.#acceptorSet.voters);
     this.#wakeAt = now + this.#roundTimeoutMs;
-  }
-
-  #onMajority(): void {
-    const { outcome, next } = this.#intent!;
-    if (next !== undefined) this.#deps.proposer.storePrepared(next, this.#acceptorSet.epoch);
-    this.#finish(outcome);
   }
 
   #onNoMajority(now: Instant): void {
@@ -352,7 +245,7 @@ export class Proposal {
 
   #fail(): void {
     if (this.#since === undefined) this.#finish({ kind: "unavailable", ...this.#round.shortfall });
-    else this.#finish({ kind: "unknown", since: this.#since });
+    else this.#finish({ kind: "unknown" });
   }
 
   #finish(outcome: RegisterOutcome): void {

@@ -7,7 +7,7 @@
 import type { Ballot } from "../../protocol/ballot.ts";
 import type { PaxosRequest } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { QuorumShortfall, QuorumSize, VoterSets } from "./joint-quorum.ts";
+import type { QuorumShortfall, VoterSets } from "./joint-quorum.ts";
 import { allVoters, JointQuorum } from "./joint-quorum.ts";
 
 /** The acceptors of a register. Each epoch has exactly one voter set or one pair of sets. */
@@ -28,20 +28,15 @@ export class PaxosRound {
   readonly #quorum: JointQuorum;
   readonly #available: JointQuorum;
 
-  /** `needed` defaults to a majority of each set. */
-  constructor(ballot: Ballot, voters: VoterSets, needed?: QuorumSize) {
+  constructor(ballot: Ballot, voters: VoterSets) {
     this.ballot = ballot;
     this.#voters = voters;
-    this.#quorum = new JointQuorum(voters, needed);
-    this.#available = new JointQuorum(voters, needed);
+    this.#quorum = new JointQuorum(voters);
+    this.#available = new JointQuorum(voters);
   }
 
-  broadcast(
-    { isUp, send }: PaxosTransport,
-    request: PaxosRequest,
-    to: readonly NodeId[] = allVoters(this.#voters),
-  ): void {
-    for (const acceptor of to) {
+  broadcast({ isUp, send }: PaxosTransport, request: PaxosRequest): void {
+    for (const acceptor of allVoters(this.#voters)) {
       if (isUp(acceptor)) send(acceptor, request);
       else this.onUnavailable(acceptor);
     }
@@ -58,15 +53,6 @@ export class PaxosRound {
   onUnavailable(acceptor: NodeId): void {
     this.#quorum.reject(acceptor);
     this.#available.reject(acceptor);
-  }
-
-  /** The acceptors that have acknowledged the request. */
-  get acks(): readonly NodeId[] {
-    return allVoters(this.#voters).filter((acceptor) => this.#quorum.hasAccepted(acceptor));
-  }
-
-  get hasNack(): boolean {
-    return this.#quorum.hasRejection;
   }
 
   get isMet(): boolean {

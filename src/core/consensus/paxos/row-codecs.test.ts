@@ -5,21 +5,10 @@ import { COUNTER_MAX, NO_BALLOT } from "../../protocol/ballot.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Random } from "../../base/random.ts";
 import type { RegisterEnvelope } from "./envelope.ts";
-import {
-  applyOperation,
-  decodeEnvelope,
-  findOperation,
-  encodeEnvelope,
-  isTombstone,
-} from "./envelope.ts";
+import { applyOperation, decodeEnvelope, findOperation, encodeEnvelope } from "./envelope.ts";
 import { OPERATION_HISTORY_MAX } from "./envelope.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
-import {
-  decodeFloor,
-  decodeAcceptorState,
-  encodeFloor,
-  encodeAcceptorState,
-} from "./acceptor-state.ts";
+import { decodeAcceptorState, encodeAcceptorState } from "./acceptor-state.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
@@ -34,13 +23,12 @@ const envelopes: readonly RegisterEnvelope[] = [
   { value: undefined, operations: [], evictedCounter: 0 },
   { value: EMPTY_BYTES, operations: [], evictedCounter: 300 },
   { value: Uint8Array.of(1, 2, 3), operations: [{ id: 1, counter: 9 }], evictedCounter: 8 },
-  { value: undefined, operations: [{ id: 2, counter: 9, isNoOp: true }], evictedCounter: 8 },
   { value: undefined, operations, evictedCounter: COUNTER_MAX },
 ];
-const tombstone = encodeEnvelope(envelopes[0]!);
+const empty = encodeEnvelope(envelopes[0]!);
 const votes: readonly AcceptorState[] = [
   { promise: ballot(1), accepted: NO_BALLOT, value: EMPTY_BYTES },
-  { promise: ballot(5), accepted: ballot(5), value: tombstone },
+  { promise: ballot(5), accepted: ballot(5), value: empty },
   { promise: ballot(300), accepted: ballot(5), value: encodeEnvelope(envelopes[2]!) },
 ];
 
@@ -48,7 +36,6 @@ test("envelope: round-trips, and a prefix decodes only if it is a valid envelope
   for (const envelope of envelopes) {
     const bytes = encodeEnvelope(envelope);
     assert.deepEqual(decodeEnvelope(bytes), envelope);
-    assert.equal(isTombstone(bytes), envelope.value === undefined);
     for (let end = 0; end < bytes.length; end++) {
       const part = decodeEnvelope(bytes.subarray(0, end));
       if (part !== undefined) assert.deepEqual(encodeEnvelope(part), bytes.slice(0, end));
@@ -79,25 +66,18 @@ test("acceptor state: round-trips, and a prefix decodes only if it is a valid st
     }
   }
   // With small counters, the row adds about twenty bytes to the envelope.
-  assert.equal(encodeAcceptorState(votes[1]!).length, 19 + tombstone.length);
+  assert.equal(encodeAcceptorState(votes[1]!).length, 19 + empty.length);
 });
 
 test("acceptor state: impossible states are rejected as malformed", () => {
   const wrong: readonly AcceptorState[] = [
-    { promise: ballot(4), accepted: ballot(5), value: tombstone },
+    { promise: ballot(4), accepted: ballot(5), value: empty },
     { promise: ballot(5), accepted: ballot(5), value: EMPTY_BYTES },
-    { promise: ballot(5), accepted: NO_BALLOT, value: tombstone },
+    { promise: ballot(5), accepted: NO_BALLOT, value: empty },
     { promise: ballot(COUNTER_MAX + 1), accepted: NO_BALLOT, value: EMPTY_BYTES },
   ];
   for (const vote of wrong) assert.equal(decodeAcceptorState(encodeAcceptorState(vote)), undefined);
   assert.equal(decodeAcceptorState(encodeAcceptorState(votes[0]!).with(0, 2)), undefined);
-});
-
-test("floor: round-trips and rejects trailing bytes", () => {
-  for (const floor of [NO_BALLOT, ballot(1), ballot(COUNTER_MAX)]) {
-    assert.deepEqual(decodeFloor(encodeFloor(floor)), floor);
-    assert.equal(decodeFloor(Uint8Array.of(...encodeFloor(floor), 0)), undefined);
-  }
 });
 
 /** Each function decodes the bytes and encodes the result again. */
@@ -110,15 +90,10 @@ const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefi
     const vote = decodeAcceptorState(bytes);
     return vote === undefined ? undefined : encodeAcceptorState(vote);
   },
-  floor: (bytes) => {
-    const floor = decodeFloor(bytes);
-    return floor === undefined ? undefined : encodeFloor(floor);
-  },
 };
 const ORIGINALS: Readonly<Record<string, readonly Uint8Array[]>> = {
   envelope: envelopes.map(encodeEnvelope),
   vote: votes.map(encodeAcceptorState),
-  floor: [encodeFloor(NO_BALLOT), encodeFloor(ballot(300))],
 };
 
 for (const [name, again] of Object.entries(CODECS)) {

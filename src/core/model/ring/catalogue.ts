@@ -10,7 +10,7 @@ import { bucketOf, checkKey, type Key } from "./key.ts";
 import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
-export const DECLARED_MODES = ["overwrite", "siblings", "lww", "cas", "linearizable"] as const;
+export const DECLARED_MODES = ["overwrite", "siblings", "lww", "linearizable"] as const;
 export const LIMIT_POLICIES = ["reject", "lru"] as const;
 
 /** A conflict mode that a bucket can declare. A `merge` bucket is declared as `siblings`. */
@@ -245,11 +245,8 @@ function checkSettings(settings: BucketSettings): string | undefined {
   if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
     return "a declared bucket needs at least one setting";
   }
-  if ((mode === "cas" || mode === "linearizable") && (r !== undefined || w !== undefined)) {
-    return `a ${mode} bucket always uses a majority of the replicas, so it cannot have r or w`;
-  }
-  if (mode === "cas" && hasSizeLimit(settings)) {
-    return "a cas bucket cannot have a size limit";
+  if (mode === "linearizable" && (r !== undefined || w !== undefined)) {
+    return "a linearizable bucket always uses a majority of the replicas, so it cannot have r or w";
   }
   return (
     checkChoice("mode", mode, DECLARED_MODES) ??

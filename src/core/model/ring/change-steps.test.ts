@@ -5,7 +5,6 @@ import {
   startChange,
   completeChange,
   revertChange,
-  withFence,
   withStages,
   withVoters,
 } from "./change-steps.ts";
@@ -137,15 +136,4 @@ test("layout change: grows from one node to three and shrinks back to one", () =
   assert.equal(three.ownersEach, 3);
   const back = withVoters(startChange(three, planned(["b"], three)), [[B]]);
   assert.deepEqual(stable(back).owners(0), ["b"]);
-});
-
-test("layout change: a fence starts a new epoch for a node's partitions and keeps their holders", () => {
-  const before = planned(["a", "b", "c", "d"]);
-  const after = withFence(before, nodeId("a"));
-  assert.equal(after.epoch, before.epoch + 1);
-  for (let partition = 0; partition < before.partitionCount; partition++) {
-    const isHeld = before.isHolder(nodeId("a"), partition);
-    assert.equal(after.epochOf(partition), isHeld ? after.epoch : before.epochOf(partition));
-    assert.deepEqual(after.holders(partition), before.holders(partition));
-  }
 });

@@ -185,18 +185,6 @@ export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
 }
 
 /**
- * Starts a new epoch for every partition that the node holds, which invalidates its responses from
- * earlier epochs. Ownership does not change.
- */
-export function withFence(layout: Layout, node: NodeId): Layout {
-  const epoch = layout.epoch + 1;
-  const epochs = layout.epochs.map((each, partition) => {
-    return layout.isHolder(node, partition) ? epoch : each;
-  });
-  return new Layout({ ...layout.data, epoch, epochs });
-}
-
-/**
  * Reverses the change: moved partitions move back, joining nodes leave, and leaving nodes stay. A
  * partition that is still transferring returns to its old owners immediately. Its new owners have
  * never served reads, so there is no need to wait for them, and their failure may be the reason for

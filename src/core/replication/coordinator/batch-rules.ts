@@ -13,7 +13,6 @@ import {
   decodeBatch,
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import { hasPlainValue, modeMismatch } from "./cas.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { checkKeyKind } from "./key-rules.ts";
 import { mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
@@ -89,9 +88,6 @@ function checkKeys(
         `its keys are in partitions ${partition} and ${partitioner.of(key)}, but they must all ` +
         "be in one; nothing was written";
       return failed("CROSS_PARTITION", detail);
-    }
-    if (env.registers.hasValue(partition, key) && !hasPlainValue(env, { partition, key })) {
-      return naming(key, modeMismatch(request, "a value of a cas bucket"));
     }
   }
   return undefined;

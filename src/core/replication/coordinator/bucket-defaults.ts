@@ -2,10 +2,10 @@
  * Applies a declared bucket's settings to a request, on the node that receives it from the client.
  * A forwarded request is not examined again, so a change of the settings cannot fail it halfway.
  */
-import { type BucketSettings, type Catalogue, DECLARED_MODES } from "../../model/ring/catalogue.ts";
+import { type BucketSettings, DECLARED_MODES } from "../../model/ring/catalogue.ts";
 import { bucketOf } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
 
 /**
  * Fails if the request contradicts the declared mode. `merge` is `siblings` with a resolver. The
@@ -24,26 +24,14 @@ export function checkDeclaredMode(
   });
 }
 
-/** Whether a change of the bucket's mode, to or from `cas`, would hide what this request writes. */
-export function isHiddenByChange(
-  request: ClientRequest,
-  before: Catalogue,
-  after: Catalogue,
-): boolean {
-  const mode = after.of(request.key)?.mode;
-  if (isReadOnly(request.operation) || mode === before.of(request.key)?.mode) return false;
-  return (mode === "cas") !== (request.mode === "cas");
-}
-
 /**
- * Fills in the quorums and the TTL that the request leaves open. A `cas` request has no quorums to
- * choose. Its TTL, like that of a mutation, depends on the key's state and is set when it runs.
+ * Fills in the quorums and the TTL that the request leaves open. The TTL of a mutation depends on
+ * the key's state, and is set when it runs.
  */
 export function withBucketDefaults(
   request: ClientRequest,
   settings: BucketSettings,
 ): ClientRequest {
-  if (request.mode === "cas") return request;
   const r = request.r === "default" ? (settings.r ?? "default") : request.r;
   const w = request.w === "default" ? (settings.w ?? "default") : request.w;
   const ttlMs =

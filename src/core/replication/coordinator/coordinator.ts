@@ -15,10 +15,8 @@ import type { Random } from "../../base/random.ts";
 import { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
-import type { CasEnvelope } from "../../consensus/cas/messages.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
-import type { Catalogue } from "../../model/ring/catalogue.ts";
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -43,8 +41,7 @@ import {
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { BatchPlan } from "./batch-plan.ts";
-import { checkDeclaredMode, isHiddenByChange, withBucketDefaults } from "./bucket-defaults.ts";
-import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
+import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import { CollectionRead } from "./collection-read.ts";
 import type {
   RequestSpan,
@@ -52,7 +49,6 @@ import type {
   Liveness,
   LocalCollections,
   LocalHints,
-  LocalRegisters,
   LocalReplica,
   LocalSizeLimits,
   RowId,
@@ -112,11 +108,10 @@ export class Coordinator implements CoordinatorEnv {
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
   readonly secret: SipKey;
-  readonly effects: Effects<ReplicationMessage | CasEnvelope>;
+  readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
-  readonly registers: LocalRegisters;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -144,8 +139,6 @@ export class Coordinator implements CoordinatorEnv {
   /** The writes that are waiting in a write stall. */
   #stalled = 0;
   #stalledBytes = 0;
-  /** The bucket settings of the previous `onLayout`. */
-  #catalogue: Catalogue;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -156,14 +149,12 @@ export class Coordinator implements CoordinatorEnv {
     this.liveness = deps.liveness;
     this.localReplica = deps.localReplica;
     this.hints = deps.hints;
-    this.registers = deps.registers;
     this.logs = deps.logs;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
     this.deadlines = deps.deadlines;
     this.hedges = new RatioBudget(deps.config.hedgeRatio, HEDGES_MAX);
     this.layout = deps.layout;
-    this.#catalogue = deps.layout().catalogue;
     this.wall = deps.wall;
     this.gcEpoch = deps.gcEpoch;
     this.mayRepair = deps.mayRepair;
@@ -439,17 +430,6 @@ export class Coordinator implements CoordinatorEnv {
     operation.onForwardResponse(now, from, outcome);
   }
 
-  /** Whether this node is still waiting for a request that it forwarded to the peer. */
-  isForwardedTo(peer: NodeId, id: number): boolean {
-    const open = this.#operations.get(id);
-    return open !== undefined && !(open instanceof Slot) && open.isForwardedTo(peer);
-  }
-
-  onPendingCheck(now: Instant, from: NodeId, id: number, isWanted: boolean): void {
-    const operation = this.#operation(now, id);
-    if (operation?.admitted.forwarder === from) operation.onPendingCheck(now, isWanted);
-  }
-
   /** Returns the start of the oldest open write that each replica has not acknowledged. */
   unacknowledgedSince(): ReadonlyMap<NodeId, Instant> {
     const oldest = new Map<NodeId, Instant>();
@@ -489,15 +469,10 @@ export class Coordinator implements CoordinatorEnv {
    */
   onLayout(now: Instant): void {
     const layout = this.layout();
-    const before = this.#catalogue;
-    this.#catalogue = layout.catalogue;
     for (const id of this.#operations.ids()) {
       const operation = this.#operation(now, id);
       if (operation === undefined) continue;
-      const { rowId, epoch, request } = operation.admitted;
-      if (!request.forwarded && isHiddenByChange(request, before, layout.catalogue)) {
-        operation.admitted.isHidden = true;
-      }
+      const { rowId, epoch } = operation.admitted;
       if (epoch === layout.epochOf(rowId.partition)) continue;
       if (operation.hasResponded) operation.stopWaiting(now);
       else if (operation.isOutdated) this.restart(now, id);
@@ -588,7 +563,6 @@ export class Coordinator implements CoordinatorEnv {
       if (stall !== undefined) return stall;
     }
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
-    if (request.mode === "cas") return new CasOperation(this, admitted);
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
     const plan = this.#planFor(admitted);
     return new WriteOperation(this, admitted, { plan, sent: undefined, hasCommitted: false });
@@ -666,10 +640,6 @@ export class Coordinator implements CoordinatorEnv {
     if (problem !== undefined) return problem;
     const replicaSet = resolveReplicaSet(this.layout(), partition, request, this);
     if ("kind" in replicaSet) return replicaSet;
-    const hasCasValue = request.mode !== "cas" && this.registers.hasValue(partition, key);
-    if (hasCasValue && !hasPlainValue(this, { partition, key })) {
-      return modeMismatch(request, "a value of a cas bucket");
-    }
     const context = this.#openContext(request);
     if (context !== undefined && "kind" in context) return context;
     return {
@@ -740,12 +710,12 @@ export class Coordinator implements CoordinatorEnv {
       checkKeyKind(request) ??
       checkTtl(request) ??
       (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
-      (request.mode === "cas" ? checkCasRequest(request) : checkLevels(request))
+      checkLevels(request)
     );
   }
 
   #openContext(request: ClientRequest): CausalContext | Failed | undefined {
-    if (request.context.length === 0 || request.mode === "cas") return undefined;
+    if (request.context.length === 0) return undefined;
     const { vectorEntriesMax } = this.config;
     const context = openContext(this.secret, request.key, request.context, vectorEntriesMax);
     if (context !== undefined) return context;

@@ -8,7 +8,6 @@ import type { Instant } from "../../base/instant.ts";
 import type { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
-import type { CasEnvelope } from "../../consensus/cas/messages.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import type { Collection, RowLimits } from "../../model/crdt/collection.ts";
@@ -71,42 +70,6 @@ export interface Liveness {
 /** This node's store of hints for unavailable replicas. */
 export interface LocalHints {
   storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId, writtenAt: Instant): void;
-}
-
-/**
- * The result of a register operation. It mirrors the types in `core/consensus`, a separate module.
- */
-export interface RegisterTaskResult {
-  readonly outcome:
-    | { readonly kind: "changed"; readonly value: Uint8Array | undefined }
-    | { readonly kind: "kept"; readonly value: Uint8Array | undefined }
-    | { readonly kind: "unavailable"; readonly needed: number; readonly got: number }
-    | { readonly kind: "unknown"; readonly since: number };
-  readonly counter: number;
-  readonly voters: readonly NodeId[];
-}
-
-/** The registers of `cas` buckets. */
-export interface LocalRegisters {
-  newOperationId(): number;
-  hasValue(partition: number, key: Key): boolean;
-  submit(
-    now: Instant,
-    task: RowId & {
-      readonly deadlineAt: Instant;
-      readonly operation:
-        | {
-            readonly id: number;
-            readonly since?: number;
-            readonly change: (
-              current: Uint8Array | undefined,
-              counter: number,
-            ) => Uint8Array | undefined | "keep";
-          }
-        | undefined;
-      readonly done: (now: Instant, result: RegisterTaskResult) => void;
-    },
-  ): void;
 }
 
 /** The size limit of a bucket, as implemented by `LimitedBucket`. */
@@ -249,11 +212,10 @@ export interface CoordinatorEnv {
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
   readonly secret: SipKey;
-  readonly effects: Effects<ReplicationMessage | CasEnvelope>;
+  readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
-  readonly registers: LocalRegisters;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;

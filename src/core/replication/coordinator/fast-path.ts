@@ -205,18 +205,13 @@ export class CoordinatorFastPath {
     const env = this.#env;
     const layout = env.layout();
     const route = this.#routeOf(layout, partition, DEFAULT_PUT);
-    if (
-      route === null ||
-      mode === "cas" ||
-      mode === "linearizable" ||
-      env.liveness.isDegraded(env.self)
-    ) {
+    if (route === null || mode === "linearizable" || env.liveness.isDegraded(env.self)) {
       return undefined;
     }
     const settings = layout.catalogue.of(key);
     if ((settings?.mode ?? mode) !== mode || settings?.r !== undefined) return undefined;
     if (route.readNeeded > 1 || env.mayBeBehind(now)) return undefined;
-    if (env.isRefilling(partition) || env.registers.hasValue(partition, key)) return undefined;
+    if (env.isRefilling(partition)) return undefined;
     const bytes = env.localReplica.recordBytes(partition, key);
     const value = typeof bytes === "object" ? onlyValueOf(bytes)?.value : undefined;
     if (bytes !== undefined && value === undefined) return undefined;
@@ -300,9 +295,7 @@ export class CoordinatorFastPath {
     if (!isPlain(request)) return false;
     const route = this.#routeOf(layout, rowId.partition, request);
     if (route === null || env.isRefilling(route.partition)) return false;
-    if (env.registers.hasValue(route.partition, key) || layout.catalogue.isClosed(key)) {
-      return false;
-    }
+    if (layout.catalogue.isClosed(key)) return false;
     const mayStay = route.isPreferred || request.forwarded;
     if (!mayStay && needsBucketCoordinator(layout, request, route)) return false;
     const { config } = env;
@@ -563,7 +556,7 @@ function isPlain(request: ClientRequest): boolean {
   const { r, w, pr, pw, mode, session, context, value } = request;
   if ((r !== "default" && !isLocalLevel(r)) || (w !== "default" && !isLocalLevel(w))) return false;
   if (pr !== "default" || pw !== "default") return false;
-  if (mode === "cas" || mode === "linearizable" || session) return false;
+  if (mode === "linearizable" || session) return false;
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 

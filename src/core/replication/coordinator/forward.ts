@@ -102,13 +102,6 @@ export class ForwardOperation extends CoordinatorOperation {
     this.#finish(now, outcome);
   }
 
-  override isForwardedTo(node: NodeId): boolean {
-    // Return false once the client has stopped waiting. A paused node might otherwise run the
-    // request after the client has retried it on another node.
-    if (this.hasResponded || this.#isAbandoned) return false;
-    return this.admitted.replicas[this.#current] === node;
-  }
-
   onLost(now: Instant, replica: number): void {
     if (replica !== this.#current) return this.#onPingLost(now, replica);
     this.#current = -1;
@@ -318,9 +311,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const { localReplica, collections } = this.env;
     const { request, rowId, epoch } = this.admitted;
     if (request.mode === "linearizable") return undefined;
-    if (request.operation === "put" || request.operation === "range" || request.mode === "cas") {
-      return undefined;
-    }
+    if (request.operation === "put" || request.operation === "range") return undefined;
     if (!this.#isLocalReplica() || this.env.isRefilling(rowId.partition)) return undefined;
     if (collections.hasUnmarkedChunks(rowId.partition, rowId.key)) return undefined;
     const digest =

@@ -10,16 +10,11 @@ export function checkKeyKind(request: ClientRequest): Failed | undefined {
   return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
 }
 
-function problemOf({ operation, key, value, mode, session }: ClientRequest): string | undefined {
+function problemOf({ operation, key, value, session }: ClientRequest): string | undefined {
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
-  if (operation === "batch" && mode === "cas") {
-    return "a cas bucket has no atomic batches; keep the data in one key, or use another mode";
-  }
-  if (operation === "transaction" && mode === "cas") return "a cas bucket has no transactions";
   if (operation === "range") {
     if (kind !== "tuple") return "a range needs a tuple as its prefix";
-    if (mode === "cas") return "a cas bucket has no ranges; use a bucket in another mode";
     if (session) return "a range does not support session; use quorum reads and writes";
     return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
   }

@@ -13,8 +13,8 @@ import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
 export type NewDot = Actor & { readonly n: number };
 
 /** Whether the request is a query that needs the index if its key turns out to have chunks. */
-export function isCollectionQuery({ operation, mode, value }: ClientRequest): boolean {
-  return operation === "query" && mode !== "cas" && dataTypeIn(value) !== "text";
+export function isCollectionQuery({ operation, value }: ClientRequest): boolean {
+  return operation === "query" && dataTypeIn(value) !== "text";
 }
 
 /** Whether the key is a large collection, according to the local rows. */

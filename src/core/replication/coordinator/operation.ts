@@ -19,7 +19,7 @@ import {
   forwardResponse,
   type ReadResponse,
 } from "../../protocol/messages.ts";
-import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
+import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
@@ -76,22 +76,12 @@ export interface AdmittedRequest {
   readonly passesOn?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
-  /**
-   * Set if the bucket's mode changes to or from `cas` while this write is in flight. The check for
-   * hidden keys may miss the write, so it must not be acknowledged.
-   */
-  isHidden?: true;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }
-
-const HIDDEN_WRITE = failed(
-  "OUTCOME_UNKNOWN",
-  "the bucket's mode changed to or from cas during the write, so its value may not be readable",
-);
 
 /** Creates the tracker of the read quorum. */
 export function readTracker(admitted: AdmittedRequest, primaries: number): QuorumTracker {
@@ -181,13 +171,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   onPong(_now: Instant, _replica: number): void {}
   onForwardResponse(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
 
-  /** Whether this node forwarded the request to the given node and still awaits its response. */
-  isForwardedTo(_node: NodeId): boolean {
-    return false;
-  }
-  /** Handles the forwarder's response to a check of whether the request is still pending. */
-  onPendingCheck(_now: Instant, _isWanted: boolean): void {}
-
   /** Whether a fallback request to this node is pending. */
   hasFallback(_node: NodeId): boolean {
     return false;
@@ -235,14 +218,13 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return remainingMs(this.admitted, now);
   }
 
-  protected respond(now: Instant, result: Outcome): void {
+  protected respond(now: Instant, outcome: Outcome): void {
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, startedAt, replicas, onOutcome, isHidden } = this.admitted;
+    const { forwarder, request, startedAt, replicas, onOutcome } = this.admitted;
     const { effects } = this.env;
     this.env.onResponded(now, this.admitted);
-    if (onOutcome !== undefined) return onOutcome(now, result);
-    const outcome = isHidden && result.kind !== "failed" ? HIDDEN_WRITE : result;
+    if (onOutcome !== undefined) return onOutcome(now, outcome);
     effects.emit({
       kind: "request-finished",
       operation: request.operation,

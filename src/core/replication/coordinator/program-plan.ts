@@ -19,7 +19,6 @@ import { type Key, kindOf } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import { isReadOnly, type ClientRequest } from "../../protocol/requests.ts";
 import { type ProgramEnd, abortsProgram } from "../../protocol/transaction.ts";
-import { modeMismatch, hasPlainValue } from "./cas.ts";
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
 import { emptyReceipt } from "./operation.ts";
@@ -156,7 +155,6 @@ export class ProgramPlan implements Plan {
 
   #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
     const { env, admitted, keys } = this.#write!;
-    const { partition } = admitted.rowId;
     if (kindOf(key) !== "plain" || !env.layout().partitioner.areTogether(admitted.rowId.key, key)) {
       const detail = "a transaction can use only plain keys of one slot or one unsharded bucket";
       return failed("INVALID_REQUEST", detail);
@@ -165,11 +163,6 @@ export class ProgramPlan implements Plan {
     if (this.#queued!.blockers > 0) {
       run.isInterrupted = true;
       return RUN_AGAIN;
-    }
-    const hasCasValue = env.registers.hasValue(partition, key);
-    const isCas = env.layout().catalogue.of(key)?.mode === "cas";
-    if (isCas || (hasCasValue && !hasPlainValue(env, { partition, key }))) {
-      return modeMismatch(admitted.request, "a value of a cas bucket");
     }
     const opened = run.draft!.open(now, key);
     if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;

@@ -86,13 +86,13 @@ export function resolveReplicaSet(
 
 /**
  * Returns the levels of the read phase and the write phase. A session read writes back to the
- * replicas that it reads. A `cas` request ignores the node's defaults, as it must be linearizable.
+ * replicas that it reads. A linearizable request ignores the node's defaults.
  */
 function levelsOf(
   { operation, mode, r, w }: ClientRequest,
   config: NodeConfig,
 ): readonly [read: number | NamedLevel, write: number | NamedLevel] {
-  if (mode === "cas" || mode === "linearizable") return ["quorum", "quorum"];
+  if (mode === "linearizable") return ["quorum", "quorum"];
   const read = r === "default" ? config.r : r;
   if (isReadOnly(operation)) return [read, read];
   return [read, w === "default" ? config.w : w];

@@ -1,5 +1,6 @@
 /**
- * Coordinates every write outside `cas` buckets. Writes differ only in their plan (`plan.ts`).
+ * Coordinates every write outside linearizable buckets. Writes differ only in their plan
+ * (`plan.ts`).
  *
  *     prepare ──R replicas responded──▶ plan ──changes──▶ commit ──W nodes stored them──▶ respond
  *        │  ▲                            │                  │  └─ too few can ─▶ OUTCOME_UNKNOWN

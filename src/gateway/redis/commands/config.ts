@@ -131,7 +131,7 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
   }
   const { catalogue } = session.server;
   // The mode does not change, so there is no need to look for keys that it would hide.
-  if (change !== undefined) await catalogue.change(session.bucket, change, async () => false, {});
+  if (change !== undefined) await catalogue.change(session.bucket, change);
   if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags);
   for (const [name, value] of thresholds) session.server.thresholds.set(name, value);
   return OK;

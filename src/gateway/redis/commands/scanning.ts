@@ -14,6 +14,7 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
+import { modeIn } from "../session/session-options.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { TYPES } from "./keys.ts";
@@ -175,6 +176,7 @@ async function listing(
   cursor = 0,
 ): Promise<Listing> {
   const { slots } = session.server;
+  const isLinearizable = modeIn(session, bucket) === "linearizable";
   session.assertAllowed("read", `${bucket}/${prefix}`);
   const layout = session.server.layout();
   const { r } = session.options;
@@ -184,7 +186,10 @@ async function listing(
     bucket,
     prefix,
     // Any other level could miss keys that a listing of all replicas finds.
-    r: layout.regions.length > 1 && isLocalLevel(level) ? "local-quorum" : "default",
+    r:
+      layout.regions.length > 1 && !isLinearizable && isLocalLevel(level)
+        ? "local-quorum"
+        : "default",
     ...(slots !== undefined && {
       isCoordinator: await slots.preferredCoordinatorRule(cursor === 0),
     }),

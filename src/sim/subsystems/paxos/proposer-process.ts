@@ -1,6 +1,5 @@
 /**
- * A simulated proposer node. It runs concurrent proposals and removals, with one `Proposer` per
- * boot.
+ * A simulated proposer node. It runs concurrent proposals, with one `Proposer` per boot.
  *
  * It performs the duties of a proposal's caller: routing responses by proposal id, waking proposals
  * at their deadlines, and passing on newer epochs.
@@ -12,17 +11,15 @@ import type {
 } from "../../../core/consensus/paxos/operation.ts";
 import { Proposal } from "../../../core/consensus/paxos/proposal.ts";
 import { Proposer } from "../../../core/consensus/paxos/proposer.ts";
-import { RegisterRemoval } from "../../../core/consensus/paxos/removal.ts";
 import type { PaxosTransport } from "../../../core/consensus/paxos/round.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
 import { WakeTimer } from "../event-loop.ts";
 import type { AcceptorProcess } from "./acceptor-process.ts";
-import { REGISTER_KEY, type RegisterWorld } from "./register-world.ts";
+import type { RegisterWorld } from "./register-world.ts";
 
 const TIMEOUT_MS = 200;
 const CONFIG = { roundTimeoutMs: 30, backoffMs: 4, backoffMsMax: 60 };
-const PREPARED_MAX = 10_000;
 
 interface PendingProposal {
   readonly proposal: Proposal;
@@ -34,14 +31,10 @@ export class ProposerProcess {
   readonly #world: RegisterWorld;
   readonly #acceptors: ReadonlyMap<NodeId, AcceptorProcess>;
   readonly #proposals: Map<number, PendingProposal> = new Map();
-  readonly #removals: Map<number, RegisterRemoval> = new Map();
   #proposer: Proposer;
   #nextId = 1;
-  /** Selects the acceptor whose state a proposal takes as that of its own node. */
-  #proposedCount = 0;
   /** The latest epoch that this node knows. */
   epoch = 0;
-  removedCount = 0;
 
   constructor(world: RegisterWorld, acceptors: ReadonlyMap<NodeId, AcceptorProcess>) {
     this.#world = world;
@@ -58,7 +51,6 @@ export class ProposerProcess {
     const proposal = new Proposal(
       {
         id,
-        key: REGISTER_KEY,
         deadlineAt: now + TIMEOUT_MS,
         operation,
         config: CONFIG,
@@ -74,17 +66,8 @@ export class ProposerProcess {
       this.#checkOutcome(id);
     });
     this.#proposals.set(id, { proposal, done, timer });
-    const acceptors = [...this.#acceptors.values()];
-    proposal.start(now, acceptors[this.#proposedCount++ % acceptors.length]!.vote);
+    proposal.start(now);
     this.#checkOutcome(id);
-  }
-
-  remove(): void {
-    const id = this.#nextId++;
-    const deps = { id, key: REGISTER_KEY, proposer: this.#proposer, ...this.#transport() };
-    const removal = new RegisterRemoval(deps, this.#world.acceptorSet(this.epoch));
-    this.#removals.set(id, removal);
-    removal.start();
   }
 
   learnEpoch(epoch: number): void {
@@ -101,18 +84,14 @@ export class ProposerProcess {
   crash(): void {
     const pending = [...this.#proposals.values()];
     this.#proposals.clear();
-    this.#removals.clear();
     this.#proposer = this.#boot();
-    for (const { done } of pending) done({ kind: "unknown", since: 0 });
+    for (const { done } of pending) done({ kind: "unknown" });
   }
 
   #boot(): Proposer {
     const { random, options } = this.#world;
-    const { countersMax, usesPreparedBallots } = options;
-    const proposer = new Proposer(
-      random.integer(PROPOSER_ID_LIMIT),
-      usesPreparedBallots ? PREPARED_MAX : 0,
-    );
+    const { countersMax } = options;
+    const proposer = new Proposer(random.integer(PROPOSER_ID_LIMIT));
     proposer.onSeen({ counter: random.integer(countersMax), proposer: 0 });
     return proposer;
   }
@@ -134,8 +113,6 @@ export class ProposerProcess {
 
   #receive(from: NodeId, response: PaxosResponse): void {
     const { now } = this.#world;
-    const removal = this.#removals.get(response.id);
-    if (removal !== undefined) this.#dispatchToRemoval(removal, from, response);
     const proposal = this.#proposals.get(response.id)?.proposal;
     if (proposal === undefined) return;
     if (response.kind === "promised") proposal.onPromised(now, from, response);
@@ -145,15 +122,6 @@ export class ProposerProcess {
       this.learnEpoch(response.epoch);
     }
     this.#checkOutcome(response.id);
-  }
-
-  #dispatchToRemoval(removal: RegisterRemoval, from: NodeId, response: PaxosResponse): void {
-    if (response.kind === "promised") removal.onPromised(from, response);
-    else if (response.kind === "accepted") removal.onAccepted(from, response);
-    else removal.onRejected(from, response);
-    if (removal.outcome === undefined) return;
-    if (removal.outcome === "removed") this.removedCount++;
-    this.#removals.delete(response.id);
   }
 
   #checkOutcome(id: number): void {

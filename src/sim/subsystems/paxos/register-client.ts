@@ -28,11 +28,9 @@ interface Step {
   /** The history event while the outcome is unknown. Undefined for reads and epoch changes. */
   readonly event: RegisterEvent | undefined;
   /** Undefined for a read. */
-  readonly change: ((cell: Cell) => Cell | undefined | "keep") | undefined;
-  attempts: number;
+  readonly change: ((cell: Cell) => Cell | "keep") | undefined;
 }
 
-const ATTEMPTS_MAX = 4;
 const ID_SPAN = 1_000;
 const ID_STRIDE = 20;
 
@@ -66,13 +64,13 @@ export class SimulatedRegisterClient {
 
   start(): void {
     const thinkMs = this.#random.exponential(this.#world.options.thinkMsMean);
-    this.#world.after(thinkMs, () => this.#attempt(this.#randomStep(), undefined));
+    this.#world.after(thinkMs, () => this.#attempt(this.#randomStep()));
   }
 
   /** Runs one more read after the workload has finished. */
   finalRead(): void {
     this.#remaining = 1;
-    this.#attempt(this.#step(undefined, undefined), undefined);
+    this.#attempt(this.#step(undefined, undefined));
   }
 
   #next(): void {
@@ -81,22 +79,18 @@ export class SimulatedRegisterClient {
   }
 
   #randomStep(): Step {
-    const { blindRate, deleteRate, changesAcceptors, operations, readRate } = this.#world.options;
+    const { blindRate, changesAcceptors, operations, readRate } = this.#world.options;
     const invokedAt = this.#world.now;
     const value = `c${this.#index}.${operations - this.#remaining}`;
     const expected = this.#seen;
     const open = { invokedAt, completedAt: undefined } as const;
-    const kind = this.#random.fraction();
-    if (kind < readRate) return this.#step(undefined, undefined);
-    if (kind < readRate + deleteRate) {
-      return this.#step({ kind: "write", value: undefined, ...open }, () => undefined);
-    }
+    if (this.#random.chance(readRate)) return this.#step(undefined, undefined);
     if (changesAcceptors && this.#random.chance(0.3)) return this.#step(undefined, this.#move());
     if (this.#random.chance(blindRate)) {
       const write = ({ epoch }: Cell): Cell => ({ epoch, text: value });
       return this.#step({ kind: "write", value, ...open }, write);
     }
-    return this.#step({ kind: "cas", expected, isDone: true, value, ...open }, ({ epoch, text }) =>
+    return this.#step({ kind: "swap", expected, isDone: true, value, ...open }, ({ epoch, text }) =>
       text === expected ? { epoch, text: value } : "keep",
     );
   }
@@ -104,7 +98,7 @@ export class SimulatedRegisterClient {
   #step(event: RegisterEvent | undefined, change: Step["change"]): Step {
     if (event !== undefined) this.#history.add(event);
     const id = (this.#index + 1) * ID_SPAN + this.#remaining;
-    return { id, calledAt: this.#world.now, event, change, attempts: 0 };
+    return { id, calledAt: this.#world.now, event, change };
   }
 
   /** Returns a change that advances the register to the next epoch's voters. */
@@ -113,17 +107,16 @@ export class SimulatedRegisterClient {
     return ({ epoch, text }) => (epoch < lastEpoch ? { epoch: epoch + 1, text } : "keep");
   }
 
-  #attempt(step: Step, since: number | undefined): void {
+  #attempt(step: Step): void {
     const node = this.#random.pick(this.#nodes);
-    step.attempts++;
-    node.propose(operationOf(step, node, since), (outcome) => {
+    node.propose(operationOf(step, node), (outcome) => {
       this.#onOutcome(step, node, outcome);
     });
   }
 
   #onOutcome(step: Step, node: ProposerProcess, outcome: RegisterOutcome): void {
     this.#count(outcome.kind);
-    if (outcome.kind === "unknown") return this.#onUnknown(step, outcome.since);
+    if (outcome.kind === "unknown") return this.#next();
     if (outcome.kind === "unavailable") {
       if (step.event !== undefined) this.#history.delete(step.event);
       return this.#next();
@@ -133,7 +126,7 @@ export class SimulatedRegisterClient {
     node.learnEpoch(epoch);
     if (outcome.kind === "kept" && isLaterEpoch && step.change !== undefined) {
       // The operation completed without a change, so the retry needs a new id.
-      return this.#attempt({ ...step, id: step.id + ID_STRIDE }, undefined);
+      return this.#attempt({ ...step, id: step.id + ID_STRIDE });
     }
     this.#seen = text;
     this.#record(step, outcome.kind === "kept", text);
@@ -159,32 +152,20 @@ export class SimulatedRegisterClient {
     else if (change === undefined) this.#count("read that changed");
   }
 
-  #onUnknown(step: Step, since: number): void {
-    const isRead = step.change === undefined;
-    const isAbandoned = step.attempts >= ATTEMPTS_MAX || this.#random.chance(0.3);
-    if (isAbandoned && !this.#world.isHealed) return this.#next();
-    this.#count("tried again");
-    this.#attempt(step, isRead ? undefined : since);
-  }
-
   #count(name: string): void {
     this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
   }
 }
 
-function operationOf(
-  { id, change }: Step,
-  node: ProposerProcess,
-  since: number | undefined,
-): RegisterOperation | undefined {
+function operationOf({ id, change }: Step, node: ProposerProcess): RegisterOperation | undefined {
   if (change === undefined) return undefined;
   const ofBytes: ChangeFunction = (bytes) => {
     const cell = decodeCell(bytes);
     if (cell.epoch > node.epoch) return "keep";
     const changed = change(cell);
-    return changed === "keep" || changed === undefined ? changed : encodeCell(changed);
+    return changed === "keep" ? changed : encodeCell(changed);
   };
-  return since === undefined ? { id, change: ofBytes } : { id, change: ofBytes, since };
+  return { id, change: ofBytes };
 }
 
 function decodeCell(bytes: Uint8Array | undefined): Cell {

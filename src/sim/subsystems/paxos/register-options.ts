@@ -21,29 +21,21 @@ export interface RegisterScenarioOptions {
   /** The mean interval between faults, or 0 for none. */
   readonly faultMsMean: number;
   readonly downMsMean: number;
-  /** The fraction of acceptor crashes that lose the disk. */
-  readonly diskLossRate: number;
-  /** The fraction of operations that are reads. `deleteRate` is the fraction of deletes. */
+  /** The fraction of operations that are reads. */
   readonly readRate: number;
-  readonly deleteRate: number;
   /** The fraction of the remaining operations that are unconditional writes. */
   readonly blindRate: number;
-  /** The mean interval between tombstone removals, or 0 for none. */
-  readonly removalMsMean: number;
   /** Whether the register stores its own epoch and moves to other acceptors. */
   readonly changesAcceptors: boolean;
-  /** Whether proposers cache prepared ballots. */
-  readonly usesPreparedBallots: boolean;
   /** Whether messages and rows pass through their codecs. */
   readonly usesCodecs: boolean;
-  /** Bounds a proposer's initial ballot counter, which simulates earlier use on other registers. */
+  /** Bounds a proposer's initial ballot counter. */
   readonly countersMax: number;
 }
 
 export function randomRegisterOptions(seed: number): RegisterScenarioOptions {
   const random = new Random(seed);
   const changesAcceptors = random.chance(0.3);
-  const hasDeletions = !changesAcceptors && random.chance(0.6);
   return {
     acceptors: random.chance(0.7) ? 3 : 5,
     proposers: random.between(1, 3),
@@ -57,13 +49,9 @@ export function randomRegisterOptions(seed: number): RegisterScenarioOptions {
     syncMsMean: random.pick([0, 2]),
     faultMsMean: random.pick([0, 20, 80]),
     downMsMean: random.pick([2, 20]),
-    diskLossRate: changesAcceptors ? 0 : random.pick([0, 0.5]),
     readRate: random.pick([0.3, 0.6]),
-    deleteRate: hasDeletions ? 0.2 : 0,
     blindRate: 0.4,
-    removalMsMean: hasDeletions ? 30 : 0,
     changesAcceptors,
-    usesPreparedBallots: random.chance(0.7),
     usesCodecs: random.chance(0.1),
     countersMax: random.pick([1, 50]),
   };

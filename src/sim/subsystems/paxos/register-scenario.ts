@@ -1,7 +1,7 @@
 /**
  * A random run of one Paxos register with clients, proposers and acceptors. The network loses,
- * duplicates and delays messages, nodes crash or lose disks, tombstones are removed and voters
- * change. The client history is checked for linearizability (checker S10).
+ * duplicates and delays messages, nodes crash, and voters change.
+ * The client history is checked for linearizability (checker S10).
  *
  *     clients ─▶ proposers ─▶ lossy network ─▶ acceptors ─▶ slow disks      then: heal, read again
  */
@@ -58,8 +58,7 @@ class RegisterScenario {
     );
     this.#random = this.#world.random.fork("faults");
     for (const name of names) {
-      const others = (): readonly AcceptorProcess[] => [...this.#acceptors.values()];
-      this.#acceptors.set(name, new AcceptorProcess(name, this.#world, others));
+      this.#acceptors.set(name, new AcceptorProcess(name, this.#world));
     }
     this.#proposers = Array.from(
       { length: proposers },
@@ -73,10 +72,9 @@ class RegisterScenario {
 
   run(): RegisterScenarioResult {
     const world = this.#world;
-    const { faultMsMean, removalMsMean } = world.options;
+    const { faultMsMean } = world.options;
     for (const client of this.#clients) client.start();
     this.#repeat(faultMsMean, () => this.#injectFault());
-    this.#repeat(removalMsMean, () => this.#random.pick(this.#proposers).remove());
     world.runFor(RUN_MS_MAX, () => this.#clients.every(({ isDone }) => isDone));
     world.isHealed = true;
     const [reader] = this.#clients;
@@ -102,7 +100,7 @@ class RegisterScenario {
   }
 
   #injectFault(): void {
-    const { acceptors, diskLossRate, downMsMean } = this.#world.options;
+    const { downMsMean } = this.#world.options;
     if (this.#random.chance(0.2)) {
       this.#count("proposer crashed");
       return this.#random.pick(this.#proposers).crash();
@@ -110,12 +108,8 @@ class RegisterScenario {
     const all = [...this.#acceptors.values()];
     const acceptor = this.#random.pick(all);
     if (!acceptor.isUp) return;
-    // No protocol survives the loss of a majority of the disks.
-    const lost = all.filter((other) => !other.isVoting && other !== acceptor).length;
-    const isTolerable = lost < acceptors - (acceptors >> 1) - 1;
-    const losesDisk = this.#random.chance(diskLossRate) && isTolerable;
-    this.#count(losesDisk ? "disk lost" : "acceptor crashed");
-    acceptor.crash(this.#random.exponential(downMsMean), losesDisk);
+    this.#count("acceptor crashed");
+    acceptor.crash(this.#random.exponential(downMsMean));
   }
 
   #count(name: string): void {
@@ -126,8 +120,6 @@ class RegisterScenario {
     const { changesAcceptors } = this.#world.options;
     const epochs = this.#proposers.map(({ epoch }) => epoch);
     if (changesAcceptors) this.#counts.set("moved", Math.max(...epochs));
-    const removed = this.#proposers.reduce((sum, { removedCount }) => sum + removedCount, 0);
-    this.#counts.set("removed", removed);
     for (const { counts } of this.#clients) {
       for (const [name, count] of counts) {
         this.#counts.set(name, (this.#counts.get(name) ?? 0) + count);

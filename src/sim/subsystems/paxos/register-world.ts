@@ -11,19 +11,16 @@ import { Random } from "../../../core/base/random.ts";
 import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
 import type { PaxosMessage } from "../../../core/consensus/paxos/messages.ts";
 import type { AcceptorSet } from "../../../core/consensus/paxos/round.ts";
-import { keyOf, type Key } from "../../../core/model/ring/key.ts";
 import { readRegister, writeRegister } from "../../../core/wire/register-codec.ts";
 import { EventLoop } from "../event-loop.ts";
 import type { RegisterScenarioOptions } from "./register-options.ts";
-
-export const REGISTER_KEY: Key = keyOf("sim", "register");
 
 const LATE_FACTOR = 50;
 
 export class RegisterWorld extends EventLoop {
   readonly options: RegisterScenarioOptions;
   readonly random: Random;
-  readonly #acceptorSets: AcceptorSet[];
+  readonly #acceptorSets: readonly AcceptorSet[];
   /** Once true, no messages are lost and no new faults are injected. */
   isHealed = false;
 
@@ -47,12 +44,6 @@ export class RegisterWorld extends EventLoop {
 
   get lastEpoch(): number {
     return this.#acceptorSets.length - 1;
-  }
-
-  /** Starts a new epoch with the same acceptors, which fences off older messages. */
-  beginFence(): number {
-    const { voters } = this.#acceptorSets.at(-1)!;
-    return this.#acceptorSets.push({ epoch: this.#acceptorSets.length, voters }) - 1;
   }
 
   /** Sends a message, which may be lost, duplicated or heavily delayed. */

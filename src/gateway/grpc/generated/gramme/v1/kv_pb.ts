@@ -101,7 +101,7 @@ export type GetResponse = Message<"gramme.v1.GetResponse"> & {
   values: Uint8Array[];
 
   /**
-   * The causal context to send with the next write. In a cas bucket, it is the value's version.
+   * The causal context to send with the next write.
    *
    * @generated from field: bytes context = 2;
    */
@@ -113,7 +113,8 @@ export type GetResponse = Message<"gramme.v1.GetResponse"> & {
   receipt?: Receipt | undefined;
 
   /**
-   * In a cas bucket, the fencing token of the put that stored the value. Otherwise 0.
+   * In a linearizable bucket, at least the fencing token of the value's write, and lower than that
+   * of every later write. Otherwise, or without a value, 0.
    *
    * @generated from field: uint64 fencing_token = 4;
    */
@@ -155,7 +156,7 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
 
   /**
    * The context of an earlier read or write of this key. The put replaces only the values that it
-   * covers. In a cas bucket, the call fails with ABORTED unless this is the current version.
+   * covers. A linearizable bucket has no siblings, and takes if_version instead.
    *
    * @generated from field: bytes context = 4;
    */
@@ -219,7 +220,8 @@ export type PutResponse = Message<"gramme.v1.PutResponse"> & {
   receipt?: Receipt | undefined;
 
   /**
-   * In a cas bucket, a number that is higher than that of every earlier put of the key. Otherwise 0.
+   * In a linearizable bucket, a number that is higher than that of every earlier write of the key.
+   * Otherwise 0.
    *
    * @generated from field: uint64 fencing_token = 3;
    */
@@ -964,7 +966,7 @@ export const KV: GenService<{
   },
   /**
    * Writes up to 1,000 keys of one partition if all checks hold, and otherwise fails with ABORTED.
-   * Each replica stores all items or none. It is not available in a cas bucket.
+   * Each replica stores all items or none.
    *
    * @generated from rpc gramme.v1.KV.AtomicBatch
    */

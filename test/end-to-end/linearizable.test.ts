@@ -1,8 +1,8 @@
-/** Tests compare-and-set through an embedded member, a remote client and the CLI. */
+/** Tests linearizable buckets through an embedded member, a remote client and the CLI. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { GrammeError, json, open, text } from "gramme";
+import { GrammeError, json, open } from "gramme";
 import type { Bucket, Store } from "gramme";
 import { gramme } from "../support/cli.ts";
 import type { Cluster } from "./api-cluster.ts";
@@ -26,7 +26,7 @@ after(async () => {
 });
 
 function jobsOf(store: Store): Bucket<Job> {
-  return store.bucket("jobs", json<Job>(), { mode: "cas" });
+  return store.bucket("jobs", json<Job>(), { mode: "linearizable" });
 }
 
 async function conflictOf(attempt: Promise<unknown>): Promise<GrammeError> {
@@ -38,7 +38,7 @@ async function conflictOf(attempt: Promise<unknown>): Promise<GrammeError> {
   return error;
 }
 
-test("cas: one concurrent create wins, and a conflict reports the winning version", async () => {
+test("linearizable: one concurrent create wins, and a conflict reports the winning version", async () => {
   const stores = [client, ...cluster.stores];
   const puts = stores.map((store, count) =>
     jobsOf(store).put("first", { owner: `s${count}`, count }, { ifAbsent: true }),
@@ -51,7 +51,7 @@ test("cas: one concurrent create wins, and a conflict reports the winning versio
   assert.deepEqual([late.version, late.retryable], [version, false]);
 });
 
-test("cas: a version is valid for only one change", async () => {
+test("linearizable: a version is valid for only one change", async () => {
   const jobs = jobsOf(client);
   const { version } = await jobs.put("second", { owner: "a", count: 1 });
   const next = await jobs.put("second", { owner: "b", count: 2 }, { ifVersion: version! });
@@ -65,7 +65,7 @@ test("cas: a version is valid for only one change", async () => {
   assert.equal(await jobs.delete("second"), false);
 });
 
-test("cas: updates from several stores are serialized", async () => {
+test("linearizable: updates from several stores are serialized", async () => {
   const stores = [client, ...cluster.stores];
   const add = (job: Job | undefined): Job => ({ owner: "all", count: (job?.count ?? 0) + 1 });
   const updates = stores.flatMap((store) =>
@@ -75,7 +75,7 @@ test("cas: updates from several stores are serialized", async () => {
   assert.equal((await jobsOf(client).get("sum"))?.count, updates.length);
 });
 
-test("cas: unsupported options and access in another mode are rejected", async () => {
+test("linearizable: unsupported options are rejected", async () => {
   const jobs = jobsOf(client);
   const job = { owner: "a", count: 1 };
   await jobs.put("third", job);
@@ -83,23 +83,17 @@ test("cas: unsupported options and access in another mode are rejected", async (
     await assert.rejects(jobs.put("third", job, options), { code: "INVALID_REQUEST" });
   }
   await assert.rejects(jobs.put("third", job, { ifVersion: "abc" }), { code: "INVALID_ARGUMENT" });
-  const other = await open({ cluster: cluster.addresses });
-  const plain = other.bucket("jobs", json<Job>());
-  await assert.rejects(plain.put("third", job), { code: "INVALID_REQUEST" });
-  await assert.rejects(plain.get("third"), /holds a value of a cas bucket/);
-  await assert.rejects(plain.put("third", job, { ifAbsent: true }), { code: "INVALID_REQUEST" });
-  await plain.put("fourth", job);
-  await assert.rejects(jobs.get("fourth"), { code: "INVALID_REQUEST" });
-  await other.close();
+  const { context } = await jobs.getSiblings("third");
+  await assert.rejects(jobs.put("third", job, { context }), /use ifVersion/);
 });
 
-test("cas: the CLI supports conditional puts and deletes", async () => {
-  const at = ["--node", cluster.addresses[0]!, "-b", "locks", "--mode", "cas"];
+test("linearizable: the CLI supports conditional puts and deletes", async () => {
+  const at = ["--node", cluster.addresses[0]!, "-b", "locks", "--mode", "linearizable"];
   const won = await gramme(["put", "lock", "alice", "--if-absent", ...at]);
   assert.equal(won.code, 0, won.stderr);
   const lost = await gramme(["put", "lock", "bob", "--if-absent", ...at]);
   assert.equal(lost.code, 7, lost.stderr);
-  assert.match(lost.stderr, /CONFLICT.*expected nothing, found version/);
+  assert.match(lost.stderr, /CONFLICT/);
   const result = await gramme(["get", "lock", "--json", ...at]);
   const { value, version } = JSON.parse(result.stdout) as { value: string; version: string };
   assert.equal(value, "alice");
@@ -107,7 +101,7 @@ test("cas: the CLI supports conditional puts and deletes", async () => {
   assert.equal((await gramme(["delete", "lock", "--if-version", version, ...at])).code, 7);
 });
 
-test("cas: one of several concurrent compares by value wins", async () => {
+test("linearizable: one of several concurrent compares by value wins", async () => {
   const at = [
     "--node",
     cluster.addresses[0]!,
@@ -117,51 +111,39 @@ test("cas: one of several concurrent compares by value wins", async () => {
     "9000",
     "--json",
   ];
-  const cas = async (...args: string[]): Promise<unknown> =>
-    (await gramme(["cas", "4a", ...args, ...at])).code;
-  assert.equal(await cas("0", "--expect", ""), 7, "an absent key does not match an empty value");
-  assert.equal(await cas("0"), 0);
-  const codes = await Promise.all(["1", "2"].map((value) => cas(value, "--expect", "0")));
+  const compare = async (...args: string[]): Promise<unknown> =>
+    (await gramme(["compare-and-set", "4a", ...args, ...at])).code;
+  assert.equal(
+    await compare("0", "--expect", ""),
+    7,
+    "an absent key does not match an empty value",
+  );
+  assert.equal(await compare("0"), 0);
+  const codes = await Promise.all(["1", "2"].map((value) => compare(value, "--expect", "0")));
   assert.deepEqual(new Set(codes), new Set([0, 7]));
   assert.equal(
-    await client.bucket("bookings", json(), { mode: "cas" }).get("4a"),
+    await client.bucket("bookings", json(), { mode: "linearizable" }).get("4a"),
     codes.indexOf(0) + 1,
   );
-  assert.equal(await cas("3"), 7);
+  assert.equal(await compare("3"), 7);
 });
 
-test("cas: a lease from the CLI expires and has a fencing token", async () => {
+test("linearizable: a lease from the CLI expires and has a fencing token", async () => {
   const at = ["-b", "leases", "--json", "--node", cluster.addresses[0]!];
   const tokenOf = async (args: readonly string[]): Promise<number> => {
     const { code, stdout, stderr } = await gramme([...args, ...at]);
     assert.equal(code, 0, stderr);
     return (JSON.parse(stdout) as { fencingToken: number }).fencingToken;
   };
-  const first = await tokenOf(["cas", "job", "1", "--ttl", "1ms"]);
-  const second = await tokenOf(["cas", "job", "2", "--ttl", "1h"]);
+  const first = await tokenOf(["compare-and-set", "job", "1", "--ttl", "1ms"]);
+  const second = await tokenOf(["compare-and-set", "job", "2", "--ttl", "1h"]);
   assert.ok(first > 0 && second > first);
-  assert.equal(await tokenOf(["get", "job", "-m", "cas"]), second);
-  const leases = client.bucket("leases", json<number>(), { mode: "cas" });
-  assert.equal((await leases.getVersioned("job")).fencingToken, second);
-});
-
-test("cas: scan lists both values of a key that was written in both modes at once", async () => {
-  const names = Array.from({ length: 50 }, (_, index) => `k${index}`);
-  const key = names.find((name) => client.bucket("mixed").ownersOf(name)[0] === "n1")!;
-  // Both nodes admit their write before either of them receives the other's.
-  const plain = cluster.stores[1]!.bucket("mixed", text);
-  const register = cluster.stores[0]!.bucket("mixed", text, { mode: "cas" });
-  await Promise.all([register.put(key, "cas"), plain.put(key, "plain", { w: "all" })]);
-  const at = ["-b", "mixed", "--node", cluster.addresses[0]!];
-  const scan = async (...args: readonly string[]): Promise<string> => {
-    const { code, stdout, stderr } = await gramme(["scan", ...args, ...at]);
-    assert.equal(code, 0, stderr);
-    return stdout;
-  };
-  assert.equal(await scan(), `${key}\tplain\n${key}\tcas\n`);
-  assert.equal(await scan("--keys"), `${key}\n${key}\n`);
-  assert.equal(await plain.delete(key, { w: "all" }), true);
-  assert.equal(await scan(), `${key}\tcas\n`);
+  const read = await tokenOf(["get", "job", "-m", "linearizable"]);
+  const leases = client.bucket("leases", json<number>(), { mode: "linearizable" });
+  const { fencingToken, version } = await leases.getVersioned("job");
+  assert.ok(read >= second && fencingToken! >= read);
+  assert.ok((await leases.put("job", 3, { ifVersion: version })).fencingToken! > fencingToken!);
+  assert.equal((await leases.getVersioned("nobody")).fencingToken, undefined);
 });
 
 test("the simulator checks linearizable buckets", async () => {
@@ -171,8 +153,8 @@ test("the simulator checks linearizable buckets", async () => {
   assert.ok(checked["S59"]! > 0);
 });
 
-test("cas: a node that lost its disk votes again after recovery", async () => {
-  const locks = client.bucket("locks", json<string>(), { mode: "cas" });
+test("linearizable: a node that lost its disk votes again after recovery", async () => {
+  const locks = client.bucket("locks", json<string>(), { mode: "linearizable" });
   await locks.put("kept", "a");
   const peers = cluster.addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
   await cluster.stores[2]!.close();
@@ -180,12 +162,12 @@ test("cas: a node that lost its disk votes again after recovery", async () => {
   await using again = await open({ node: { id: "n3", listen, peers }, connectTimeoutMs: 10_000 });
   const hasLearned = async (): Promise<boolean> => {
     const [status] = await again.status();
-    return status!.layoutEpoch > 1 && !status!.casRecovering;
+    return !status!.isRecoveringLogs;
   };
   while (!(await hasLearned())) await setTimeout(20);
   // Only two of three nodes remain, so the recovered node must vote.
   await cluster.stores[1]!.close();
-  const left = again.bucket("locks", json<string>(), { mode: "cas" });
+  const left = again.bucket("locks", json<string>(), { mode: "linearizable" });
   assert.equal(await left.get("kept"), "a");
   await left.put("kept", "b");
   assert.equal(await left.get("kept"), "b");

@@ -7,18 +7,18 @@ import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import {
-  EMPTY_CAS_RECOVERY_REPORT,
-  type CasRecoveryReport,
-} from "../../core/consensus/cas/admin.ts";
-import { CasRecoveryView } from "./cas-recovery-view.ts";
+  EMPTY_LOG_RECOVERY_REPORT,
+  type LogRecoveryReport,
+} from "../../core/consensus/commit-log/admin.ts";
+import { LogRecoveryView } from "./log-recovery-view.ts";
 
 const NO_RESPONSE = unavailable("it does not answer");
-const LOST: CasRecoveryReport = { ...EMPTY_CAS_RECOVERY_REPORT, isRecovering: true, partitions: 3 };
+const LOST: LogRecoveryReport = { ...EMPTY_LOG_RECOVERY_REPORT, partitions: 3 };
 
 /** Builds a view from the responses of the workers of n1, n2 and n3, in that order. */
 async function viewOf(
-  ...responses: readonly (CasRecoveryReport | CallFailure)[]
-): Promise<CasRecoveryView> {
+  ...responses: readonly (LogRecoveryReport | CallFailure)[]
+): Promise<LogRecoveryView> {
   const ids = ["n1", "n2", "n3"].map(nodeId);
   const workers = responses.length / ids.length;
   const layout = planLayout(balancedPlacement, {
@@ -29,46 +29,46 @@ async function viewOf(
     nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "", workers })),
   });
   assert.ok(layout instanceof Layout);
-  const admin = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
+  const admin = (id: NodeId): Promise<LogRecoveryReport | CallFailure> => {
     return Promise.resolve(responses[ids.indexOf(nodeOf(id)) * workers + workerOf(id)]!);
   };
-  return CasRecoveryView.fetch(
+  return LogRecoveryView.fetch(
     { layout: () => layout, admin: admin as RemoteClient["admin"] },
     "list",
     10,
   );
 }
 
-test("cas recovery view: a node counts as recovered only when it reports so", async () => {
+test("log recovery view: a node counts as recovered only when it reports so", async () => {
   const recovering = new Set(["n2"]);
   const hasRecovered = async (
-    ...responses: readonly (CasRecoveryReport | CallFailure)[]
+    ...responses: readonly (LogRecoveryReport | CallFailure)[]
   ): Promise<boolean> => {
     return (await viewOf(...responses)).haveRecovered(recovering);
   };
   assert.equal(
-    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, LOST, EMPTY_CAS_RECOVERY_REPORT),
+    await hasRecovered(EMPTY_LOG_RECOVERY_REPORT, LOST, EMPTY_LOG_RECOVERY_REPORT),
     false,
   );
   assert.equal(
-    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, NO_RESPONSE, EMPTY_CAS_RECOVERY_REPORT),
+    await hasRecovered(EMPTY_LOG_RECOVERY_REPORT, NO_RESPONSE, EMPTY_LOG_RECOVERY_REPORT),
     false,
   );
   assert.equal(
-    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, NO_RESPONSE),
+    await hasRecovered(EMPTY_LOG_RECOVERY_REPORT, EMPTY_LOG_RECOVERY_REPORT, NO_RESPONSE),
     true,
   );
   assert.equal(
-    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, LOST),
+    await hasRecovered(EMPTY_LOG_RECOVERY_REPORT, EMPTY_LOG_RECOVERY_REPORT, LOST),
     false,
   );
 });
 
-test("cas recovery view: combines the workers of a node", async () => {
-  const waitingFor = (id: string): CasRecoveryReport => {
+test("log recovery view: combines the workers of a node", async () => {
+  const waitingFor = (id: string): LogRecoveryReport => {
     return { ...LOST, waits: [{ node: nodeId(id), reason: "down", partitions: 2 }] };
   };
-  const idle = EMPTY_CAS_RECOVERY_REPORT;
+  const idle = EMPTY_LOG_RECOVERY_REPORT;
   const view = await viewOf(waitingFor("n3"), waitingFor("n3~w1"), idle, idle, idle, NO_RESPONSE);
   assert.deepEqual(
     view.nodes.map(({ id, state, partitions }) => `${id} ${state} ${partitions}`),

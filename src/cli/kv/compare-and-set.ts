@@ -1,53 +1,54 @@
 /**
- * `gramme cas`: compare-and-set by value. It reads the key, checks the value, and writes only if
- * the version is unchanged. Of several clients that expect the same value, only one succeeds.
+ * `gramme compare-and-set`: reads a linearizable key, checks its value, and writes only if the
+ * version is unchanged. Of several clients that expect the same value, only one succeeds.
  */
 import type { Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { fencingTokenOf } from "../../client/request/version.ts";
-import { formatContext } from "./outcome-document.ts";
+import { singleOutcomeOf, versionIn } from "../../client/request/key-version.ts";
+import { fencingTokenOf } from "../../client/request/receipt.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { type ClusterFlags, clusterFlags, addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { print, printJson } from "../shared/output.ts";
 import { bucketFlag, buildRequest, ttlFlag } from "./request-flags.ts";
 
-interface CasFlags extends ClusterFlags {
+interface CompareFlags extends ClusterFlags {
   readonly bucket: string;
   readonly expect?: string;
   readonly ttl?: number;
 }
 
-export function defineCas(command: Command): void {
+export function defineCompareAndSet(command: Command): void {
   command.argument("<key>").argument("<value>", "the new value, or - to read it from stdin");
   ttlFlag(bucketFlag(clusterFlags(command)));
   command.option("--expect <value>", "required current value (default: the key has no value)");
   addExamples(command, [
-    ["gramme cas -b locks job:7 alice", "acquire a lock"],
-    ["gramme cas -b locks job:7 bob --expect alice", "exit with 7 unless alice holds it"],
-    ["gramme cas -b locks job:8 alice --ttl 30s --json", "acquire a lease and its fencing token"],
-    ["gramme get -b locks -m cas job:7", "read the current holder"],
+    ["gramme compare-and-set job alice", "acquire a lock"],
+    ["gramme compare-and-set job bob --expect alice", "exit with 7 unless alice holds it"],
+    ["gramme compare-and-set job alice --ttl 30s --json", "acquire a lease and its token"],
+    ["gramme get -m linearizable job", "read the current holder"],
   ]);
-  command.action(async (key: string, text: string, flags: CasFlags) => {
+  command.action(async (key: string, text: string, flags: CompareFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const options = { ...flags, mode: "cas" } as const;
-    const stored = await withCluster(flags, async (client) => {
+    const options = { ...flags, mode: "linearizable" } as const;
+    const outcome = await withCluster(flags, async (client) => {
       const read = await sendRequest(
         client,
         buildRequest(client, "get", { ...options, ttl: 0 }, { key }),
       );
       assertExpectedValue(read, flags.expect);
-      const ifVersion = formatContext(read);
+      const ifVersion = versionIn(read)!;
       return sendRequest(
         client,
         buildRequest(client, "put", { ...options, ifVersion }, { key, value }),
       );
     });
-    const fencingToken = fencingTokenOf(stored.context);
-    if (flags.json) printJson({ key, stored: true, version: formatContext(stored), fencingToken });
+    const stored = singleOutcomeOf("put", outcome);
+    const fencingToken = fencingTokenOf(stored);
+    if (flags.json) printJson({ key, stored: true, version: versionIn(stored), fencingToken });
     else print("stored");
   });
 }
@@ -66,6 +67,7 @@ function assertExpectedValue(read: SuccessOutcome, expected: string | undefined)
     expected === undefined
       ? "the key already has a value"
       : "the key has a different value than --expect";
-  const hint = "Read the value with gramme get -m cas, and pass it as --expect to replace it";
+  const hint =
+    "Read the value with gramme get -m linearizable, and pass it as --expect to replace it";
   throw new GrammeError("CONFLICT", problem, { hint });
 }

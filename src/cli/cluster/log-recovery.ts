@@ -1,11 +1,11 @@
 /**
- * `gramme cas-recovery`: shows which nodes are recovering the acceptor state of `cas` buckets after
- * a disk loss, and forces recovery to finish when that state is gone from a majority of replicas.
+ * `gramme log-recovery`: shows which nodes are recovering the commit logs of linearizable buckets
+ * after a disk loss, and forces recovery to finish when a majority of replicas has lost them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { CasRecoveryWait } from "../../core/consensus/cas/admin.ts";
+import type { LogRecoveryWait } from "../../core/consensus/commit-log/admin.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
@@ -18,7 +18,7 @@ import {
   formatTable,
 } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
-import { CasRecoveryView, type CasRecoveryDocument } from "./cas-recovery-view.ts";
+import { LogRecoveryView, type LogRecoveryDocument } from "./log-recovery-view.ts";
 
 interface ForceFlags extends AdminFlags {
   readonly yes?: true;
@@ -29,36 +29,35 @@ const POLL_INTERVAL_MS = 250;
 const STALLED_MS = 10_000;
 
 const EXTRA_HELP = `
-A replica that loses its disk recovers the Paxos state of cas buckets from the other replicas
-automatically. If a majority of a key's replicas lose their disks, recovery waits until you force
-it.`;
+A replica that loses its disk recovers the commit logs of linearizable buckets from the other
+replicas automatically. If a majority of a key's replicas lose their disks, recovery waits until
+you force it.`;
 
 const FORCE_HELP = `
 Writes that existed only on the lost disks are gone: values may be older, deleted keys may
 reappear, and two clients may hold the same lock.
 
 State that a replica may still have is never discarded, so recovery keeps waiting for replicas
-that are down or have part of it. If such a node is permanently lost, restart it with an empty
-disk.
+that are down. If such a node is permanently lost, restart it with an empty disk.
 
 Exit codes: 0 success, 2 usage error or missing --yes, 3 no node is reachable or recovery is still
 waiting.`;
 
-export function defineCasRecovery(command: Command): void {
+export function defineLogRecovery(command: Command): void {
   defineStatus(addDefaultSubcommand(command, "status", "Show the nodes that are recovering"));
   defineForce(addSubcommand(command, "force", "Finish recovery from the surviving replicas"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
-    ["gramme cas-recovery status", ""],
-    ["gramme cas-recovery force --yes", "after most replicas lost their disks"],
+    ["gramme log-recovery status", ""],
+    ["gramme log-recovery force --yes", "after most replicas lost their disks"],
   ]);
 }
 
 function defineStatus(command: Command): void {
-  addExamples(adminFlags(command), [["gramme cas-recovery status --json", ""]]);
+  addExamples(adminFlags(command), [["gramme log-recovery status --json", ""]]);
   command.action((flags: AdminFlags) =>
     withCluster(flags, async (client) => {
-      printStatus(await CasRecoveryView.fetch(client, "list", flags.timeout), flags);
+      printStatus(await LogRecoveryView.fetch(client, "list", flags.timeout), flags);
     }),
   );
 }
@@ -66,12 +65,12 @@ function defineStatus(command: Command): void {
 function defineForce(command: Command): void {
   adminFlags(command).option("--yes", "confirm the data loss").addHelpText("after", FORCE_HELP);
   addExamples(command, [
-    ["gramme cas-recovery force", "show the affected partitions and change nothing"],
-    ["gramme cas-recovery force --yes", "accept the loss and finish recovery"],
+    ["gramme log-recovery force", "show the affected partitions and change nothing"],
+    ["gramme log-recovery force --yes", "accept the loss and finish recovery"],
   ]);
   command.action((flags: ForceFlags) =>
     withCluster(flags, async (client) => {
-      const view = await CasRecoveryView.fetch(client, "list", flags.timeout);
+      const view = await LogRecoveryView.fetch(client, "list", flags.timeout);
       if (view.recovering.length === 0) return printStatus(view, flags);
       if (flags.yes !== true) return rejectUnconfirmed(view, flags.json === true);
       return forceRecovery(client, flags, new Set(view.recovering.map(({ id }) => id)));
@@ -79,18 +78,18 @@ function defineForce(command: Command): void {
   );
 }
 
-function printStatus(view: CasRecoveryView, { json }: AdminFlags): void {
+function printStatus(view: LogRecoveryView, { json }: AdminFlags): void {
   if (json) printJson(view.document);
   else printRecovery(view);
 }
 
-function printRecovery(view: CasRecoveryView): void {
+function printRecovery(view: LogRecoveryView): void {
   const { clusterId, epoch } = view.layout;
   const { recovering } = view;
   const summary =
     recovering.length === 0
-      ? "no node is recovering cas state"
-      : `${recovering.length} of ${view.nodes.length} nodes are recovering cas state`;
+      ? "no node is recovering commit logs"
+      : `${recovering.length} of ${view.nodes.length} nodes are recovering commit logs`;
   print(`cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${summary}`);
   if (recovering.length > 0) {
     print("");
@@ -100,17 +99,15 @@ function printRecovery(view: CasRecoveryView): void {
   for (const { id, reason } of view.down) printStderr(`${id} is unreachable: ${reason}`);
 }
 
-function tableRow({ id, partitions, forced, waits }: CasRecoveryDocument): readonly string[] {
-  // The node does not know its partitions until the layout voters have started an epoch for it.
-  if (partitions === 0) return [id, "-", "-", "the layout voters"];
+function tableRow({ id, partitions, forced, waits }: LogRecoveryDocument): readonly string[] {
   return [id, String(partitions), String(forced), waits.map(formatWait).join(", ") || "-"];
 }
 
-function formatWait({ node, reason, partitions }: CasRecoveryWait): string {
+function formatWait({ node, reason, partitions }: LogRecoveryWait): string {
   return `${node} (${reason.replace("-", " ")}, ${formatCount(partitions, "partition")})`;
 }
 
-function rejectUnconfirmed(view: CasRecoveryView, isJson: boolean): void {
+function rejectUnconfirmed(view: LogRecoveryView, isJson: boolean): void {
   if (!isJson) printRecovery(view);
   throw new CommandError(
     EXIT.usage,
@@ -127,13 +124,13 @@ async function forceRecovery(
   { json, timeout: timeoutMs }: AdminFlags,
   recovering: ReadonlySet<string>,
 ): Promise<void> {
-  let view = await CasRecoveryView.fetch(client, "force", timeoutMs);
+  let view = await LogRecoveryView.fetch(client, "force", timeoutMs);
   const { partitions } = view;
   let fewest = partitions;
   let progressedAt = performance.now();
   while (!view.haveRecovered(recovering) && performance.now() - progressedAt < STALLED_MS) {
     await sleep(POLL_INTERVAL_MS);
-    view = await CasRecoveryView.fetch(client, "list", timeoutMs);
+    view = await LogRecoveryView.fetch(client, "list", timeoutMs);
     if (view.partitions >= fewest) continue;
     fewest = view.partitions;
     progressedAt = performance.now();
@@ -143,10 +140,10 @@ async function forceRecovery(
   if (json) return printJson({ ...view.document, remaining: view.partitions });
   if (isDone) {
     return print(
-      `recovered the cas state of ${formatCount(partitions, "partition")}; ` +
+      `recovered the commit logs of ${formatCount(partitions, "partition")}; ` +
         "all nodes are voting again",
     );
   }
   printRecovery(view);
-  printStderr("recovery still waits for replicas that are down or have part of the state");
+  printStderr("recovery still waits for replicas that are down");
 }

@@ -1,5 +1,5 @@
 /**
- * Tests `gramme cas-recovery` after a majority of replicas lose their state. The cluster has five
+ * Tests `gramme log-recovery` after a majority of replicas lose their state. The cluster has five
  * in-memory nodes, two of which restart together.
  */
 import assert from "node:assert/strict";
@@ -11,7 +11,6 @@ import { LocalCluster } from "../support/local-cluster.ts";
 interface RecoveryDocument {
   readonly id: string;
   readonly state: "up" | "down";
-  readonly isRecovering: boolean;
   readonly partitions: number;
   readonly forced: number;
   readonly waits: readonly { readonly node: string; readonly reason: string }[];
@@ -21,20 +20,20 @@ const KEYS = Array.from({ length: 40 }, (_, index) => `lock-${index}`);
 const LOST = [3, 4];
 const WAITS_WITHIN_MS = 30_000;
 
-test("cas-recovery: force requires --yes and keeps the surviving values", async () => {
+test("log-recovery: force requires --yes and keeps the surviving values", async () => {
   const cluster = await LocalCluster.start({ count: 5 });
   const store = await connect(cluster.addresses);
   const at = ["--node", cluster.addresses[0]!, "--timeout", "2000"];
   const nodes = async (): Promise<readonly RecoveryDocument[]> => {
-    const { stdout } = await gramme(["cas-recovery", "status", "--json", ...at]);
+    const { stdout } = await gramme(["log-recovery", "status", "--json", ...at]);
     return (JSON.parse(stdout) as { nodes: readonly RecoveryDocument[] }).nodes;
   };
   try {
-    const locks = store.bucket("locks", text, { mode: "cas" });
+    const locks = store.bucket("locks", text, { mode: "linearizable" });
     for (const key of KEYS) await locks.put(key, "taken");
-    const calm = await gramme(["cas-recovery", "force", ...at]);
+    const calm = await gramme(["log-recovery", "force", ...at]);
     assert.equal(calm.code, 0, calm.stderr);
-    assert.match(calm.stdout, /no node is recovering cas state/);
+    assert.match(calm.stdout, /no node is recovering commit logs/);
 
     for (const index of LOST) await cluster.nodes[index]!.stop();
     for (const index of LOST) await cluster.startNode(index);
@@ -51,19 +50,19 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
       result = await nodes();
     }
     assert.deepEqual(
-      result.map(({ isRecovering }) => isRecovering),
+      result.map(({ partitions }) => partitions > 0),
       [false, false, false, true, true],
     );
 
-    const refused = await gramme(["cas-recovery", "force", ...at]);
+    const refused = await gramme(["log-recovery", "force", ...at]);
     assert.equal(refused.code, 2);
     assert.match(refused.stdout, /^n4 .* n5 \(no state, \d+ partitions?\)/m);
     assert.match(refused.stderr, /nothing was changed/);
     assert.ok((await nodes()).every(({ forced }) => forced === 0));
 
-    const given = await gramme(["cas-recovery", "force", "--yes", ...at]);
+    const given = await gramme(["log-recovery", "force", "--yes", ...at]);
     assert.equal(given.code, 0, given.stdout + given.stderr);
-    assert.ok((await nodes()).every(({ isRecovering }) => !isRecovering));
+    assert.ok((await nodes()).every(({ partitions }) => partitions === 0));
     for (const key of KEYS) assert.equal(await locks.get(key), "taken", key);
   } finally {
     await store.close();

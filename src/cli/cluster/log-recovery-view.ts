@@ -1,17 +1,17 @@
-/** The cluster-wide state of `cas` recovery, collected by querying all nodes in parallel. */
+/** The state of log recovery in the whole cluster, collected by querying all nodes in parallel. */
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodesOf } from "../../core/model/ring/node-layout.ts";
 import type {
-  CasRecoveryCommand,
-  CasRecoveryReport,
-  CasRecoveryWait,
-} from "../../core/consensus/cas/admin.ts";
+  LogRecoveryCommand,
+  LogRecoveryReport,
+  LogRecoveryWait,
+} from "../../core/consensus/commit-log/admin.ts";
 
 /** One node in the `--json` output. */
-export interface CasRecoveryDocument extends CasRecoveryReport {
+export interface LogRecoveryDocument extends LogRecoveryReport {
   readonly id: string;
   readonly address: string;
   readonly state: "up" | "down";
@@ -19,11 +19,11 @@ export interface CasRecoveryDocument extends CasRecoveryReport {
   readonly reason: string;
 }
 
-export class CasRecoveryView {
+export class LogRecoveryView {
   readonly layout: Layout;
-  readonly nodes: readonly CasRecoveryDocument[];
+  readonly nodes: readonly LogRecoveryDocument[];
 
-  private constructor(layout: Layout, nodes: readonly CasRecoveryDocument[]) {
+  private constructor(layout: Layout, nodes: readonly LogRecoveryDocument[]) {
     this.layout = layout;
     this.nodes = nodes;
   }
@@ -31,25 +31,25 @@ export class CasRecoveryView {
   /** Sends the command to every worker in the layout and combines the responses by node. */
   static async fetch(
     client: Pick<RemoteClient, "layout" | "admin">,
-    command: CasRecoveryCommand,
+    command: LogRecoveryCommand,
     timeoutMs: number,
-  ): Promise<CasRecoveryView> {
+  ): Promise<LogRecoveryView> {
     const layout = client.layout();
     const replies = await queryAllNodes(layout.nodes, (id) =>
-      client.admin(id, `cas-recovery.${command}`, {}, timeoutMs),
+      client.admin(id, `log-recovery.${command}`, {}, timeoutMs),
     );
     const nodes = nodesOf(layout.nodes).map(({ id, address }) => {
       const workers = replies.filter(({ node }) => nodeOf(node.id) === id);
       return { id, address, ...combineWorkers(workers) };
     });
-    return new CasRecoveryView(layout, nodes);
+    return new LogRecoveryView(layout, nodes);
   }
 
-  get recovering(): readonly CasRecoveryDocument[] {
-    return this.nodes.filter(({ isRecovering }) => isRecovering);
+  get recovering(): readonly LogRecoveryDocument[] {
+    return this.nodes.filter(({ partitions }) => partitions > 0);
   }
 
-  get down(): readonly CasRecoveryDocument[] {
+  get down(): readonly LogRecoveryDocument[] {
     return this.nodes.filter(({ state }) => state === "down");
   }
 
@@ -57,8 +57,8 @@ export class CasRecoveryView {
    * True if no node is recovering and all of `ids` responded. An unresponsive node proves nothing.
    */
   haveRecovered(ids: ReadonlySet<string>): boolean {
-    return this.nodes.every(({ id, state, isRecovering }) => {
-      return !isRecovering && (state === "up" || !ids.has(id));
+    return this.nodes.every(({ id, state, partitions }) => {
+      return partitions === 0 && (state === "up" || !ids.has(id));
     });
   }
 
@@ -75,22 +75,21 @@ export class CasRecoveryView {
 
 /** A node counts as down if any of its workers is. */
 function combineWorkers(
-  replies: readonly NodeReply<CasRecoveryReport>[],
-): Omit<CasRecoveryDocument, "id" | "address"> {
+  replies: readonly NodeReply<LogRecoveryReport>[],
+): Omit<LogRecoveryDocument, "id" | "address"> {
   const failed = replies.find(({ report }) => report === undefined);
   const reports = replies.flatMap(({ report }) => report ?? []);
   return {
     state: failed === undefined ? "up" : "down",
     reason: failed?.reason ?? "",
-    isRecovering: reports.some(({ isRecovering }) => isRecovering),
     partitions: reports.reduce((sum, { partitions }) => sum + partitions, 0),
     forced: reports.reduce((sum, { forced }) => sum + forced, 0),
     waits: waitsByNode(reports.flatMap(({ waits }) => waits)),
   };
 }
 
-function waitsByNode(waits: readonly CasRecoveryWait[]): readonly CasRecoveryWait[] {
-  const combined = new Map<string, CasRecoveryWait>();
+function waitsByNode(waits: readonly LogRecoveryWait[]): readonly LogRecoveryWait[] {
+  const combined = new Map<string, LogRecoveryWait>();
   for (const { node: worker, reason, partitions } of waits) {
     const node = nodeOf(worker);
     const name = `${node} ${reason}`;
