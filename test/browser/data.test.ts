@@ -254,7 +254,7 @@ browserTest(
       await form.getByLabel(`Text ${index + 1}`).fill("tea");
     }
     await click(form, "Store atomically");
-    await form.getByText(/same first part as item 0/).waitFor();
+    await form.getByText(/must all be in one/).waitFor();
     await assertAccessible(page);
     assert.deepEqual(await valuesOf('atomic/["ada",1]?tuple=true'), []);
     await form.getByLabel("Tuple 2").fill('["ada",2]');

@@ -18,7 +18,7 @@ export function watchHandover(
     const change = previous?.change;
     previous = event.layout;
     if (change === undefined || !event.layout.removed.includes(host.id)) return;
-    // Acceptor state moves with a partition, unless its majority was declared lost.
+    // The commit log moves with its partition, unless its majority was declared lost.
     const hasMoved = change.lost.length === 0 && change.stages.every((stage) => stage === MOVED);
     if (hasMoved && change.leaving.includes(host.id) && host.isStaleDataHandedOver) onHandedOver();
   });

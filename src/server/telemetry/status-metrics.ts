@@ -165,7 +165,7 @@ function node(registry: MetricRegistry): readonly Collector[] {
   const epoch = registry.gauge("gramme_layout_epoch", "Epoch of the node's current layout");
   const rows = registry.gauge(
     "gramme_rows",
-    "Rows stored on the node, including tombstones, hints and acceptor state",
+    "Rows stored on the node, including tombstones and hints",
   );
   const bytes = registry.gauge(
     "gramme_row_bytes",
