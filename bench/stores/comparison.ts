@@ -90,9 +90,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Linearizable",
     contenders: [
       {
-        name: "Gramme, linearizable bucket",
-        start: (dir) => startGrammeNative("linearizable", dir),
+        name: "Gramme, unsharded bucket",
+        start: (dir) => startGrammeNative("linearizable", dir, false),
       },
+      { name: "Gramme, sharded bucket", start: (dir) => startGrammeNative("linearizable", dir) },
       { name: "etcd", needs: ["etcd", "etcd-server"], start: startEtcd },
     ],
     loads: { put, get },

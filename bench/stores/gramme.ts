@@ -48,10 +48,12 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
 export async function startGrammeNative(
   mode: "overwrite" | "linearizable",
   dir?: string,
+  sharded = true,
 ): Promise<Store> {
   const nodes = await startNodes(dir);
   const db = await connect(nodes.addresses);
   const bucket = db.bucket("bench", bytes, { mode });
+  if (!sharded) await bucket.configure({ sharded });
   const value = Buffer.from(VALUE);
   const client: Client = {
     put: (key) => bucket.put(key, value),
@@ -59,11 +61,13 @@ export async function startGrammeNative(
       if ((await bucket.get(key))?.length !== value.length) throw new Error(`${key} is missing`);
     },
   };
-  return storeOf(
+  const store = storeOf(
     nodes,
     () => client,
     () => db.close(),
   );
+  const coordinator = nodes.processes.find(({ id }) => id === bucket.ownersOf("any key")[0])!;
+  return { ...store, leader: async () => coordinator.pid };
 }
 
 async function profile(
