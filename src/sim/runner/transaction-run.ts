@@ -1,7 +1,7 @@
 /**
  * Collection runs in which most requests are steps of scripts, for `gramme sim --transactions`.
  * Each collection shares its slot with a counter and a log, from which the checker learns what a
- * script has seen.
+ * script has seen. In a third of the runs, the bucket is unsharded.
  *
  *     a script          changes or reads the collection, adds its own bit to the counter, puts its
  *                       own field in the log, and reads the log. A few scripts discard their writes
@@ -23,7 +23,9 @@ import {
 import type { RunOptions } from "./swarm.ts";
 
 export function withTransactions(drawn: RunOptions): RunOptions {
-  return { ...withCollections(drawn), hasTransactions: true };
+  const { simulation, ...options } = withCollections(drawn);
+  const buckets = simulation.seed % 3 === 0 && { buckets: { overwrite: { sharded: false } } };
+  return { ...options, simulation: { ...simulation, ...buckets }, hasTransactions: true };
 }
 
 export class TransactionWorkload extends CollectionWorkload {

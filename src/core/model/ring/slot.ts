@@ -20,7 +20,13 @@ import { assert } from "../../base/assert.ts";
 import { crc16, crc16OfString } from "../../base/crc16.ts";
 import { Catalogue, databaseOf, DATABASES } from "./catalogue.ts";
 import type { Key } from "./key.ts";
-import { bucketOf, isOrderedMark, PARTITION_KEY_LENGTH_BYTES, sortKeyStart } from "./key.ts";
+import {
+  bucketOf,
+  isOrderedMark,
+  PARTITION_KEY_LENGTH_BYTES,
+  sortKeyStart,
+  keyspaceOf,
+} from "./key.ts";
 
 export const SLOT_COUNT = 16_384;
 export const PARTITION_COUNT_MIN = 16;
@@ -28,6 +34,8 @@ export const PARTITION_COUNT_MAX: number = SLOT_COUNT;
 export const PARTITION_COUNT_DEFAULT = 256;
 
 const SLOT_BITS = 14;
+/** No key starts with this. */
+const NO_KEYSPACE = "/";
 const LETTER_B = 0x62;
 const LETTER_D = 0x64;
 const OPEN_BRACE = 0x7b;
@@ -39,6 +47,8 @@ export class Partitioner {
   readonly slotsPerPartition: number;
   readonly #shift: number;
   readonly #placements: Catalogue["placements"];
+  #lastKeyspace = NO_KEYSPACE;
+  #lastPartition: number | undefined = undefined;
 
   constructor(count: number, { placements }: Catalogue = Catalogue.EMPTY) {
     this.#placements = placements;
@@ -57,10 +67,15 @@ export class Partitioner {
   unshardedPartitionOf(key: string): number | undefined {
     const mayBeDatabase = key.charCodeAt(0) === LETTER_D && key.charCodeAt(1) === LETTER_B;
     if (!mayBeDatabase && this.#placements.size === 0) return undefined;
+    // A request asks several times, and consecutive requests often have the same bucket.
+    if (key.startsWith(this.#lastKeyspace)) return this.#lastPartition;
     const bucket = bucketOf(key);
-    const database = mayBeDatabase ? databaseOf(bucket) : undefined;
-    if (database !== undefined) return (database * this.count) / DATABASES;
-    return this.#placements.get(bucket)?.partition;
+    const database = databaseOf(bucket);
+    this.#lastKeyspace = keyspaceOf(key) || NO_KEYSPACE;
+    return (this.#lastPartition =
+      database === undefined
+        ? this.#placements.get(bucket)?.partition
+        : (database * this.count) / DATABASES);
   }
 
   /** Whether one program can use both keys: they share a slot, or an unsharded bucket. */
