@@ -8,6 +8,7 @@ import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { plainOrOwnKey } from "#src/core/model/ring/key.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const KEY = "{0}a";
 
@@ -218,4 +219,94 @@ test("commit log: an expired large collection does not return under a slower clo
   assert.equal(size(first), 0);
   sim.node(first).crash();
   assert.equal(size(second), 0);
+});
+
+test("commit log: an overloaded leader keeps its ballot", () => {
+  const { sim, first, second, third, put } = started({ config: { inFlightMax: 8 } });
+  assert.equal(put(first, "0"), "ok");
+  const client = sim.client("burst", { mode: "linearizable", retries: 0, bypassThrottle: true });
+  const puts = [first, second, third].flatMap((node) => {
+    return Array.from({ length: 7 }, (_, at) => client.put(`{0}${node}${at}`, "v", { node }));
+  });
+  sim.runFor(5_000);
+  const results = puts.map(({ entry }) => entry.code ?? entry.receipt!.coordinator);
+  assert.deepEqual(new Set(results), new Set([first, "OVERLOADED"]));
+});
+
+test("commit log: a leader without a majority forgets the requests that have timed out", () => {
+  const { sim, first, second, third, put, get } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  sim.node(third).crash();
+  sim.node(second).crash();
+  sim.node(second).restart("lost");
+  sim.runFor(2_000);
+  assert.equal(get(first), undefined);
+  sim.runFor(1_000);
+  sim.network.hold(first, second);
+  sim.runFor(1_000);
+  const sent = sim.network.held(first, second).filter(({ kind }) => kind === "commit-log");
+  assert.deepEqual(sent, []);
+});
+
+test("commit log: a request starts over if its read fails after the term has ended", () => {
+  const { sim, client, first, second, third, put } = started();
+  sim.node(third).crash();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  sim.node(third).restart();
+  sim.runFor(3_000);
+  sim.network.hold(second, first);
+  const options = { mode: "linearizable", node: first, retries: 0 } as const;
+  const read = sim.client("reader", options).get("{0}unread");
+  sim.runFor(10);
+  // The full disk ends the term.
+  sim.node(first).fillDisk();
+  client.send({ kind: "put", key: KEY, value: "2" }, first, {}, () => {});
+  sim.runFor(10);
+  sim.node(first).freeDisk();
+  sim.node(second).crash();
+  sim.runFor(5_000);
+  assert.equal(read.entry.status, "ok");
+});
+
+for (const isReadMeanwhile of [true, false]) {
+  const when = isReadMeanwhile ? "before" : "after";
+  test(`commit log: a row that is lost in a term does not count ${when} its other copy returns`, () => {
+    const { sim, client, first, second, third, run, put, get, check } = started({
+      rebalance: { downTimeoutMs: 2_000 },
+      config: { hintBytesMax: 0, hintBytesPerTargetMax: 0, antiEntropyIntervalMs: 20_000 },
+    });
+    const key = client.keyOf(KEY);
+    assert.equal(put(first, "1"), "ok");
+    sim.runFor(1_000);
+    sim.node(first).crash();
+    assert.equal(put(second, "2"), "ok");
+    sim.runFor(1_000);
+    sim.node(third).crash();
+    assert.ok(sim.node(second).damage(key));
+    sim.node(first).restart();
+    assert.equal(run(first, { kind: "get", key: "{0}other" }).status, "ok");
+    assert.ok(sim.node(second).isDamaged(key));
+    assert.ok(sim.runUntil(() => !sim.node(second).isDamaged(key), { within: 60_000 }));
+    sim.runFor(10_000);
+    if (isReadMeanwhile) assert.equal(get(first), undefined);
+    // The third node votes before any background work has copied its row.
+    dropMessages(sim, ({ kind }) => kind === "anti-entropy" || kind === "rebalance");
+    sim.node(third).restart();
+    sim.runFor(50);
+    assert.deepEqual(get(first), ["2"]);
+    check();
+  });
+}
+
+test("commit log: a leader turns to a replica that has returned when the other one is silent", () => {
+  const { sim, first, second, third, run, put } = started();
+  sim.node(third).crash();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  sim.node(third).restart();
+  sim.runFor(3_000);
+  dropMessages(sim, ({ kind }, _to, from) => from === second && kind !== "membership");
+  assert.equal(run(first, { kind: "get", key: "{0}unread" }).status, "ok");
 });

@@ -42,7 +42,7 @@ export interface LogTerm {
   markCurrent(key: Key): void;
   /**
    * Returns true if a commit that is not in the rows yet changes one of the keys, or a key with one
-   * of the prefixes. `resume` is then called after the next entry is chosen.
+   * of the prefixes. `resume` is then called after the next entry is chosen, or earlier.
    */
   awaitPending(
     keys: readonly Key[],
@@ -50,8 +50,11 @@ export interface LogTerm {
     resume: (now: Instant) => void,
   ): boolean;
   propose(proposal: LogProposal): void;
-  /** Calls `done` once a quorum has confirmed that no other node led at the time of this call. */
-  confirm(done: (now: Instant) => void): void;
+  /**
+   * Calls `done` once a quorum has confirmed that no other node led at the time of this call. After
+   * `until`, it may forget the call.
+   */
+  confirm(until: Instant, done: (now: Instant) => void): void;
 }
 
 export interface LocalLogs {

@@ -94,6 +94,9 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 
   onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
+    if (response.kind === "log-rejected" && response.reason === "not-voting") {
+      return this.#term?.onVoteLost(now, from);
+    }
     const election = this.#election;
     const ballot = election?.request.ballot ?? this.#term?.ballot;
     if (ballot === undefined || !isSameBallot(ballot, response.ballot)) return;

@@ -95,7 +95,7 @@ export interface LogConfirmed extends OfBallot {
  *     preempted     the holder has promised the higher ballot `promised`
  *     gap           it lacks the previous entry
  *     full          it cannot store the entry or the rows
- *     not-voting    it may have lost votes, and has not recovered them
+ *     not-voting    it may have lost votes, and has not recovered them; also sent at the loss
  *     other-epoch   the partition has the epoch `epoch` in its layout
  */
 export const LOG_REJECTIONS = ["preempted", "gap", "full", "not-voting", "other-epoch"] as const;

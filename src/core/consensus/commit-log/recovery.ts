@@ -171,11 +171,17 @@ export class LogRecovery implements DeadlineTarget {
    * chosen entry. The rows of the partition then count again only once they are refilled.
    */
   onRowLost(now: Instant, partition: number): void {
-    const { store } = this.#env;
-    if (store.log(partition).tail === undefined || this.#refill.isRefilling(partition)) return;
+    const { store, layout, self, send } = this.#env;
+    const { tail, promised } = store.log(partition);
+    if (tail === undefined || this.#refill.isRefilling(partition)) return;
     store.markLost(partition);
     this.#refilled.delete(partition);
     this.#refill.refillAgain(now, partition);
+    // The refill may skip a replica. An idle leader would then count these rows in its next read.
+    const vote = { partition, ballot: promised, epoch: layout().epochOf(partition), promised };
+    for (const node of layout().holders(partition).all) {
+      if (node !== self) send(node, { kind: "log-rejected", reason: "not-voting", ...vote });
+    }
   }
 
   /** Calls `done` once the new owners of a moving partition have its log, in this epoch. */

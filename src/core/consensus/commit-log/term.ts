@@ -55,6 +55,13 @@ interface Round extends SentEntry {
 
 type Callback = (now: Instant) => void;
 
+/** The reads that wait for one round of confirmation, and the latest of their deadlines. */
+interface ReadRound {
+  readonly round: number;
+  readonly callbacks: Callback[];
+  until: Instant;
+}
+
 export interface TermOwner {
   readonly partition: number;
   /** The keys that all terms of the node remember. */
@@ -92,8 +99,8 @@ export class Term implements LogTerm, DeadlineTarget {
   /** Whether a waiter needs a range without pending commits, so that later commits wait too. */
   #isDraining = false;
   readonly #current: Set<Key> = new Set();
-  /** The reads that wait for each round of confirmation, oldest first. */
-  readonly #reads: { readonly round: number; readonly callbacks: Callback[] }[] = [];
+  /** Oldest first. */
+  #reads: ReadRound[] = [];
   #sentRound = 0;
   readonly #confirmedRounds: number[];
   #isDeferred = false;
@@ -145,10 +152,12 @@ export class Term implements LogTerm, DeadlineTarget {
     if (this.#round === undefined) this.#defer();
   }
 
-  confirm(done: Callback): void {
+  confirm(until: Instant, done: Callback): void {
     const last = this.#reads.at(-1);
-    if (last !== undefined && last.round > this.#sentRound) last.callbacks.push(done);
-    else this.#reads.push({ round: this.#sentRound + 1, callbacks: [done] });
+    if (last !== undefined && last.round > this.#sentRound) {
+      last.callbacks.push(done);
+      last.until = Math.max(last.until, until);
+    } else this.#reads.push({ round: this.#sentRound + 1, callbacks: [done], until });
     this.#defer();
   }
 
@@ -156,8 +165,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const bit = this.voters.bitOf(from);
     if (bit === 0 || response.kind === "log-promised") return;
     if (response.kind === "log-rejected") {
-      if (response.reason === "not-voting") this.responders &= ~bit;
-      else if (response.reason === "gap") this.#sendRound(bit, 0);
+      if (response.reason === "gap") this.#sendRound(bit, 0);
       else if (response.reason === "full") this.#onFull(now, bit);
       return;
     }
@@ -179,8 +187,14 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#sentTo &= ~this.voters.bitOf(peer);
   }
 
+  /** Keys may have been read from rows that the peer had already lost. */
+  onVoteLost(now: Instant, peer: NodeId): void {
+    if ((this.responders & this.voters.bitOf(peer)) !== 0) this.end(now);
+  }
+
   onDeadline(now: Instant): void {
-    if (this.#round === undefined && this.#reads.length === 0) return;
+    this.#dropExpired(now);
+    if (this.isOver || (this.#round === undefined && this.#reads.length === 0)) return;
     if (this.#round !== undefined) this.#sendRound(~this.#round.accepted, 0);
     if (this.#reads.length > 0) this.#sendConfirm();
     this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
@@ -202,6 +216,17 @@ export class Term implements LogTerm, DeadlineTarget {
       for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
       this.#resumeWaiters(at);
     });
+  }
+
+  /** A term can be without a quorum for any length of time, while new requests keep arriving. */
+  #dropExpired(now: Instant): void {
+    this.#reads = this.#reads.filter(({ until }) => until >= now);
+    const expired = this.#queue.filter(({ deadlineAt }) => deadlineAt < now);
+    this.#queue = this.#queue.filter(({ deadlineAt }) => deadlineAt >= now);
+    for (const proposal of expired) this.#release(proposal);
+    for (const proposal of expired) proposal.done(now, "dropped", 0, 0);
+    // Only the waiters that have not timed out wait again.
+    this.#resumeWaiters(now);
   }
 
   #defer(): void {

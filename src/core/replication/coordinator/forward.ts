@@ -174,11 +174,13 @@ export class ForwardOperation extends CoordinatorOperation {
   /**
    * A coordinator that is at an admission limit or waits for eviction (`needed`) still runs other
    * writes of the key, so a second coordinator could accept a conflicting one. For a query, it
-   * would load a second index.
+   * would load a second index. In a linearizable bucket, it would take the ballot from the first.
    */
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {
     const { request, needsIndex = false } = this.admitted;
-    if (code !== "OVERLOADED" || needed === 0) return false;
+    if (code !== "OVERLOADED") return false;
+    if (request.mode === "linearizable") return true;
+    if (needed === 0) return false;
     return needsIndex || this.#needsSingleCoordinator || isCollectionQuery(request);
   }
 

@@ -141,7 +141,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const all = (1 << admitted.replicas.length) - 1;
     const mask = (this.#readable = term.responders & all);
     const needed = term.ownersNeeded;
-    if (bitCount(mask) < needed) return term.confirm((at) => this.#begin(at, term));
+    if (bitCount(mask) < needed) {
+      return term.confirm(admitted.deadlineAt, (at) => this.#begin(at, term));
+    }
     const readSets = [{ mask, needed, primaries: needed }];
     const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
     const reading =
@@ -157,15 +159,16 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.proceed(now);
   }
 
-  /** The read is repeated if other replicas vote by now. */
+  /** The read is repeated in the next term, or if other replicas vote by now. */
   #onReadFailed(now: Instant, failure: Failed): void {
     const term = this.#term!;
     const all = (1 << this.admitted.replicas.length) - 1;
     if (this.hasResponded) return;
-    if (this.#readable === all || now >= this.keys.deadlineAt) return this.#finish(now, failure);
+    if (term.isOver) return this.#startOver(now);
+    if (this.#readable === all) return this.#finish(now, failure);
     this.#phase = "waiting";
     this.keys.close(now);
-    term.confirm((at) => {
+    term.confirm(this.admitted.deadlineAt, (at) => {
       if (this.hasResponded) return;
       if (term.isOver || (term.responders & all & ~this.#readable) !== 0) this.#startOver(at);
       else this.#finish(at, failure);
@@ -306,7 +309,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const receipt = this.#receiptOf(term.sequence, term.responders, 0);
     this.#phase = "waiting";
     this.#leave(now, outcome);
-    term.confirm((at) => {
+    term.confirm(this.admitted.deadlineAt, (at) => {
       if (this.hasResponded) return;
       if (term.isOver) this.#startOver(at);
       else this.#finish(at, withReceipt(outcome, receipt));
