@@ -148,3 +148,14 @@ for (const policy of ["reject", "lru"] as const) {
     assert.ok(kept.length >= 10 && kept.length <= 24, `${kept.length} keys`);
   });
 }
+
+test("linearizable: a size limit counts the writes that are still in the log", () => {
+  const linearizable = { mode: "linearizable", maxKeys: 20, policy: "reject" } as const;
+  const { sim, client, ended } = started({ buckets: { linearizable } });
+  const puts = Array.from({ length: 60 }, (_, at) => client.put(`{0}k${at}`, "v"));
+  sim.runFor(1_000);
+  const stored = puts.flatMap(({ entry }, at) => (entry.status === "ok" ? [`{0}k${at}`] : []));
+  assert.equal(stored.length, 20);
+  ended(client.delete(stored[0]!));
+  assert.equal(ended(client.put("{0}last", "v")).status, "ok");
+});

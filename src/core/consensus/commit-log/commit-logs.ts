@@ -22,6 +22,7 @@ import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { DiskWriteResult, RowReader } from "../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
+import { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
@@ -68,7 +69,7 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
   readonly #deps: CommitLogsDeps;
   readonly #env: LogEnv;
   readonly #leaders: Map<number, Leader> = new Map();
-  readonly #currentKeys = { count: 0 };
+  readonly #currentKeys: CurrentKeys = new CurrentKeys();
   /** The partitions whose logs may have rows. */
   readonly #unsettled: Set<number> = new Set();
   readonly #deadline: Deadline = new Deadline(this);

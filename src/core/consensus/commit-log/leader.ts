@@ -23,6 +23,7 @@ import {
   NO_BALLOT,
 } from "../../protocol/ballot.ts";
 import type { ProposalFate } from "../../protocol/log-term.ts";
+import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
@@ -57,7 +58,7 @@ interface Waiter {
 
 export class Leader implements TermOwner, DeadlineTarget {
   readonly partition: number;
-  readonly currentKeys: { count: number };
+  readonly currentKeys: CurrentKeys;
   quorumFullUntil: Instant = Number.NEGATIVE_INFINITY;
   readonly #env: LogEnv;
   readonly #deadline: Deadline = new Deadline(this);
@@ -71,7 +72,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   #failures = 0;
   #failedAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(env: LogEnv, partition: number, currentKeys: { count: number }) {
+  constructor(env: LogEnv, partition: number, currentKeys: CurrentKeys) {
     this.#env = env;
     this.partition = partition;
     this.currentKeys = currentKeys;

@@ -18,6 +18,7 @@ import type { Ballot } from "../../protocol/ballot.ts";
 import type { LogProposal, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
+import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
@@ -35,8 +36,6 @@ export const RESEND_MS = { min: 100, max: 400 } as const;
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
 /** How long a leader is idle before its first and its second empty entry. */
 const IDLE_MS = { merge: 100, forget: 500 };
-/** The number of keys that all terms of a node remember as current. */
-const CURRENT_KEYS_MAX = 262_144;
 
 /** An entry that has been sent, and the commits in it. */
 export interface SentEntry {
@@ -64,8 +63,7 @@ interface ReadRound {
 
 export interface TermOwner {
   readonly partition: number;
-  /** The keys that all terms of the node remember. */
-  readonly currentKeys: { count: number };
+  readonly currentKeys: CurrentKeys;
   onLeading(now: Instant): void;
   /** `sent` is the entry that was in flight. It may still be chosen. */
   onEnded(now: Instant, sent: SentEntry | undefined): void;
@@ -130,10 +128,7 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   markCurrent(key: Key): void {
-    if (this.isOver || this.#current.has(key)) return;
-    if (this.#owner.currentKeys.count >= CURRENT_KEYS_MAX) this.#forgetCurrent();
-    this.#current.add(key);
-    this.#owner.currentKeys.count++;
+    if (!this.isOver) this.#owner.currentKeys.add(this.#current, key);
   }
 
   awaitPending(keys: readonly Key[], prefixes: readonly Key[], resume: Callback): boolean {
@@ -207,7 +202,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.isOver = true;
     this.#env.deadlines.cancel(this.#deadline);
     this.#env.deadlines.cancel(this.#idle);
-    this.#forgetCurrent();
+    this.#owner.currentKeys.clear(this.#current);
     const sent = this.#round;
     this.#round = undefined;
     this.#owner.onEnded(now, sent);
@@ -414,10 +409,5 @@ export class Term implements LogTerm, DeadlineTarget {
     const { entry, previous } = store.log(this.#owner.partition).tail!;
     if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
     else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
-  }
-
-  #forgetCurrent(): void {
-    this.#owner.currentKeys.count -= this.#current.size;
-    this.#current.clear();
   }
 }

@@ -81,6 +81,11 @@ export interface BucketLimit {
     uncommittedKeys?: number,
     uncommittedBytes?: number,
   ): Failed | undefined;
+  /**
+   * Like `check`, for a write that reaches the rows later. It counts for further reservations until
+   * the returned function is called, once.
+   */
+  reserve(request: ClientRequest, partition: number): Failed | (() => void) | undefined;
   /** Whether the bucket is in a write stall. */
   readonly isStalled: boolean;
   /** Whether this write must wait for eviction. */

@@ -48,6 +48,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #hasCommitted = false;
   /** The commit that is proposed, and whose dots are reserved. */
   #changes: readonly RowChange[] = [];
+  /** Frees the room that this commit has reserved under the bucket's size limit. */
+  #freeRoom: (() => void) | undefined = undefined;
   readonly #expiredInRanges: Key[] = [];
   readonly #resume = (now: Instant): void => {
     this.#phase = "preparing";
@@ -131,7 +133,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   protected override abandonPending(now: Instant): void {
     if (this.#term !== undefined) this.keys.close(now);
-    if (this.#phase === "proposed") this.env.localReplica.releaseDots(this.#changes);
+    if (this.#phase === "proposed") this.#releaseReservations();
+  }
+
+  #releaseReservations(): void {
+    this.env.localReplica.releaseDots(this.#changes);
+    this.#freeRoom?.();
   }
 
   #begin(now: Instant, term: LogTerm): void {
@@ -248,13 +255,17 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
   #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
     const { env, admitted } = this;
+    const { request, rowId } = admitted;
     const rows = changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
     const onlyDeletes = changes.every(({ isMinted }) => !isMinted);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
     const problem =
       checkSize(env, bytes) ??
-      (!onlyDeletes && env.logs.isFull(now, admitted.rowId.partition) ? noSpace(env) : undefined);
+      (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
     if (problem !== undefined) return this.#finish(now, problem);
+    const room = commit && env.sizeLimits.of(request.key)?.reserve(request, rowId.partition);
+    if (typeof room === "object") return this.#finish(now, room);
+    this.#freeRoom = room;
     this.#phase = "proposed";
     env.localReplica.reserveDots((this.#changes = changes));
     const proposal: LogProposal = {
@@ -269,7 +280,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         return true;
       },
       done: (at, fate, sequence, accepted) => {
-        if (this.#phase === "sent" || !this.hasResponded) env.localReplica.releaseDots(changes);
+        if (this.#phase === "sent" || !this.hasResponded) this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
         this.#onFate(at, commit, fate, this.#receiptOf(sequence, accepted, 1));

@@ -52,6 +52,8 @@ export class LimitedBucket {
   #maxKeys = NEVER;
   #maxBytes = NEVER;
   #isLru = false;
+  /** The growth of the writes that are in a commit log, and not in the rows yet. */
+  readonly #reserved = { keys: 0, bytes: 0 };
   #passAt: Instant = NEVER;
   #lastPassAt: Instant = -NEVER;
   /** The first pass waits for peers to connect, because they may show that this node is behind. */
@@ -141,6 +143,20 @@ export class LimitedBucket {
     }
     if (growth.bytes <= 0 || bytes + growth.bytes <= this.#maxBytes) return undefined;
     return this.#full(bytes, "bytes", "maxBytes", this.#maxBytes);
+  }
+
+  reserve(request: ClientRequest, partition: number): Failed | (() => void) | undefined {
+    if (this.#isLru || !addsData(request)) return undefined;
+    const reserved = this.#reserved;
+    const excess = this.check(request, partition, reserved.keys, reserved.bytes);
+    if (excess !== undefined) return excess;
+    const growth = growthOf(request, this.usage.index, partition);
+    const count = (sign: 1 | -1): void => {
+      reserved.keys += sign * Math.max(0, growth.keys);
+      reserved.bytes += sign * Math.max(0, growth.bytes);
+    };
+    count(1);
+    return () => count(-1);
   }
 
   /** Queues a stalled write. Returns a function that removes it from the queue. */
