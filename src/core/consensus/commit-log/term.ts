@@ -87,6 +87,8 @@ export class Term implements LogTerm, DeadlineTarget {
   /** The time that the last entry, or else the election, has taken. */
   #roundMs: number;
   #sentAt: Instant = 0;
+  /** The last round of confirmation that was sent before the entry in flight. */
+  #roundBeforeEntry = 0;
   #round: Round | undefined = undefined;
   /** The voters to which the last entry was sent. */
   #sentTo = 0;
@@ -277,6 +279,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const sentBefore = this.#sentTo;
     this.#sentTo = 0;
     this.#sentAt = now;
+    this.#roundBeforeEntry = this.#sentRound;
     this.#sendRound(-1, sentBefore);
     this.#resendMs = this.#firstResendMs;
     this.#setResend(now);
@@ -375,6 +378,8 @@ export class Term implements LogTerm, DeadlineTarget {
     for (const proposal of proposals) proposal.done(now, "chosen", sequence, accepted);
     if (this.isOver) return;
     if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
+    // Each entry postpones the timer, so a confirmation that one has overtaken is repeated here.
+    else if (this.#reads[0]!.round <= this.#roundBeforeEntry) this.#sendConfirm();
     if (this.#queue.length > 0) this.#defer();
     else this.#setIdle(now);
     if (this.isLeading) return this.#resumeWaiters(now);
