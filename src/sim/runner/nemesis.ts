@@ -357,7 +357,10 @@ export class Nemesis {
     if (this.#options.oneLossAtATime !== true) return true;
     const { members } = this.#sim;
     for (const each of this.#damaged) {
-      if (!this.#sim.node(each.id).isDamaged(each.key)) this.#damaged.delete(each);
+      if (this.#sim.node(each.id).isDamaged(each.key)) continue;
+      this.#damaged.delete(each);
+      // The repair of a damaged row can cost the node its vote.
+      this.#voting.delete(each.id);
     }
     for (const other of members) {
       const node = this.#sim.node(other);
