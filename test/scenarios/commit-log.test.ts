@@ -116,6 +116,21 @@ test("commit log: a new disk does not vote until the only other copy of a write 
   check();
 });
 
+test("commit log: a node has recovered only once a power failure cannot undo that", () => {
+  const { sim, first, second, third, put, get } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).crash();
+  sim.node(first).restart("lost");
+  sim.node(first).slowDisk(500);
+  assert.ok(sim.runUntil(() => sim.node(first).hasAcceptorState, { within: 60_000 }));
+  for (const node of [first, second]) sim.node(node).crash({ crashScope: "machine" });
+  sim.node(first).restart();
+  sim.node(first).resetDiskSpeed();
+  sim.node(second).restart("lost");
+  sim.runFor(10_000);
+  assert.deepEqual(get(third), ["1"]);
+});
+
 test("commit log: a damaged row that is repaired from a lagging replica does not count", () => {
   const { sim, client, first, second, third, put, get, check } = started({
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },

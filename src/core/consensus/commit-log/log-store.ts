@@ -74,6 +74,8 @@ export class LogStore {
   readonly #pending: IdTable<Done> = new IdTable(LOG_TOKENS_MIN);
   readonly #intact: Uint8Array;
   #hasLogs: boolean;
+  /** The number of writes of the `intact` row that are in flight. */
+  #marking = 0;
 
   constructor(
     rows: RowReader,
@@ -109,6 +111,11 @@ export class LogStore {
     return (this.#intact[partition >> 3]! & (1 << (partition & 7))) !== 0;
   }
 
+  /** Whether a crash could still undo a call of `markIntact`. */
+  get isMarking(): boolean {
+    return this.#marking > 0;
+  }
+
   /** The row is durable before any later vote. If it is lost, the node only recovers again. */
   markIntact(partitions: readonly number[]): void {
     if (partitions.every((partition) => this.isIntact(partition))) return;
@@ -127,7 +134,8 @@ export class LogStore {
     writer.u32(this.#actor.low);
     writer.raw(this.#intact);
     const row = writer.finish();
-    this.#write([{ partition: LOG_PARTITION, key: INTACT_KEY, row, canUseReserve: true }]);
+    const write = { partition: LOG_PARTITION, key: INTACT_KEY, row, canUseReserve: true };
+    if (this.#write([write], () => this.#marking--)) this.#marking++;
   }
 
   /** Returns false if the disk has no space. `done` is called once the promise is durable. */

@@ -101,8 +101,9 @@ export class LogRecovery implements DeadlineTarget {
     return (this.#peersHaveLogs || this.#env.store.hasLogs) && !this.hasAllVotes;
   }
 
+  /** Whether this node has recovered for good, so that the cluster can lose another disk. */
   get hasAllVotes(): boolean {
-    return this.#lost().length === 0;
+    return this.#lost().length === 0 && !this.#env.store.isMarking;
   }
 
   /** Whether this node remembers all its votes on the partition. A sole owner has no recovery. */
