@@ -13,7 +13,8 @@ import { SystemRows } from "./system-rows.ts";
 
 const SELF = nodeId("a");
 
-test("layout register: a repeated accept is not acknowledged until it is durable after a full disk", () => {
+/** Creates the register of one of three voters. `stamped` is the row on its disk. */
+function voterWith(stamped: Uint8Array | undefined) {
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",
@@ -23,12 +24,6 @@ test("layout register: a repeated accept is not acknowledged until it is durable
   });
   assert.ok(layout instanceof Layout);
   const tokens: number[] = [];
-  const vote = encodeAcceptorState({
-    promise: NO_BALLOT,
-    accepted: NO_BALLOT,
-    value: new Uint8Array(0),
-  });
-  const stamped = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
   const systemRows = new SystemRows(
     { get: () => stamped, persist: (_, token) => void tokens.push(token) },
     { high: 0, low: 1 },
@@ -45,6 +40,17 @@ test("layout register: a repeated accept is not acknowledged until it is durable
     onLost: () => {},
     send: (_to, message) => sent.push(message),
   });
+  return { register, systemRows, tokens, sent };
+}
+
+test("layout register: a repeated accept is not acknowledged until it is durable after a full disk", () => {
+  const vote = encodeAcceptorState({
+    promise: NO_BALLOT,
+    accepted: NO_BALLOT,
+    value: new Uint8Array(0),
+  });
+  const stamped = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
+  const { register, systemRows, tokens, sent } = voterWith(stamped);
   const ballot = { counter: 3, proposer: 7 };
   const value = Uint8Array.of(1);
   const accept: Accept = { kind: "accept", id: 5, epoch: 1, ballot, value };
@@ -54,4 +60,21 @@ test("layout register: a repeated accept is not acknowledged until it is durable
   assert.deepEqual(sent, []);
   systemRows.completed(3, tokens.shift()!, "durable");
   assert.deepEqual(sent, [{ kind: "accepted", id: 5, ballot }]);
+});
+
+test("layout register: a voter that lost its disk before the first accept keeps its promise", () => {
+  const { register, systemRows, tokens, sent } = voterWith(undefined);
+  register.start(0);
+  register.advance(0);
+  const empty = { kind: "promised", id: 0, accepted: NO_BALLOT, value: new Uint8Array(0) } as const;
+  const [earlier, later] = [1, 2].map((counter) => ({ counter, proposer: 7 }));
+  register.receive(1, nodeId("b"), { ...empty, ballot: earlier! });
+  register.receive(1, nodeId("c"), { ...empty, ballot: later! });
+  systemRows.completed(2, tokens.shift()!, "durable");
+  assert.ok(register.hasVote);
+  const value = Uint8Array.of(1);
+  register.receive(3, nodeId("b"), { kind: "accept", id: 5, epoch: 1, ballot: earlier!, value });
+  assert.equal(sent.at(-1)?.kind, "vote-rejected");
+  register.receive(4, nodeId("b"), { kind: "prepare", id: 0, epoch: 1, ballot: NO_BALLOT });
+  assert.deepEqual(sent.at(-1), { ...empty, ballot: later });
 });

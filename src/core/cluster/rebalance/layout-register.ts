@@ -7,9 +7,10 @@
  *
  * Acceptor state is stamped with the node's actor ID, which changes when a disk is restored or
  * copied. A voter that finds no state with its own stamp may have lost that state, so it first
- * reads the other voters' copies. If no voter has ever voted, the cluster is new and it can vote.
- * Otherwise it votes once its disk has seen a new election and it has stored the others' state.
- * `isVoting` signals to the rebalance leader that an election is needed.
+ * reads the other voters' copies. If no voter has ever accepted a layout, the cluster is new, and
+ * it adopts their promises and votes. Otherwise it votes once its disk has seen a new election and
+ * it has stored the others' state. `isVoting` signals to the rebalance leader that an election is
+ * needed.
  *
  * If most voters have lost their state, no majority is left to hold an election. They then wait
  * until every member has been up for a while and none has a later layout. Any layout that was
@@ -25,7 +26,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import { Acceptor } from "../../consensus/paxos/acceptor.ts";
+import { Acceptor, NO_VOTE } from "../../consensus/paxos/acceptor.ts";
 import { decodeEnvelope } from "../../consensus/paxos/envelope.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Promised, PaxosMessage, PaxosRequest } from "../../consensus/paxos/messages.ts";
@@ -42,7 +43,7 @@ import { survivorsOf } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { LayoutVoters } from "../../model/ring/voters.ts";
-import { type Ballot, NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
+import { NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import { decodeLayoutEpoch, encodeLayoutRow, decodeLayoutRow } from "./persisted-layout.ts";
 import type { SystemRows } from "./system-rows.ts";
 
@@ -307,11 +308,14 @@ export class LayoutRegister {
     }
     // A non-voting acceptor still returns its state, because a read makes no promise.
     const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
-    const { stored: state, response: result } = isReadOnly
+    const { stored: state, response } = isReadOnly
       ? this.#acceptor.prepare(this.#vote, request)
       : this.#acceptor.handle(this.#vote, request);
     if (state !== undefined) this.#vote = state;
-    if (result === undefined) return;
+    if (response === undefined) return;
+    // A copy for a recovering voter has the promise too.
+    const promise = this.#vote?.promise ?? NO_BALLOT;
+    const result = id === 0 ? { ...response, ballot: promise } : response;
     const isStored = state === undefined && this.#storing === 0 && !this.#isUnstored;
     if (isStored) return send(from, result);
     this.#store(() => send(from, result));
@@ -355,9 +359,8 @@ export class LayoutRegister {
 
   #onCopy(now: Instant, from: NodeId, promised: Promised): void {
     const { ballot, accepted, value } = promised;
-    if (this.#acceptor.isVoting || ballot.counter !== 0) return;
-    const vote = accepted.counter === 0 ? undefined : voteOf(accepted, value);
-    this.#copies.set(from, vote);
+    if (this.#acceptor.isVoting) return;
+    this.#copies.set(from, { promise: ballot, accepted, value: value.slice() });
     this.#tryStartVoting(now);
   }
 
@@ -374,10 +377,10 @@ export class LayoutRegister {
     });
     if (!isEnough || this.#storing > 0) return;
     const joined = joinCopies([this.#vote, ...this.#copies.values()]);
-    const isNew = joined === undefined;
+    const isNew = joined === undefined || joined.accepted.counter === 0;
     this.#hasLost = !isNew && votersSince <= firstElection();
     if (this.#hasLost && !this.#isElectionOverdue(now)) return this.#deps.onLost(now);
-    this.#vote = joined ?? voteOf(NO_BALLOT, new Uint8Array(0));
+    this.#vote = joined ?? NO_VOTE;
     this.#store(() => {
       this.#acceptor.isVoting = true;
       this.#requestAt = NEVER;
@@ -400,8 +403,4 @@ export class LayoutRegister {
 /** The voter sets whose majorities must agree. `lost` may come from a layout that is proposed. */
 function countedVoters({ voters, change }: Layout, lost = change?.lost): LayoutVoters {
   return voters.map((set) => survivorsOf(set, lost));
-}
-
-function voteOf(accepted: Ballot, value: Uint8Array): AcceptorState {
-  return { promise: accepted, accepted, value: value.slice() };
 }

@@ -20,7 +20,11 @@ export interface AcceptorDecision {
   readonly response: PaxosResponse | undefined;
 }
 
-const NO_VOTE: AcceptorState = { promise: NO_BALLOT, accepted: NO_BALLOT, value: EMPTY_BYTES };
+export const NO_VOTE: AcceptorState = {
+  promise: NO_BALLOT,
+  accepted: NO_BALLOT,
+  value: EMPTY_BYTES,
+};
 const NO_OP: AcceptorDecision = { stored: undefined, response: undefined };
 
 export class Acceptor {
