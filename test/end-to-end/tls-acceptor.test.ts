@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type AddressInfo, createServer, Socket } from "node:net";
+import { type AddressInfo, createConnection, createServer, Socket } from "node:net";
+import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { connect } from "node:tls";
 import { Certificates } from "../support/certificates.ts";
@@ -11,8 +12,12 @@ const certificates = new Certificates();
 const credentials = new Credentials(certificates.make("node", "n0"));
 after(() => certificates.remove());
 
-function createAcceptor(onSocket: (socket: Socket) => void): TlsAcceptor {
-  return new TlsAcceptor(credentials, { onSocket, onFailure: () => {} }, 60_000);
+function createAcceptor(onSocket: (socket: Socket) => void, options = {}): TlsAcceptor {
+  return new TlsAcceptor(
+    credentials,
+    { onSocket, onFailure: () => {} },
+    { timeoutMs: 60_000, ...options },
+  );
 }
 
 function socketTo(localAddress: string): Socket {
@@ -52,4 +57,24 @@ test("TLS acceptor: a completed handshake is no longer pending", async (t) => {
   secured.destroy();
   client.destroy();
   assert.equal(wasDestroyed, false);
+});
+
+test("TLS acceptor: closes a connection whose handshake stalls", async (t) => {
+  const acceptor = createAcceptor(() => {}, { timeoutMs: 50 });
+  const server = createServer((socket) => acceptor.accept(socket)).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const client = createConnection((server.address() as AddressInfo).port, "127.0.0.1");
+  client.on("error", () => {}).write(Uint8Array.of(0x16, 3, 1));
+  await new Promise((resolve) => client.resume().once("close", resolve));
+});
+
+test("TLS acceptor: can serve a silent connection as plaintext", async (t) => {
+  const greet = (socket: Socket): void => void socket.end("hello");
+  const acceptor = createAcceptor(greet, { timeoutMs: 50, allowsSilence: true });
+  const server = createServer((socket) => acceptor.accept(socket)).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const client = createConnection((server.address() as AddressInfo).port, "127.0.0.1");
+  assert.equal(await text(client), "hello");
 });

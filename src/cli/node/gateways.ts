@@ -292,7 +292,7 @@ function gatewaySettings(
   { tokens, tls: nodeTls }: GatewayAccess,
 ): GatewaySettings {
   const { tls } = gatewayTls(nodeTls);
-  if (tls === undefined && tokens !== undefined) warnPlaintextTokens(listen);
+  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
   return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }
 
@@ -300,7 +300,7 @@ function gatewaySettings(
 export function warnPlaintextTokens(listen: string): void {
   const address = parseAddress(listen);
   if ("problem" in address || isLoopback(address.host)) return;
-  printStderr(`warning: ${listen} does not use TLS, so tokens are sent in plain text`);
+  printStderr(`warning: ${listen} does not require TLS, so tokens may be sent in plain text`);
 }
 
 function onTokenFileError(problem: string): void {

@@ -14,7 +14,7 @@ type Endpoint = Pick<Socket, "remoteAddress" | "remotePort" | "localAddress">;
 export class GatewayConnections {
   readonly backend: GatewayBackend;
   readonly authenticated: FairSlots<GatewayConnection>;
-  /** Indexed by address, because TLS and HTTP/2 wrap each socket in a different object. */
+  /** Indexed by address, because HTTP/2 wraps each socket in a different object. */
   readonly #byAddress: Map<string, GatewayConnection> = new Map();
   readonly #byWrapper: WeakMap<Endpoint, GatewayConnection> = new WeakMap();
 

@@ -29,8 +29,11 @@ export interface GatewaySettings {
   readonly tokens?: string;
   /** Allows a non-loopback address without `tokens`. Every client then has full access. */
   readonly allowAnonymous?: boolean;
-  /** Enables TLS with this certificate. Client certificates are not requested. */
-  readonly tls?: Required<TlsFiles>;
+  /**
+   * Enables TLS with this certificate. Client certificates are not requested. With `optional`, the
+   * same port also accepts plain TCP.
+   */
+  readonly tls?: Required<TlsFiles> & { readonly optional?: boolean };
 }
 
 /** Limit overrides and callbacks for a gateway. */
@@ -48,6 +51,8 @@ export interface GatewayConfig {
   readonly authenticator: Authenticator;
   /** Undefined for plain TCP. */
   readonly credentials: Credentials | undefined;
+  /** True if the gateway also accepts plain TCP although it has a certificate. */
+  readonly isTlsOptional: boolean;
   /** True if the gateway has no authentication and serves only this machine. */
   readonly isLocal: boolean;
 }
@@ -56,7 +61,12 @@ const GATEWAY = section<GatewaySettings>({
   listen: ADDRESS,
   tokens: v.optional(text("the path of a token file")),
   allowAnonymous: v.optional(BOOLEAN),
-  tls: v.optional(section(TLS_FILE_ENTRIES)),
+  tls: v.optional(
+    section<NonNullable<GatewaySettings["tls"]>>({
+      ...TLS_FILE_ENTRIES,
+      optional: v.optional(BOOLEAN),
+    }),
+  ),
 });
 
 /**
@@ -75,7 +85,8 @@ export function resolveGatewayConfig(
   const authenticator = new Authenticator(
     tokens === undefined ? undefined : openTokenFile(tokens, onTokenReloadError),
   );
-  return { address, authenticator, credentials: tls && loadCredentials(tls), isLocal };
+  const credentials = tls && loadCredentials(tls);
+  return { address, authenticator, credentials, isTlsOptional: tls?.optional === true, isLocal };
 }
 
 /** Throws SettingsError if a gateway without authentication would accept other machines. */
@@ -86,14 +97,11 @@ export function requireLoopback(name: "http" | "grpc" | "redis", listen: string)
   throw new SettingsError(name, listen, problem, hint);
 }
 
-/**
- * Returns the node's certificate for use by its gateways. They stay on plain TCP while the cluster
- * migrates to TLS (`tls.optional`).
- */
+/** Returns the part of a node's TLS settings that applies to its gateways. */
 export function gatewayTls(tls: TlsSettings | undefined): Pick<GatewaySettings, "tls"> {
-  if (tls === undefined || tls.optional === true) return {};
-  const { cert, key, ca } = tls;
-  return { tls: { cert, key, ca } };
+  if (tls === undefined) return {};
+  const { cert, key, ca, optional = false } = tls;
+  return { tls: { cert, key, ca, optional } };
 }
 
 /** Returns the number of bytes by which `request.valueBytesMax` exceeds its default. */

@@ -1,8 +1,12 @@
-/** Opens a gateway's listening socket, and closes it within a time limit. */
-import type { Server } from "node:net";
+/** Opens a gateway's listening socket, adds TLS to it, and closes it within a time limit. */
+import type { Server, Socket } from "node:net";
+import { TLSSocket } from "node:tls";
 import { assert } from "../../core/base/assert.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import type { SecureAcceptor } from "../../net/tcp/security.ts";
+import { type AcceptorOptions, TlsAcceptor } from "../../net/tls/tls-acceptor.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
+import type { GatewayConfig } from "./gateway-settings.ts";
 
 /** Returns the bound address, with the actual port. Rejects with the system error. */
 export async function listenAt(server: Server, { host, port }: Address): Promise<Address> {
@@ -14,6 +18,32 @@ export async function listenAt(server: Server, { host, port }: Address): Promise
   server.removeAllListeners("error").on("error", () => {});
   const bound = server.address();
   return { host, port: typeof bound === "object" && bound !== null ? bound.port : port };
+}
+
+/**
+ * Puts TLS in front of the `connection` listeners that the server has, so call it after adding them.
+ * They then receive decrypted sockets, and also plain ones while TLS is optional. Returns undefined
+ * for a gateway without a certificate.
+ */
+export function acceptTls(
+  server: Server,
+  { credentials, isTlsOptional }: GatewayConfig,
+  options: AcceptorOptions,
+): SecureAcceptor | undefined {
+  if (credentials === undefined) return undefined;
+  const listeners = server.listeners("connection");
+  const onSocket = (socket: Socket): void => {
+    if (!isTlsOptional && !(socket instanceof TLSSocket)) return void socket.destroy();
+    for (const listener of listeners) Reflect.apply(listener, server, [socket]);
+  };
+  const acceptor = new TlsAcceptor(
+    credentials,
+    { onSocket, onFailure: () => {} },
+    // A pool may open plain connections long before it uses them. A TLS client starts at once.
+    { ...options, allowsSilence: isTlsOptional },
+  );
+  server.removeAllListeners("connection").on("connection", (socket) => acceptor.accept(socket));
+  return acceptor;
 }
 
 /** Adds a listener to the node's status. A wildcard address is replaced by the node's host. */

@@ -8,7 +8,6 @@
  * escapes. `grpc-limits.ts` bounds the resources that clients can use.
  */
 import { createServer, type Server, type Socket } from "node:net";
-import { createServer as createSecureServer } from "node:tls";
 import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
 import {
   resolveGatewayConfig,
@@ -16,10 +15,10 @@ import {
   type GatewayConfig,
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
-import { closeWithin, listenAt } from "../backend/listening.ts";
+import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
-import type { Credentials } from "../../net/tls/credentials.ts";
+import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import { GrpcCallHandler } from "./call-handler.ts";
 import { GRPC_LIMITS, type GrpcLimits } from "./grpc-limits.ts";
 import { GatewayConnections } from "../backend/gateway-connections.ts";
@@ -36,6 +35,7 @@ export class GrpcGateway {
   /** The bound address, with the actual port. */
   readonly address: string;
   readonly #server: Server;
+  readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #drainMs: number;
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #calls: GrpcCallHandler;
@@ -45,18 +45,15 @@ export class GrpcGateway {
   /** Rejects with a SettingsError, or with the system error if it cannot listen. */
   static async listen(settings: GatewaySettings, options: GrpcOptions = {}): Promise<GrpcGateway> {
     const config = resolveGatewayConfig("grpc", settings, options);
-    const { address, credentials } = config;
     const limits = { ...GRPC_LIMITS, ...options.limits };
-    const server = credentials
-      ? createTlsServer(credentials, limits.handshakeTimeoutMs)
-      : createServer({ noDelay: true });
+    const server = createServer({ noDelay: true });
     const { onBug = () => {} } = options;
-    const found = { ...config, address: await listenAt(server, address) };
+    const found = { ...config, address: await listenAt(server, config.address) };
     return new GrpcGateway({ server, config: found, limits, onBug });
   }
 
   private constructor({ server, config, limits, onBug }: GrpcGatewayDeps) {
-    const { address, authenticator, credentials, isLocal } = config;
+    const { address, authenticator, isLocal } = config;
     this.address = formatAddress(address);
     this.#server = server;
     this.#drainMs = limits.drainMs;
@@ -77,9 +74,11 @@ export class GrpcGateway {
     server.on("connection", (socket) => {
       this.#sockets.add(socket);
       socket.once("close", () => this.#sockets.delete(socket));
+      this.#calls.accept(socket);
     });
-    const accepted = credentials ? "secureConnection" : "connection";
-    server.on(accepted, (socket: Socket) => this.#calls.accept(socket));
+    // HTTP/2 clients require ALPN over TLS.
+    const tls = { ALPNProtocols: ["h2", "http/1.1"] };
+    this.#tlsAcceptor = acceptTls(server, config, { timeoutMs: handshakeTimeoutMs, tls });
   }
 
   /** Starts sending calls to a running node. */
@@ -105,22 +104,11 @@ export class GrpcGateway {
 
   async #close(): Promise<void> {
     this.leave();
+    this.#tlsAcceptor?.close();
     this.#calls.drain();
     await closeWithin(this.#server, this.#drainMs, () => {
       for (const socket of this.#sockets) socket.destroy();
     });
     await this.#backend.close();
   }
-}
-
-/** Negotiates the protocol with ALPN, which HTTP/2 clients require over TLS. */
-function createTlsServer(credentials: Credentials, handshakeTimeout: number): Server {
-  const server = createSecureServer({
-    ...credentials.current.options,
-    ALPNProtocols: ["h2", "http/1.1"],
-    handshakeTimeout,
-    noDelay: true,
-  });
-  credentials.attachTo(server);
-  return server;
 }

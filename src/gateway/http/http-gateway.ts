@@ -8,19 +8,12 @@
  * All input is untrusted. A request gets a response or its connection is closed, and no exception
  * escapes. `http-limits.ts` bounds the resources that clients can use.
  */
-import {
-  type IncomingMessage,
-  createServer,
-  type Server,
-  type ServerOptions,
-  type ServerResponse,
-} from "node:http";
-import { createServer as createSecureServer } from "node:https";
+import { type IncomingMessage, createServer, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
-import type { Credentials } from "../../net/tls/credentials.ts";
+import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
@@ -39,7 +32,7 @@ import {
   type GatewayConfig,
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
-import { closeWithin, listenAt } from "../backend/listening.ts";
+import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
@@ -74,6 +67,7 @@ export class HttpGateway {
   /** The bound address, with the actual port. */
   readonly address: string;
   readonly #server: Server;
+  readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #limits: HttpLimits;
   readonly #authenticator: Authenticator;
   readonly #isLocal: boolean;
@@ -104,7 +98,7 @@ export class HttpGateway {
     const timeoutMs = limits.headerTimeoutMs + 2 * CHECK_EVERY_MS;
     const { connectionsMax } = limits;
     this.#connections = new GatewayConnections(server, this.#backend, connectionsMax, timeoutMs);
-    server.on(config.credentials ? "secureConnection" : "connection", (socket: Socket) => {
+    server.on("connection", (socket: Socket) => {
       this.#unusedSockets.add(socket);
       this.#httpMetrics.onConnection(1);
       socket.once("close", () => {
@@ -112,6 +106,8 @@ export class HttpGateway {
         this.#httpMetrics.onConnection(-1);
       });
     });
+    const tls = { ALPNProtocols: ["http/1.1"] };
+    this.#tlsAcceptor = acceptTls(server, config, { timeoutMs: limits.headerTimeoutMs, tls });
     server.on("clientError", (error, socket) => rejectConnection(error, socket as Socket));
     server.on("request", (request, response) => this.#onRequest(request, response));
   }
@@ -119,19 +115,17 @@ export class HttpGateway {
   /** Rejects with a SettingsError, or with the system error if it cannot listen. */
   static async listen(settings: GatewaySettings, options: HttpOptions = {}): Promise<HttpGateway> {
     const config = resolveGatewayConfig("http", settings, options);
-    const { address, credentials } = config;
     const limits = { ...HTTP_LIMITS, ...options.limits };
-    const deps = {
+    const server = createServer({
       maxHeaderSize: limits.headerBytesMax,
       headersTimeout: limits.headerTimeoutMs,
       requestTimeout: limits.requestTimeoutMs,
       keepAliveTimeout: limits.idleMs,
       connectionsCheckingInterval: CHECK_EVERY_MS,
-    };
-    const server = credentials ? createTlsServer(credentials, deps) : createServer(deps);
+    });
     server.setTimeout(limits.idleMs);
     const { onBug = () => {}, groupMetrics } = options;
-    const found = { ...config, address: await listenAt(server, address) };
+    const found = { ...config, address: await listenAt(server, config.address) };
     const metrics = options.overlayMetrics ?? new NodeMetrics();
     return new HttpGateway({ server, config: found, limits, metrics, onBug, groupMetrics });
   }
@@ -181,6 +175,7 @@ export class HttpGateway {
   async #close(): Promise<void> {
     const { drainMs } = this.#limits;
     this.leave();
+    this.#tlsAcceptor?.close();
     for (const socket of this.#unusedSockets) socket.destroy();
     await closeWithin(this.#server, drainMs, () => this.#server.closeAllConnections());
     await this.#backend.close();
@@ -298,12 +293,6 @@ function assertNotCrossSite({ method, headers }: IncomingMessage): void {
     "a gateway without tokens does not accept changes from pages of other sites",
     "Serve the page from the same site as the gateway, or enable --tokens",
   );
-}
-
-function createTlsServer(credentials: Credentials, deps: ServerOptions): Server {
-  const server = createSecureServer({ ...credentials.current.options, ...deps });
-  credentials.attachTo(server);
-  return server;
 }
 
 function write(response: ServerResponse, result: HttpResponse, isLast: boolean): void {

@@ -5,7 +5,6 @@
  */
 import { randomInt } from "node:crypto";
 import { createServer, type Server, type Socket } from "node:net";
-import { createServer as createSecureServer } from "node:tls";
 import type { TokenFile } from "../../net/auth/token-file.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
@@ -16,7 +15,7 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { GatewayOptions } from "../backend/gateway-settings.ts";
-import { announceListener, closeWithin, listenAt } from "../backend/listening.ts";
+import { acceptTls, announceListener, closeWithin, listenAt } from "../backend/listening.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
@@ -37,7 +36,8 @@ import { ScriptCache } from "./session/script-cache.ts";
 import { ProgramBatches } from "./session/program-batches.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
-import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
+import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
+import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 
 const ARGS_MAX = 1_048_576;
@@ -74,6 +74,7 @@ export class RespServer implements RespServerState {
   readonly #limits: CommandLimits;
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
+  readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #admitted: FairSlots<Socket>;
   /** The random start keeps the IDs of different nodes apart. */
   #lastId = randomInt(2 ** 20) * 2 ** 32;
@@ -93,10 +94,8 @@ export class RespServer implements RespServerState {
     return server;
   }
 
-  private constructor(
-    node: RunningNode,
-    { authenticator, credentials, isCluster, published, databases }: RespConfig,
-  ) {
+  private constructor(node: RunningNode, config: RespConfig) {
+    const { authenticator, isCluster, published, databases } = config;
     this.#node = node;
     this.host = node.host;
     this.settings = node.settings;
@@ -134,7 +133,9 @@ export class RespServer implements RespServerState {
       argBytesMax: valueBytesMax,
       commandBytesMax: COMMAND_BYTES_MAX,
     };
-    this.#server = this.#serverFor(credentials);
+    this.#server = createServer({ allowHalfOpen: true }, (socket) => this.#onConnection(socket));
+    const timeoutMs = node.settings.limits.handshakeTimeoutMs;
+    this.#tlsAcceptor = acceptTls(this.#server, config, { timeoutMs });
   }
 
   get nodeId(): NodeId {
@@ -162,6 +163,7 @@ export class RespServer implements RespServerState {
    * running.
    */
   async close(): Promise<void> {
+    this.#tlsAcceptor?.close();
     this.#changeFeed.close();
     this.blocked.close();
     this.channels.reports.close();
@@ -170,28 +172,6 @@ export class RespServer implements RespServerState {
       for (const connection of this.#connections.values()) connection.destroy("the node is closed");
     });
     await this.members.close();
-  }
-
-  #serverFor(credentials: RespConfig["credentials"]): Server {
-    const { handshakeTimeoutMs: handshakeTimeout } = this.#node.settings.limits;
-    const onConnection = (socket: Socket): void => this.#onConnection(socket);
-    if (credentials === undefined) return createServer({ allowHalfOpen: true }, onConnection);
-    const options = { ...credentials.current.options, handshakeTimeout, allowHalfOpen: true };
-    const server = createSecureServer(options, onConnection);
-    server.on("tlsClientError", (_error, socket) => socket.destroy());
-    // The entry is looked up by address, because TLS wraps the socket in a different object.
-    const handshakes = new Map<string, UnauthenticatedEntry>();
-    server.on("connection", (socket: Socket) => {
-      const remote = remoteOf(socket);
-      handshakes.set(remote, UNAUTHENTICATED.addConnection(socket, handshakeTimeout));
-      socket.once("close", () => handshakes.delete(remote));
-    });
-    server.prependListener("secureConnection", (socket) => {
-      const entry = handshakes.get(remoteOf(socket));
-      if (entry !== undefined) UNAUTHENTICATED.remove(entry);
-    });
-    credentials.attachTo(server);
-    return server;
   }
 
   async #listen(address: Address): Promise<void> {

@@ -8,12 +8,7 @@
  */
 import { constants, createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
-import {
-  createSecureContext,
-  type SecureContext,
-  type SecureContextOptions,
-  type Server,
-} from "node:tls";
+import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 
 /**
  * The paths of the PEM files for TLS. Without `cert` and `key`, the process verifies its peers but
@@ -83,17 +78,6 @@ export class Credentials {
       this.#onChange(error);
     }
     return this.#loaded;
-  }
-
-  /** Keeps the credentials of a `node:tls`, `node:https` or `node:http2` server up to date. */
-  attachTo(server: Server): void {
-    let used: LoadedCredentials | undefined = undefined;
-    // This listener must run before the server's own listener, which starts the TLS handshake.
-    server.prependListener("connection", () => {
-      const { current } = this;
-      if (current !== used) server.setSecureContext(current.options);
-      used = current;
-    });
   }
 }
 

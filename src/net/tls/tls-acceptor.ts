@@ -1,8 +1,8 @@
 /**
- * Holds inbound connections until their TLS handshake completes.
+ * Holds the inbound connections of any port until their TLS handshake completes.
  *
  *     socket ──first byte──▶ TLS: handshake ──▶ handler
- *                            plaintext ───────▶ handler, which can reject it with a reason
+ *                            plaintext ───────▶ handler, which serves or rejects it
  *
  * Plaintext is detected here because OpenSSL would close it without an error that the peer can
  * read. Pending connections are unauthenticated, so their number and duration are bounded.
@@ -10,40 +10,48 @@
 import type { Socket } from "node:net";
 import { createServer, type Server, type TlsOptions } from "node:tls";
 import type { AcceptHandler, SecureAcceptor } from "../tcp/security.ts";
-import type { Credentials } from "./credentials.ts";
+import type { Credentials, LoadedCredentials } from "./credentials.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../tcp/unauthenticated-pool.ts";
 
 /** The first byte of every TLS connection. */
 const HANDSHAKE_RECORD = 0x16;
 
+export interface AcceptorOptions {
+  /** The time limit for the first byte, and again for the TLS handshake. */
+  readonly timeoutMs: number;
+  /** Whether a connection that has sent nothing in that time counts as plaintext, or is closed. */
+  readonly allowsSilence?: boolean;
+  readonly tls?: TlsOptions;
+}
+
 export class TlsAcceptor implements SecureAcceptor {
+  readonly #credentials: Credentials;
   readonly #handler: AcceptHandler;
-  readonly #timeoutMs: number;
+  readonly #options: AcceptorOptions;
   /** This server does not listen. `accept` passes connections to it. */
   readonly #server: Server;
   /** Indexed by `endpointsOf`, because TLS wraps each socket in a different object. */
   readonly #pending: Map<string, UnauthenticatedEntry> = new Map();
+  /** The credentials that the server has. */
+  #used: LoadedCredentials;
 
-  constructor(credentials: Credentials, handler: AcceptHandler, timeoutMs: number) {
+  constructor(credentials: Credentials, handler: AcceptHandler, options: AcceptorOptions) {
+    this.#credentials = credentials;
     this.#handler = handler;
-    this.#timeoutMs = timeoutMs;
-    const options: TlsOptions = {
-      requestCert: true,
-      // The handler rejects a missing or invalid certificate, so that the peer learns the reason.
-      rejectUnauthorized: false,
-      handshakeTimeout: timeoutMs,
-    };
-    this.#server = createServer({ ...credentials.current.options, ...options });
+    this.#options = options;
+    this.#used = credentials.current;
+    const handshakeTimeout = options.timeoutMs;
+    this.#server = createServer({ ...this.#used.options, ...options.tls, handshakeTimeout });
     this.#server.on("secureConnection", (socket) => this.#handOff(socket));
     this.#server.on("tlsClientError", (error, socket) => {
       handler.onFailure(remoteOf(socket), describeTlsError(error));
+      // Node.js leaves the socket open after a timeout.
+      socket.destroy();
     });
-    credentials.attachTo(this.#server);
   }
 
   accept(socket: Socket): void {
     const endpoints = endpointsOf(socket);
-    // The wait for the first byte and the TLS handshake each have their own timeout.
     const entry = UNAUTHENTICATED.addConnection(socket, Infinity);
     this.#pending.set(endpoints, entry);
     socket.once("close", () => {
@@ -52,24 +60,30 @@ export class TlsAcceptor implements SecureAcceptor {
     });
     // Later errors are reported by the socket's next owner.
     socket.on("error", () => {});
-    const onTimeout = (): void => void socket.destroy();
-    socket.setTimeout(this.#timeoutMs, onTimeout);
-    socket.once("data", (chunk: Buffer) => {
+    const close = (): void => void socket.destroy();
+    const onFirstBytes = (chunk?: Buffer): void => {
       // This also removes the listener. The next owner sets its own timeout.
       socket.setTimeout(0, onTimeout);
-      socket.pause();
-      socket.unshift(chunk);
-      if (chunk[0] === HANDSHAKE_RECORD) {
-        this.#server.emit("connection", socket);
-        return;
-      }
+      socket.off("data", onFirstBytes).off("end", close).pause();
+      if (chunk !== undefined) socket.unshift(chunk);
+      if (chunk?.[0] === HANDSHAKE_RECORD) return this.#startHandshake(socket);
       this.#handOff(socket);
       socket.resume();
-    });
+    };
+    const onTimeout = this.#options.allowsSilence === true ? () => onFirstBytes() : close;
+    socket.setTimeout(this.#options.timeoutMs, onTimeout);
+    socket.on("data", onFirstBytes).on("end", close);
   }
 
   close(): void {
     for (const { socket } of this.#pending.values()) socket?.destroy();
+  }
+
+  #startHandshake(socket: Socket): void {
+    const { current } = this.#credentials;
+    if (current !== this.#used) this.#server.setSecureContext(current.options);
+    this.#used = current;
+    this.#server.emit("connection", socket);
   }
 
   #handOff(socket: Socket): void {

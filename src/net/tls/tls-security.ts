@@ -76,7 +76,9 @@ export class TlsSecurity implements TransportSecurity {
   }
 
   createAcceptor(handler: AcceptHandler, timeoutMs: number): SecureAcceptor {
-    return new TlsAcceptor(this.#credentials, handler, timeoutMs);
+    // `checkClient` rejects a missing or invalid certificate, so that the peer learns the reason.
+    const tls = { requestCert: true, rejectUnauthorized: false };
+    return new TlsAcceptor(this.#credentials, handler, { timeoutMs, tls });
   }
 
   checkClient(socket: Socket): ConnectionRejection | undefined {

@@ -29,7 +29,7 @@ app.kubernetes.io/component: node
 {{- .Values.tls.existingSecret | default (printf "%s-ca" (include "gramme.name" .)) -}}
 {{- end -}}
 
-{{/* "off", "optional" or "required". The gateways use TLS only if it is required. */}}
+{{/* "off", "optional" or "required". Probes and scrapes use TLS only if it is required. */}}
 {{- define "gramme.tlsMode" -}}
 {{- if not .Values.tls.enabled }}off{{ else if .Values.tls.optional }}optional{{ else }}required{{ end -}}
 {{- end -}}
