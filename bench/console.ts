@@ -28,11 +28,11 @@ export async function benchConsole(nodes: number): Promise<ConsoleResult> {
   const serving = new NodeProcess("n0", [...args, "--memory"], READY_WITHIN_MS);
   const get = async (path: string): Promise<string> =>
     (await fetch(`http://${http}/v1/${path}`)).text();
-  /** Polls like the Operations view, which sends the most requests. */
+  /** Polls like the Overview, which is the most expensive view. */
   const cpuPercent = async (isOpen: boolean): Promise<number> => {
     const before = JSON.parse(await get("status")) as NodeStatus;
     for (let second = 0; second < PHASE_SECONDS; second++) {
-      if (isOpen) await Promise.all([get("cluster"), second % 3 === 0 && get("events")]);
+      if (isOpen) await Promise.all([get("cluster"), second % 2 === 0 && get("history")]);
       await sleep(1_000);
     }
     const after = JSON.parse(await get("status")) as NodeStatus;

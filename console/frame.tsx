@@ -14,9 +14,10 @@ import { isDevCluster } from "./dev/dev-client.ts";
 import { DevPanel } from "./dev/dev-panel.tsx";
 import { hrefOf, useRoute } from "./route.ts";
 import { DataView } from "./views/data/data-view.tsx";
+import { EventsView } from "./views/events/events-view.tsx";
+import { NodeView } from "./views/node/node-view.tsx";
 import { OperationsView } from "./views/operations/operations-view.tsx";
 import { OverviewView } from "./views/overview/overview-view.tsx";
-import { TrafficContext, useTrafficHistory } from "./views/overview/traffic.ts";
 import { LEVELS } from "./views/overview/verdict.tsx";
 import { ReplicationView } from "./views/replication/replication-view.tsx";
 import { RingView } from "./views/ring/ring-view.tsx";
@@ -27,6 +28,7 @@ const VIEWS = [
   { name: "replication", title: "Replication", View: ReplicationView },
   { name: "data", title: "Data", View: DataView },
   { name: "operations", title: "Operations", View: OperationsView },
+  { name: "events", title: "Events", View: EventsView },
 ] as const;
 
 const CLUSTER_INTERVAL_MS = 1_000;
@@ -42,17 +44,18 @@ interface FrameProps {
 export function Frame({ sessionError, onSignOut }: FrameProps) {
   const { canMonitor } = useGrants();
   const cluster = usePoll<ClusterView>(canMonitor ? "v1/cluster" : undefined, CLUSTER_INTERVAL_MS);
-  const traffic = useTrafficHistory(cluster.data);
   const error = canMonitor ? cluster.error : sessionError;
-  const { view } = useRoute();
+  const { view, params } = useRoute();
   const allowed = VIEWS.filter(({ name }) => canMonitor || name === "data");
-  const current = VIEWS.find(({ name }) => name === view) ?? allowed[0]!;
+  // Links in other views lead to this page, so the navigation does not list it.
+  const nodePage = { name: "node", title: `Node ${params.get("id") ?? ""}`, View: NodeView };
+  const current = [...VIEWS, nodePage].find(({ name }) => name === view) ?? allowed[0]!;
   const level = cluster.data && LEVELS[error ? "unknown" : cluster.data.verdict.level];
   const receivedAt = useMemo(() => performance.now(), [cluster.data?.time]);
   const isOld = performance.now() - receivedAt > FRESH_MS;
   useEffect(() => {
     document.title = `${current.title} · Gramme`;
-  }, [current]);
+  }, [current.title]);
   return (
     <div class="frame">
       <header class="sidebar">
@@ -88,15 +91,13 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
         {isDevCluster() && <DevPanel />}
         {error && <ConnectionBanner error={error} last={cluster.data} />}
         <ClusterContext.Provider value={cluster}>
-          <TrafficContext.Provider value={traffic}>
-            {allowed.includes(current) ? (
-              <current.View />
-            ) : (
-              <EmptyState title="Your token does not allow this view">
-                Sign in with a token that has the monitor or admin grant.
-              </EmptyState>
-            )}
-          </TrafficContext.Provider>
+          {canMonitor || current.name === "data" ? (
+            <current.View key={current.title} />
+          ) : (
+            <EmptyState title="Your token does not allow this view">
+              Sign in with a token that has the monitor or admin grant.
+            </EmptyState>
+          )}
         </ClusterContext.Provider>
       </main>
     </div>

@@ -6,11 +6,19 @@ export interface PageRoute {
   readonly params: URLSearchParams;
 }
 
-type Params = Readonly<Record<string, string>>;
+type Params = Readonly<Record<string, string | undefined>>;
+
+/** Appends the parameters that are defined. */
+export function pathOf(path: string, params: Params): string {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(params)) {
+    if (value !== undefined) query.set(name, value);
+  }
+  return query.size === 0 ? path : `${path}?${query}`;
+}
 
 export function hrefOf(view: string, params: Params = {}): string {
-  const query = new URLSearchParams(params).toString();
-  return `#/${view}${query === "" ? "" : `?${query}`}`;
+  return pathOf(`#/${view}`, params);
 }
 
 export function navigate(view: string, params: Params = {}): void {

@@ -14,7 +14,11 @@ import { launchChromium } from "../test/browser/chromium.ts";
 import { DevConsole } from "../test/support/dev-console.ts";
 import { eventually } from "../test/support/eventually.ts";
 
-const VIEWS = ["Overview", "Ring", "Replication", "Data", "Operations"];
+const VIEWS = ["Overview", "Ring", "Replication", "Data", "Operations", "Events", "Node"];
+const QUERIES: Readonly<Record<string, string>> = {
+  Data: "?bucket=carts&key=alice",
+  Node: "?id=n3",
+};
 /** The charts need this long to fill. */
 const TRAFFIC_MS = 12_000;
 const WARM_UP_MS = 4_000;
@@ -65,7 +69,7 @@ async function capture(page: Page, state: string): Promise<void> {
 }
 
 async function show(page: Page, view: string): Promise<void> {
-  const query = view === "Data" ? "?bucket=carts&key=alice" : "";
+  const query = QUERIES[view] ?? "";
   await page.evaluate(`location.hash = "#/${view.toLowerCase()}${query}"`);
   await page.getByRole("heading", { name: view, level: 1 }).waitFor();
   if (view === "Ring") {

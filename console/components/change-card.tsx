@@ -5,7 +5,7 @@ import { Badge } from "./badge.tsx";
 import { Card } from "./card.tsx";
 import { formatBytes, formatCount } from "./format.ts";
 import { Meter } from "./meter.tsx";
-import { NodeName } from "./node-color.tsx";
+import { Member, Members } from "./member.tsx";
 import { Pending } from "./pending.tsx";
 import { type Column, Table } from "./table.tsx";
 
@@ -18,8 +18,8 @@ interface ChangeCardProps {
 
 const COLUMNS: readonly Column<TransferView>[] = [
   { header: "Partition", cell: ({ partition }) => partition },
-  { header: "From", cell: ({ from }) => (from === null ? "–" : <NodeName id={from} />) },
-  { header: "To", cell: ({ to }) => <NodeName id={to} /> },
+  { header: "From", cell: ({ from }) => (from === null ? "–" : <Member id={from} />) },
+  { header: "To", cell: ({ to }) => <Member id={to} /> },
   { header: "Rows", isNumeric: true, cell: ({ rows }) => formatCount(rows) },
   { header: "Received", isNumeric: true, cell: ({ bytes }) => formatBytes(bytes) },
 ];
@@ -33,8 +33,16 @@ export function ChangeCard({ title, change, controls, children }: ChangeCardProp
       description={`${formatCount(moved)} of ${formatCount(total)} partitions have moved.`}
       actions={
         <>
-          {change.joining.length > 0 && <span>Joining: {change.joining.join(", ")}</span>}
-          {change.leaving.length > 0 && <span>Leaving: {change.leaving.join(", ")}</span>}
+          {change.joining.length > 0 && (
+            <span>
+              Joining: <Members ids={change.joining} />
+            </span>
+          )}
+          {change.leaving.length > 0 && (
+            <span>
+              Leaving: <Members ids={change.leaving} />
+            </span>
+          )}
           {change.isPaused && <Badge tone="warning">paused</Badge>}
           {controls}
         </>

@@ -48,12 +48,15 @@ function optionsOf(element: HTMLElement, { series, format }: ChartProps): uPlot.
         size: 22,
         space: 80,
         grid: { show: false },
-        values: (plot, at) =>
-          at.map((time) => (plot.valToPos(time, "x") > plot.width - 80 ? "" : formatTime(time))),
+        values: (plot, at, _axis, _space, stepMs) =>
+          at.map((time) => {
+            if (plot.valToPos(time, "x") > plot.width - 80) return "";
+            return stepMs < 60_000 ? formatTime(time) : formatTime(time).slice(0, -3);
+          }),
       },
       {
         ...axis,
-        size: 52,
+        size: 60,
         space: 28,
         grid: { stroke: color("--border"), width: 1 },
         values: (_plot, at) => at.map(format),
@@ -65,7 +68,8 @@ function optionsOf(element: HTMLElement, { series, format }: ChartProps): uPlot.
         stroke: color(each.color),
         fill: () => color(each.color)().replace(")", ", 0.07)"),
         width: 1.75,
-        points: { show: false },
+        // One value makes no line.
+        points: { show: (plot: uPlot) => plot.data[0].length === 1 },
       })),
     ],
   };

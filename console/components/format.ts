@@ -14,6 +14,10 @@ export function formatShort(value: number): string {
   return SHORT.format(value);
 }
 
+export function formatPercent(fraction: number): string {
+  return `${formatShort(100 * fraction)}%`;
+}
+
 /** Returns "1 node" or "3 nodes". */
 export function plural(count: number, noun: string): string {
   return `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;

@@ -8,7 +8,8 @@ interface MeterProps {
 }
 
 export function Meter({ label, fraction, color = "var(--accent)" }: MeterProps) {
-  const percent = Math.round(100 * Math.min(1, Math.max(0, fraction || 0)));
+  // Only finished work fills the bar.
+  const percent = Math.floor(100 * Math.min(1, Math.max(0, fraction || 0)));
   return (
     <span class="meter" role="meter" aria-label={label} aria-valuenow={percent}>
       <span style={{ width: `${percent}%`, background: color }} />

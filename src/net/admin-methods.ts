@@ -31,7 +31,8 @@ import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
 import type { EmptyBucketProof } from "../core/model/ring/unsharded.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
-import type { EventEntry } from "../core/node/cluster-view.ts";
+import { EVENT_LEVELS, type EventFilter, type EventList } from "../core/node/cluster-view.ts";
+import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/history.ts";
 import type { WorkReport } from "../core/node/status.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
 import {
@@ -76,8 +77,9 @@ export interface ClientsResult {
 
 interface AdminApi {
   "work.status": (params: NoParams) => WorkReport;
-  "events.list": (params: { readonly limit?: number | undefined }) => {
-    readonly events: readonly EventEntry[];
+  "events.list": (params: EventFilter & { readonly limit?: number | undefined }) => EventList;
+  "history.list": (params: { readonly span: HistorySpan }) => {
+    readonly readings: readonly AgedReading[];
   };
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
@@ -145,6 +147,8 @@ export const RESULT_ITEMS_MAX = 4_096;
 export const PROBLEM_LENGTH_MAX = 1_024;
 /** The number of recent events that a node keeps. */
 export const EVENTS_MAX = 200;
+/** No span of a node's history has more readings. */
+export const READINGS_MAX = 160;
 
 type Schema<Value> = v.GenericSchema<unknown, Value>;
 
@@ -269,9 +273,23 @@ const WORK_REPORT = v.object({
 const EVENT = v.object({
   time: COUNT,
   node: NODE_ID,
-  level: v.picklist(["info", "warn", "error"]),
+  level: v.picklist(EVENT_LEVELS),
   kind: v.string(),
   message: v.string(),
+});
+
+const FILTER_TEXT = v.optional(v.pipe(v.string(), v.maxLength(256)));
+
+const READING = v.object({
+  ageMs: COUNT,
+  reads: COUNT,
+  writes: COUNT,
+  failed: COUNT,
+  durations: list(COUNT, 64),
+  cpuMs: COUNT,
+  residentBytes: COUNT,
+  bytes: COUNT,
+  hints: COUNT,
 });
 
 const LAYOUT_REJECTION = v.object({
@@ -303,8 +321,19 @@ const METHODS: {
   "work.status": { permission: "monitor", params: NO_PARAMS, result: WORK_REPORT },
   "events.list": {
     permission: "monitor",
-    params: v.strictObject({ limit: v.optional(COUNT) }),
-    result: v.object({ events: list(EVENT, EVENTS_MAX) }),
+    params: v.strictObject({
+      limit: v.optional(COUNT),
+      node: v.optional(NODE_ID),
+      level: v.optional(v.picklist(EVENT_LEVELS)),
+      kind: FILTER_TEXT,
+      text: FILTER_TEXT,
+    }),
+    result: v.object({ events: list(EVENT, EVENTS_MAX), kinds: list(v.string(), EVENTS_MAX) }),
+  },
+  "history.list": {
+    permission: "monitor",
+    params: v.strictObject({ span: v.picklist(HISTORY_SPANS) }),
+    result: v.object({ readings: list(READING, READINGS_MAX) }),
   },
   "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
   "hints.deliver": {

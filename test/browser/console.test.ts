@@ -7,6 +7,7 @@ import { after, before } from "node:test";
 import type { Locator, Page } from "playwright-core";
 import type { LayoutView } from "#src/client/api/layout-view.ts";
 import type { ClusterView, KeyLocation, MemberOverview } from "#src/core/node/cluster-view.ts";
+import type { HistoryView } from "#src/core/node/history.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -121,6 +122,70 @@ browserTest(
   },
 );
 
+browserTest(
+  "console: a new tab shows earlier traffic, also on the page of a node",
+  async (page) => {
+    const writesOf = async (path: string): Promise<readonly number[]> => {
+      const { samples } = (await (await api(path)).json()) as HistoryView;
+      return samples.map(({ writesPerSecond }) => writesPerSecond);
+    };
+    await api("kv/carts/carol", { method: "PUT", body: "ink" });
+    await eventually("the write is in the past", async () => {
+      const writes = await writesOf("history");
+      assert.ok(writes.at(-1) === 0 && writes.some((rate) => rate > 0));
+    });
+    assert.equal((await api("history?node=n9")).status, 400);
+
+    await signIn(page, tokens.operator);
+    const throughput = card(page, "Throughput");
+    await throughput.getByText("0/s").first().waitFor();
+    const plot = throughput.locator(".u-over");
+    let step = 0;
+    await eventually("the pointer finds the write in the chart", async () => {
+      const { width } = (await plot.boundingBox())!;
+      await plot.hover({ position: { x: width - 1 - ((7 * step++) % (width - 2)), y: 20 } });
+      assert.match(await throughput.innerText(), /Writes\s+[\d.]*[1-9]/);
+    });
+
+    await card(page, "Nodes").getByRole("link", { name: "n1" }).click();
+    await page.getByRole("heading", { name: "Node n1", level: 1 }).waitFor();
+    assert.match(await card(page, "Details").innerText(), /State\s+up\b[^]*Zone\s+rack-1/);
+    await Promise.all([
+      page.waitForResponse(/v1\/history\?span=24h&node=n1$/),
+      page.getByRole("button", { name: "24 hours" }).click(),
+    ]);
+    await card(page, "Memory and data")
+      .getByText(/\d MiB/)
+      .waitFor();
+    await card(page, "Events of n1").getByText("n1 and n2 are connected.").first().waitFor();
+    await assertAccessible(page);
+    await page.goto(`${origin}/#/node?id=n9`);
+    await page.getByText("The cluster has no node with this ID").waitFor();
+  },
+);
+
+browserTest("console: the event log has filters, which a reload keeps", async (page) => {
+  const assertListed = (expected: readonly string[]): Promise<void> =>
+    eventually("the log is filtered", async () => {
+      const messages = await page.locator(".events td:last-child").allInnerTexts();
+      assert.deepEqual([...new Set(messages)].sort(), expected);
+    });
+  const choose = (name: string, option: string): Promise<unknown> =>
+    page.getByRole("combobox", { name }).selectOption(option);
+  await signIn(page, tokens.operator);
+  await open(page, "Events");
+  await choose("Kind", "peer-connected");
+  await choose("Node", "n2");
+  await assertListed(["n0 and n2 are connected.", "n1 and n2 are connected."]);
+  await page.getByRole("searchbox", { name: "Text" }).fill("N1 and");
+  await assertListed(["n1 and n2 are connected."]);
+  await page.reload();
+  await assertListed(["n1 and n2 are connected."]);
+  await assertAccessible(page);
+  await choose("Level", "error");
+  await page.getByText("No event matches").waitFor();
+});
+
 browserTest("console: a hidden tab sends no requests", async (page) => {
   await page.clock.install();
   await signIn(page, tokens.operator);
@@ -212,6 +277,11 @@ browserTest(
     await open(page, "Replication");
     await card(page, "Tombstone GC").getByText("Tombstones wait for n77.").waitFor();
     await assertFits();
+
+    await open(page, "Events");
+    await page.getByRole("table", { name: "Events" }).getByRole("link").first().click();
+    await card(page, "CPU").waitFor();
+    await assertFits();
   },
   { viewport: { width: 380, height: 800 } },
 );
@@ -228,7 +298,14 @@ browserTest(
     await api("kv/carts/bob", { method: "PUT", body: "pen" });
     await open(page, "Replication");
     const hints = card(page, "Hinted handoff");
-    await hints.getByRole("row", { name: /^n2 waiting/ }).waitFor();
+    await hints.getByRole("row", { name: /^n2 down waiting/ }).waitFor();
+    await hints.getByRole("link", { name: "n2" }).click();
+    await card(page, "Details").getByText("Other nodes store 1 hint").waitFor();
+    await card(page, "Events of n2").getByText("n0 lost its connection to n2").first().waitFor();
+    await open(page, "Ring");
+    await card(page, "Balance")
+      .getByRole("row", { name: /^n2 down/ })
+      .waitFor();
 
     await nodes[1]!.stop("SIGKILL");
     await open(page, "Overview");
@@ -237,6 +314,7 @@ browserTest(
     await nodes[0]!.stop("SIGKILL");
     await page.getByRole("alert").getByText("n0, is not responding").waitFor();
     await page.getByText("Last known state").waitFor();
+    await page.getByRole("row", { name: /^n0 .* was up/ }).waitFor();
     await assertAccessible(page);
   },
   { expectedFailures: /^net::ERR_(CONNECTION_|EMPTY_RESPONSE)/ },

@@ -112,7 +112,7 @@ browserTest(
     );
 
     await nodes[1]!.stop("SIGKILL");
-    await see(page, "n0 lost its connection to n1.");
+    await page.getByRole("cell", { name: "down Remove n1" }).waitFor();
     await gramme(["put", "k", "v", "-w", "1", "--node", addresses[0]!]);
     await see(page, "Delivery waits until n0 can reach n1.");
     await click(page, "Deliver now");

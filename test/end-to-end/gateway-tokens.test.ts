@@ -115,6 +115,7 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
       "/v1/summary",
       "/v1/cluster",
       "/v1/events",
+      "/v1/history",
       "/v1/locate/a/b",
       "/v1/layout",
       "/v1/hints",

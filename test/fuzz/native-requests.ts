@@ -375,7 +375,8 @@ const BULK_REQUESTS = Object.values({
 /** The parameters of the admin methods that have any. */
 const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: FuzzedNode) => object>> =
   {
-    "events.list": (values) => ({ limit: values.number() }),
+    "events.list": (values) => ({ limit: values.number(), text: values.text("") }),
+    "history.list": () => ({ span: "5m" }),
     "hints.deliver": (values) => ({ target: values.textNamed("target") }),
     "hints.drop": (values) => ({ target: values.textNamed("target") }),
     "repair.status": (values) => ({ partition: values.number() }),

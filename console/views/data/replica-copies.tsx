@@ -3,7 +3,7 @@ import type { CopyDocument } from "#src/gateway/http/key-documents.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import { formatCount, formatDuration, plural, sentence } from "../../components/format.ts";
-import { NodeName } from "../../components/node-color.tsx";
+import { Member } from "../../components/member.tsx";
 import { ErrorState } from "../../components/states.tsx";
 import type { Loaded } from "./use-load.ts";
 import { Members, Value } from "./values.tsx";
@@ -50,7 +50,7 @@ function Copy({ copy, readable }: CopyProps) {
   return (
     <li>
       <div class="data-heading">
-        <NodeName id={node} />
+        <Member id={node} />
         {isPending && <Badge>pending</Badge>}
         <Badge tone={isCurrent ? "good" : status === "behind" ? "warning" : "danger"}>
           {isCurrent ? (chunks?.isPartial ? "partly compared" : "up to date") : status}

@@ -11,10 +11,10 @@ import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
 import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
-import { formatBytes, formatCount, plural } from "../../components/format.ts";
-import { Meter } from "../../components/meter.tsx";
-import { NodeName } from "../../components/node-color.tsx";
+import { formatBytes, plural } from "../../components/format.ts";
+import { Member } from "../../components/member.tsx";
 import { Pending } from "../../components/pending.tsx";
+import { RepairProgress } from "../../components/repair-progress.tsx";
 import { EmptyState, ErrorState, Notice } from "../../components/states.tsx";
 
 /** `outcome` renders the result of the last command. */
@@ -41,22 +41,18 @@ function useClusterCommand() {
 
 export function RepairCard({ repair }: { readonly repair: RepairView }) {
   const { send, outcome, isRunning } = useClusterCommand();
-  const { pairs, pending, verified } = repair;
-  const done = pending > 0 ? pairs - pending : verified;
   const start = () => send("v1/repair", {}, "The repair was started.");
   return (
     <Card
       title="Repair"
       description="Anti-entropy runs by itself. A repair compares all replicas now."
       actions={
-        <Button disabled={isRunning || pairs === 0} onClick={start}>
+        <Button disabled={isRunning || repair.pairs === 0} onClick={start}>
           Start repair
         </Button>
       }
     >
-      <p>{`${formatCount(done)} of ${plural(pairs, "replica pair")} verified`}</p>
-      <Meter label="Verified pairs" fraction={done / pairs} />
-      <Pending work={repair} />
+      <RepairProgress repair={repair} />
       {outcome}
     </Card>
   );
@@ -80,7 +76,7 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
       {hints.map((backlog) => (
         <div key={backlog.target}>
           <div class="row hint-target">
-            <NodeName id={backlog.target} />
+            <Member id={backlog.target} />
             <span>{`${plural(backlog.keys, "hint")}, ${formatBytes(backlog.bytes)}`}</span>
             <Button
               isSmall

@@ -8,7 +8,7 @@ import { Badge } from "../../components/badge.tsx";
 import { Button } from "../../components/button.tsx";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
-import { NodeName } from "../../components/node-color.tsx";
+import { Member, MemberMark } from "../../components/member.tsx";
 import { ErrorState, Notice } from "../../components/states.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
 import { PlanPreview } from "./plan-preview.tsx";
@@ -173,7 +173,7 @@ function memberColumns(
           input(member, "id", "ID")
         ) : (
           <span class="row">
-            <NodeName id={member.id} />
+            <Member id={member.id} />
             {member.role === "removed" && <Badge tone="danger">to remove</Badge>}
           </span>
         ),
@@ -196,9 +196,12 @@ function memberColumns(
       cell: (member) => {
         const verb = member.role === "removed" ? "Keep" : "Remove";
         return (
-          <Button isSmall aria-label={`${verb} ${nameOf(member)}`} onClick={() => toggle(member)}>
-            {verb}
-          </Button>
+          <span class="member">
+            {member.role !== "new" && <MemberMark id={member.id} />}
+            <Button isSmall aria-label={`${verb} ${nameOf(member)}`} onClick={() => toggle(member)}>
+              {verb}
+            </Button>
+          </span>
         );
       },
     },

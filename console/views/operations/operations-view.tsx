@@ -1,8 +1,9 @@
-/** The Operations view: membership changes, repair, hints and the event log. */
+/** The Operations view: membership changes, repair and hints. */
 import { useCluster, useGrants } from "../../api/session.ts";
+import { Card } from "../../components/card.tsx";
 import { Loading, Notice } from "../../components/states.tsx";
+import { EventTable, useEvents } from "../events/event-log.tsx";
 import { ChangeControls } from "./change-controls.tsx";
-import { EventLog } from "./event-log.tsx";
 import { HintsCard, RepairCard } from "./maintenance-cards.tsx";
 import { MembershipCard } from "./membership-card.tsx";
 
@@ -25,7 +26,16 @@ export function OperationsView() {
           <HintsCard hints={cluster.hints} />
         </div>
       )}
-      <EventLog />
+      <LayoutEvents />
     </>
+  );
+}
+
+function LayoutEvents() {
+  const events = useEvents({ kind: "members-updated" });
+  return (
+    <Card title="Recent layout changes">
+      <EventTable events={events} emptyTitle="The nodes remember no layout change" />
+    </Card>
   );
 }

@@ -7,7 +7,7 @@ import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { formatBytes, formatCount, formatDuration, sentence } from "../../components/format.ts";
-import { NodeName } from "../../components/node-color.tsx";
+import { Member, Members } from "../../components/member.tsx";
 import { ErrorState, Notice } from "../../components/states.tsx";
 import { type Column, Table } from "../../components/table.tsx";
 
@@ -18,7 +18,7 @@ interface PlanPreviewProps {
 }
 
 const COLUMNS: readonly Column<LayoutPlan["members"][number]>[] = [
-  { header: "Node", cell: ({ id }) => <NodeName id={id} /> },
+  { header: "Node", cell: ({ id }) => <Member id={id} /> },
   { header: "Partitions", isNumeric: true, cell: ({ before, after }) => `${before} → ${after}` },
   { header: "Gains", isNumeric: true, cell: ({ gained }) => formatCount(gained) },
   { header: "Gives up", isNumeric: true, cell: ({ lost }) => formatCount(lost) },
@@ -61,7 +61,12 @@ export function PlanPreview({ plan, desired, onApplied }: PlanPreviewProps) {
           onConfirm={apply}
           onClose={() => setConfirming(false)}
         >
-          {summary} {removed.length > 0 && `It removes ${removed.join(", ")} from the cluster. `}
+          {summary}{" "}
+          {removed.length > 0 && (
+            <>
+              It removes <Members ids={removed} /> from the cluster.{" "}
+            </>
+          )}
           You can pause or revert it until it completes.
         </ConfirmDialog>
       )}

@@ -1,6 +1,7 @@
 /** The table of members, with those that need attention first. */
 import { useState } from "preact/hooks";
 import type { ClusterView, MemberOverview, MemberStats } from "#src/core/node/cluster-view.ts";
+import type { HistoryView } from "#src/core/node/history.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import {
@@ -8,26 +9,25 @@ import {
   formatBytes,
   formatCount,
   formatDuration,
+  formatPercent,
   formatShort,
   locationOf,
   plural,
 } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
-import { NodeName } from "../../components/node-color.tsx";
-import { NodeState } from "../../components/node-state.tsx";
+import { MemberLink, NodeState } from "../../components/member.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
-import type { TrafficSample } from "./traffic.ts";
 
 interface NodesCardProps {
   readonly cluster: ClusterView;
-  readonly sample: TrafficSample | undefined;
+  readonly loads: HistoryView["nodes"];
 }
 
 /** A smaller cluster fits on the screen, so it keeps its order and needs no filter. */
 const MANY_NODES = 9;
 
-export function NodesCard({ cluster, sample }: NodesCardProps) {
+export function NodesCard({ cluster, loads }: NodesCardProps) {
   const [filter, setFilter] = useState("");
   const isLarge = cluster.nodes.length >= MANY_NODES;
   const rank = (node: MemberOverview) =>
@@ -53,7 +53,7 @@ export function NodesCard({ cluster, sample }: NodesCardProps) {
       ) : (
         <Table
           label="Members"
-          columns={columnsOf(cluster, sample)}
+          columns={columnsOf(cluster, loads)}
           rows={rows}
           rowKey={({ id }) => id}
         />
@@ -86,15 +86,21 @@ function numeric(
 
 function columnsOf(
   { regions }: ClusterView,
-  sample: TrafficSample | undefined,
+  loads: HistoryView["nodes"],
 ): Column<MemberOverview>[] {
+  const byId = new Map(loads.map((load) => [load.id, load]));
+  const loadOf = ({ id, stats }: MemberOverview) => (stats ? byId.get(id) : undefined);
+  const requestsOf = (node: MemberOverview) => {
+    const load = loadOf(node);
+    return load && load.readsPerSecond + load.writesPerSecond;
+  };
   return [
     {
       header: "Node",
       sortBy: ({ id }) => id,
       cell: ({ id, address }) => (
         <span class="node-address">
-          <NodeName id={id} /> <small class="muted">{address}</small>
+          <MemberLink id={id} /> <small class="muted">{address}</small>
         </span>
       ),
     },
@@ -110,12 +116,8 @@ function columnsOf(
       cell: ({ stats }) => stats?.version ?? "–",
     },
     numeric("Uptime", ({ stats }) => stats?.uptimeMs, formatDuration),
-    numeric("Requests/s", ({ id }) => sample?.nodes.get(id)?.requests, formatShort),
-    numeric(
-      "CPU",
-      ({ id }) => sample?.nodes.get(id)?.cpu,
-      (cpu) => `${Math.round(100 * cpu)}%`,
-    ),
+    numeric("Requests/s", requestsOf, formatShort),
+    numeric("CPU", (node) => loadOf(node)?.cpuShare, formatPercent),
     {
       header: "Memory",
       isNumeric: true,

@@ -1,33 +1,25 @@
 /** The Overview: the verdict, the totals, the traffic charts and the members. */
-import { useContext, useMemo } from "preact/hooks";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
-import { Card, Stat } from "../../components/card.tsx";
-import { Chart } from "../../components/chart.tsx";
-import {
-  formatBytes,
-  formatCount,
-  formatDuration,
-  formatShort,
-  plural,
-} from "../../components/format.ts";
+import { Stat } from "../../components/card.tsx";
+import { formatBytes, formatCount, plural } from "../../components/format.ts";
+import { HistoryCharts, TRAFFIC_CHARTS, useHistory } from "../../components/history.tsx";
 import { Loading } from "../../components/states.tsx";
 import { NodesCard } from "./nodes-card.tsx";
 import { RegionsCard, replicasOf } from "./regions-card.tsx";
-import { TrafficContext, type TrafficSample } from "./traffic.ts";
 import { Verdict } from "./verdict.tsx";
 
 export function OverviewView() {
   const { data: cluster, error } = useCluster();
-  const samples = useContext(TrafficContext);
+  const history = useHistory();
   if (cluster === undefined) return error ? null : <Loading />;
   return (
     <>
       <Verdict cluster={cluster} isStale={error !== undefined} />
       <Totals cluster={cluster} />
       {cluster.regions.length > 0 && <RegionsCard cluster={cluster} />}
-      <Charts samples={samples} />
-      <NodesCard cluster={cluster} sample={samples.at(-1)} />
+      <HistoryCharts history={history} charts={TRAFFIC_CHARTS} />
+      <NodesCard cluster={cluster} loads={history.data?.nodes ?? []} />
     </>
   );
 }
@@ -61,36 +53,5 @@ function Totals({ cluster }: { readonly cluster: ClusterView }) {
         detail={hints.length === 0 ? "None to deliver" : `For ${plural(hints.length, "node")}`}
       />
     </dl>
-  );
-}
-
-function Charts({ samples }: { readonly samples: readonly TrafficSample[] }) {
-  const times = useMemo(() => samples.map(({ time }) => time), [samples]);
-  const line = (label: string, field: Exclude<keyof TrafficSample, "nodes">, color: string) => {
-    return { label, color, values: samples.map((sample) => sample[field]) };
-  };
-  const perSecond = (rate: number) => `${formatShort(rate)}/s`;
-  const throughput = [line("Reads", "reads", "--node-1"), line("Writes", "writes", "--node-2")];
-  const latency = [
-    line("p50", "p50", "--node-2"),
-    line("p95", "p95", "--node-1"),
-    line("p99", "p99", "--node-3"),
-  ];
-  return (
-    <div class="columns">
-      <Card title="Throughput">
-        <Chart times={times} series={throughput} format={perSecond} />
-      </Card>
-      <Card title="Latency">
-        <Chart times={times} series={latency} format={formatDuration} />
-      </Card>
-      <Card title="Errors">
-        <Chart
-          times={times}
-          series={[line("Failed requests", "errors", "--danger")]}
-          format={perSecond}
-        />
-      </Card>
-    </div>
   );
 }

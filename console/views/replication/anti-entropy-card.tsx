@@ -2,9 +2,8 @@
 import { useState } from "preact/hooks";
 import type { RepairView } from "#src/core/node/cluster-view.ts";
 import { Card } from "../../components/card.tsx";
-import { formatAgo, formatCount, plural } from "../../components/format.ts";
-import { Meter } from "../../components/meter.tsx";
-import { Pending } from "../../components/pending.tsx";
+import { formatAgo, formatCount } from "../../components/format.ts";
+import { RepairProgress } from "../../components/repair-progress.tsx";
 import { type Column, Table } from "../../components/table.tsx";
 
 const AGES = [
@@ -32,7 +31,7 @@ function ageOf(ms: number | null) {
 }
 
 export function AntiEntropyCard({ repair }: { readonly repair: RepairView }) {
-  const { pairs, verified, pending, verifiedMs } = repair;
+  const { pairs, verifiedMs } = repair;
   const [isListed, setListed] = useState(false);
   const oldest = () =>
     [...verifiedMs.entries()]
@@ -47,13 +46,7 @@ export function AntiEntropyCard({ repair }: { readonly repair: RepairView }) {
         <p>No partition has a second replica to compare with.</p>
       ) : (
         <>
-          <p>
-            <span class="stat-value">{Math.floor((100 * verified) / pairs)}%</span> of{" "}
-            {plural(pairs, "replica pair")} are verified.
-            {pending > 0 && ` A requested repair has ${formatCount(pending)} left.`}
-          </p>
-          <Meter label="Replica pairs verified" fraction={verified / pairs} />
-          <Pending work={repair} />
+          <RepairProgress repair={repair} />
           <h3>When each partition was last verified</h3>
           <PartitionMap verifiedMs={verifiedMs} />
           <details onToggle={(event) => setListed(event.currentTarget.open)}>

@@ -6,7 +6,7 @@ import { Card } from "../../components/card.tsx";
 import { ChangeCard } from "../../components/change-card.tsx";
 import { formatBytes, formatCount, plural } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
-import { NodeName } from "../../components/node-color.tsx";
+import { Member } from "../../components/member.tsx";
 import { Pending } from "../../components/pending.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
 import { type Column, Table } from "../../components/table.tsx";
@@ -25,7 +25,7 @@ const HINT_TONES: Readonly<Record<TargetBacklog["state"], Tone>> = {
 const HOLDERS_SHOWN = 3;
 
 const HINT_COLUMNS: readonly Column<TargetBacklog>[] = [
-  { header: "Target", cell: ({ target }) => <NodeName id={target} /> },
+  { header: "Target", cell: ({ target }) => <Member id={target} /> },
   { header: "State", cell: ({ state }) => <Badge tone={HINT_TONES[state]}>{state}</Badge> },
   { header: "Reason", cell: (backlog) => <Pending work={backlog} /> },
   {
@@ -104,7 +104,7 @@ function RefillsCard({ cluster: { nodes } }: Props) {
         return (
           <div key={id} class="refill">
             <p class="row">
-              <NodeName id={id} />
+              <Member id={id} />
               {formatCount(completed)} of {plural(completed + remaining, "partition")}
             </p>
             <Meter label={`Refill of ${id}`} fraction={completed / (completed + remaining)} />

@@ -3,6 +3,7 @@ import type { LayoutView, NodeView } from "#src/client/api/layout-view.ts";
 import { Button } from "../../components/button.tsx";
 import { Card } from "../../components/card.tsx";
 import { formatCount } from "../../components/format.ts";
+import { MemberMark } from "../../components/member.tsx";
 import { Meter } from "../../components/meter.tsx";
 import { nodeColor, NodeName } from "../../components/node-color.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
@@ -24,14 +25,17 @@ export function BalanceCard({ layout, highlighted, onHighlight }: BalanceCardPro
       header: "Node",
       sortBy: ({ id }) => id,
       cell: ({ id }) => (
-        <Button
-          variant="quiet"
-          isSmall
-          aria-pressed={id === highlighted}
-          onClick={() => onHighlight(id === highlighted ? undefined : id)}
-        >
-          <NodeName id={id} />
-        </Button>
+        <span class="member">
+          <Button
+            variant="quiet"
+            isSmall
+            aria-pressed={id === highlighted}
+            onClick={() => onHighlight(id === highlighted ? undefined : id)}
+          >
+            <NodeName id={id} />
+          </Button>
+          <MemberMark id={id} />
+        </span>
       ),
     },
     { ...count("Weight", ({ weight }) => weight), cell: ({ weight }) => weight },

@@ -7,8 +7,7 @@ import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
 import { locationOf } from "../../components/format.ts";
-import { NodeName } from "../../components/node-color.tsx";
-import { NodeState } from "../../components/node-state.tsx";
+import { Member } from "../../components/member.tsx";
 import { ErrorState } from "../../components/states.tsx";
 import { base64Url, bytesOf, unescapeKey } from "../data/bytes.ts";
 
@@ -101,9 +100,8 @@ function PreferenceList(props: LocateCardProps & { readonly partition: number })
           const place = member && locationOf(member);
           return (
             <li key={`${id} ${role}`}>
-              <NodeName id={id} />
+              <Member id={id} />
               <span class="muted">{place ? `${role}, in ${place}` : role}</span>
-              {member && <NodeState state={member.state} />}
             </li>
           );
         })}

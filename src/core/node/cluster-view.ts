@@ -165,13 +165,38 @@ export interface TransferView {
   readonly bytes: number;
 }
 
-/** An entry of `GET /v1/events`, which returns `{ events }` with the newest first. */
+export const EVENT_LEVELS = ["info", "warn", "error"] as const;
+
+/** An event is listed if it meets every condition that is given. */
+export interface EventFilter {
+  /** The node recorded the event, or the event is about it. */
+  readonly node?: string | undefined;
+  /** The lowest level. */
+  readonly level?: EventEntry["level"] | undefined;
+  readonly kind?: string | undefined;
+  /** The message contains this text, in upper or lower case. */
+  readonly text?: string | undefined;
+}
+
+export interface EventList {
+  /** The newest comes first. */
+  readonly events: readonly EventEntry[];
+  /** The kinds of all stored events, including those that the filter excludes. */
+  readonly kinds: readonly string[];
+}
+
+/** The response of `GET /v1/events`. */
+export interface EventsView extends EventList {
+  /** The nodes that did not respond, and whose events are therefore missing. */
+  readonly unreachable: readonly string[];
+}
+
 export interface EventEntry {
   /** Unix milliseconds, by the clock of `node`. */
   readonly time: number;
   /** The node that recorded the event. */
   readonly node: string;
-  readonly level: "info" | "warn" | "error";
+  readonly level: (typeof EVENT_LEVELS)[number];
   /** The name of the event in the node's log. */
   readonly kind: string;
   /** A sentence. It never contains a key. */

@@ -81,7 +81,7 @@ function countHints({ targets }: HintReport, target: string | undefined): number
   return counted.reduce((sum, { keys }) => sum + keys, 0);
 }
 
-function validParams<Method extends AdminMethod>(
+export function validParams<Method extends AdminMethod>(
   method: Method,
   params: object,
 ): AdminParams<Method> {

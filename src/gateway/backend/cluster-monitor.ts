@@ -13,7 +13,13 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
-import type { ClusterView, EventEntry } from "../../core/node/cluster-view.ts";
+import type {
+  ClusterView,
+  EventEntry,
+  EventFilter,
+  EventsView,
+} from "../../core/node/cluster-view.ts";
+import type { HistorySpan, HistoryView } from "../../core/node/history.ts";
 import { nodeStatuses } from "../../core/node/node-statuses.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import {
@@ -25,6 +31,7 @@ import {
 import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
 import { describeCluster } from "../../server/admin/describe-cluster.ts";
 import type { Host } from "../../server/runtime/host.ts";
+import { mergeHistory } from "./merge-history.ts";
 
 export interface MonitoredNode extends LocalNodeRows {
   readonly host: Host;
@@ -54,7 +61,10 @@ export class ClusterMonitor {
   /** The members that any node was connected to in the last poll. */
   #connected: ReadonlySet<string> = new Set();
   readonly #poll = this.#shared(() => this.#fetchPoll());
-  readonly #events = this.#shared(() => this.#fetchEvents());
+  readonly #events = this.#shared((filter: EventFilter) => this.#fetchEvents(filter));
+  readonly #history = this.#shared((span: HistorySpan, node?: string) =>
+    this.#fetchHistory(span, node),
+  );
 
   constructor(node: MonitoredNode) {
     this.#node = node;
@@ -86,8 +96,13 @@ export class ClusterMonitor {
   }
 
   /** Returns the events of all responding members, with the newest first. */
-  events(): Promise<readonly EventEntry[]> {
-    return this.#events();
+  events(filter: EventFilter): Promise<EventsView> {
+    return this.#events(filter);
+  }
+
+  /** Returns the recent load of one node, or of all together. */
+  history(span: HistorySpan, node: string | undefined): Promise<HistoryView> {
+    return this.#history(span, node);
   }
 
   /** Runs an admin command on every member, including this node. */
@@ -108,9 +123,10 @@ export class ClusterMonitor {
   #callAll<Method extends AdminMethod>(
     method: Method,
     params: AdminParams<Method>,
+    members = this.#node.host.layout().nodes,
   ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
     const { host } = this.#node;
-    return queryAllNodes<AdminResult<Method>>(host.layout().nodes, async (id) => {
+    return queryAllNodes<AdminResult<Method>>(members, async (id) => {
       if (id === host.id) return createAdminHandlers(host)[method](params);
       return this.#members.admin(id, method, params, this.#timeoutFor(id));
     });
@@ -144,26 +160,53 @@ export class ClusterMonitor {
     return { ...responses, view: describeCluster({ ...responses, servedBy, work }) };
   }
 
-  async #fetchEvents(): Promise<readonly EventEntry[]> {
+  async #fetchEvents(filter: EventFilter): Promise<EventsView> {
     const share = Math.ceil(EVENTS_FETCHED / this.#node.host.layout().nodes.length);
-    const replies = await this.#callAll("events.list", { limit: Math.min(EVENTS_MAX, share) });
-    return mergeEvents(replies.map(({ report }) => report?.events ?? []));
+    const limit = Math.min(EVENTS_MAX, share);
+    const replies = await this.#callAll("events.list", { ...filter, limit });
+    const silent = replies.filter(({ report }) => report === undefined);
+    return {
+      events: mergeEvents(replies.map(({ report }) => report?.events ?? [])),
+      kinds: [...new Set(replies.flatMap(({ report }) => report?.kinds ?? []))].sort(),
+      unreachable: [...new Set(silent.map(({ node }) => nodeOf(node.id)))],
+    };
   }
 
-  /** Returns a function whose callers share a query that is running or recent. */
-  #shared<Result>(query: () => Promise<Result>): () => Promise<Result> {
-    let latest: { result: Promise<Result>; version: string; expiresAt: number } | undefined;
-    return () => {
+  async #fetchHistory(span: HistorySpan, only: string | undefined): Promise<HistoryView> {
+    const { nodes } = this.#node.host.layout();
+    const members = nodes.filter(({ id }) => only === undefined || nodeOf(id) === only);
+    if (members.length === 0) {
+      throw new GrammeError("INVALID_ARGUMENT", `the cluster has no node with the ID ${only}`, {
+        hint: "Use an ID that GET /v1/cluster lists",
+      });
+    }
+    const now = Date.now();
+    const replies = await this.#callAll("history.list", { span }, members);
+    const readings = replies.map(({ node, report }) => ({
+      id: node.id,
+      readings: report?.readings,
+    }));
+    return mergeHistory(readings, span, now);
+  }
+
+  /** Returns a function whose calls with equal arguments share a running or recent query. */
+  #shared<Args extends readonly unknown[], Result>(
+    query: (...args: Args) => Promise<Result>,
+  ): (...args: Args) => Promise<Result> {
+    const recent = new Map<string, { result: Promise<Result>; expiresAt: number }>();
+    return (...args) => {
       const now = performance.now();
       const { host } = this.#node;
       const { epoch, nodes, partitionCount } = host.layout();
-      const version = `${epoch} ${host.adminCommandCount}`;
-      if (latest?.version === version && now < latest.expiresAt) return latest.result;
+      for (const [key, { expiresAt }] of recent) if (now >= expiresAt) recent.delete(key);
+      const key = JSON.stringify([epoch, host.adminCommandCount, args]);
+      const latest = recent.get(key);
+      if (latest !== undefined) return latest.result;
       const reuseMs = nodes.length * REUSE_MS_PER_NODE + partitionCount * REUSE_MS_PER_PARTITION;
-      const entry = { result: query(), version, expiresAt: Number.POSITIVE_INFINITY };
+      const entry = { result: query(...args), expiresAt: Number.POSITIVE_INFINITY };
       const setExpiry = (): void => void (entry.expiresAt = now + Math.max(REUSE_MS_MIN, reuseMs));
       void entry.result.then(setExpiry, setExpiry);
-      latest = entry;
+      recent.set(key, entry);
       return entry.result;
     };
   }

@@ -1,10 +1,12 @@
 /** Read-only routes for node and cluster status, health probes and Prometheus metrics. */
 import { layoutView } from "../../client/api/layout-view.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
+import { EVENT_LEVELS } from "../../core/node/cluster-view.ts";
+import { HISTORY_SPANS, type HistorySpan } from "../../core/node/history.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
-import { callAdmin } from "../backend/admin-operations.ts";
-import { bucketParam, keyParam, KEY_PARAMETERS } from "./request-options.ts";
+import { callAdmin, validParams } from "../backend/admin-operations.ts";
+import { bucketParam, keyParam, KEY_PARAMETERS, query } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { BodySpec, Route } from "./route.ts";
 
@@ -35,14 +37,38 @@ export const NODE_ROUTES: readonly Route[] = [
     responses: { 200: document("The verdict, the nodes, and the progress of background work") },
     handle: async (_request, { monitor }) => jsonResponse(await monitor.view()),
   }),
-  getRoute({
+  {
+    method: "GET",
     path: "/v1/events",
     auth: "monitor",
     name: "getEvents",
     description: "Queries all members for their recent notable events",
+    parameters: [
+      query("node", "text", "Selects the events that this node recorded or that are about it"),
+      { ...query("level", "text", "The lowest level to list"), allowedValues: EVENT_LEVELS },
+      query("kind", "text", "Selects the events of this kind"),
+      query("text", "text", "Selects the events whose message contains this text"),
+    ],
     responses: { 200: document("The events, with the newest first") },
-    handle: async (_request, { monitor }) => jsonResponse({ events: await monitor.events() }),
-  }),
+    handle: async (request, { monitor }) =>
+      jsonResponse(await monitor.events(validParams("events.list", request.query))),
+  },
+  {
+    method: "GET",
+    path: "/v1/history",
+    auth: "monitor",
+    name: "getHistory",
+    description: "Queries the members for their recent load",
+    parameters: [
+      { ...query("span", "text", "The time to cover (default: 5m)"), allowedValues: HISTORY_SPANS },
+      query("node", "text", "The ID of one node (default: all nodes together)"),
+    ],
+    responses: { 200: document("The samples, with the oldest first") },
+    handle: async (request, { monitor }) => {
+      const { span = "5m", node } = request.query as { span?: HistorySpan; node?: string };
+      return jsonResponse(await monitor.history(span, node));
+    },
+  },
   {
     method: "GET",
     path: "/v1/locate/{bucket}/{key}",

@@ -83,6 +83,7 @@ import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
+import { ReadingHistory, takeReading } from "./reading-history.ts";
 import { RecentEvents } from "./recent-events.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
@@ -189,6 +190,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly generation: number;
   readonly startedAt: number = performance.now();
   readonly recentEvents: RecentEvents;
+  readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
@@ -290,6 +292,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   start(): void {
     this.#isSuspended = false;
     this.#node.start(performance.now());
+    this.history.start();
     this.#tick.schedule();
   }
 
@@ -922,6 +925,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     this.#stopped = { reason };
     this.#alarm.stop();
+    this.history.stop();
     for (const id of this.#open.ids()) {
       const open = this.#take(id)!;
       const isRead = isReadOnly(open.request.operation);

@@ -12,9 +12,9 @@ test("recent events: a burst becomes one entry, and the log is bounded", () => {
     log.onEvent({ kind: "hint-stored", key: "a/b" as Key, target: nodeId("n1") });
   }
   assert.deepEqual(
-    log.list(10).map(({ message }) => message),
+    log.list(10).events.map(({ message }) => message),
     ["n0 stored 1 hint for n1.", "n0 stored 3 hints for n1."],
   );
   for (let i = 0; i < 2 * EVENTS_MAX; i++) log.onEvent({ kind: "peer-lost", peer: nodeId("n1") });
-  assert.equal(log.list(Infinity).length, EVENTS_MAX);
+  assert.equal(log.list(Infinity).events.length, EVENTS_MAX);
 });

@@ -4,13 +4,15 @@
  */
 import { formatCount } from "../../core/base/format-count.ts";
 import { formatNames } from "../../core/node/cluster-health.ts";
-import type { EventEntry } from "../../core/node/cluster-view.ts";
+import type { EventEntry, EventFilter, EventList } from "../../core/node/cluster-view.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, isOtherNode } from "../../core/model/ring/node-id.ts";
 import { EVENTS_MAX } from "../../net/admin-methods.ts";
+import { filterEvents, subjectsOf } from "./event-filter.ts";
 import type { NodeEvent } from "./events.ts";
 
 interface StoredEvent extends Pick<EventEntry, "time" | "level" | "kind"> {
+  readonly subjects: readonly string[];
   readonly format: (count: number) => string;
   count: number;
 }
@@ -30,14 +32,11 @@ export class RecentEvents {
     this.#now = now;
   }
 
-  /** Returns the newest entries first. */
-  list(limit: number): readonly EventEntry[] {
-    return this.#entries
-      .toReversed()
-      .slice(0, limit)
-      .map(({ time, level, kind, format, count }) => {
-        return { time, node: this.#node, level, kind, message: format(count) };
-      });
+  list(limit: number, filter: EventFilter = {}): EventList {
+    const stored = this.#entries.map(({ time, level, kind, subjects, format, count }) => {
+      return { entry: { time, node: this.#node, level, kind, message: format(count) }, subjects };
+    });
+    return filterEvents(stored, filter, limit);
   }
 
   /** Most events are not notable, so this check allocates nothing. */
@@ -47,33 +46,34 @@ export class RecentEvents {
 
   #record(event: NodeEvent): void {
     const { kind } = event;
-    if (kind === "members-updated") return this.#recordLayout(event.layout);
+    if (kind === "members-updated") return this.#recordLayout(event);
     const self = nodeName(this.#node);
     const change = describeStateChange(event, self);
     // Another node connects and disconnects once per worker.
     if (change !== undefined && "peer" in event && !isOtherNode(event.peer, this.#node)) return;
-    if (change !== undefined) return void this.#add(kind, change[0], () => change[1]);
+    if (change !== undefined) return void this.#add(event, change[0], () => change[1]);
     const work = describeWork(event, self);
     if (work === undefined) return;
     const { level, peer = "", amount = 1, format } = work;
     const id = `${kind} ${peer}`;
     let entry = this.#bursts.get(id);
     if (entry === undefined || this.#now() >= entry.time + BURST_MS) {
-      entry = this.#add(kind, level, format);
+      entry = this.#add(event, level, format);
       this.#bursts.set(id, entry);
     }
     entry.count += amount;
   }
 
   /** Every step of a change has its own epoch, so only changes of the description are recorded. */
-  #recordLayout(layout: Layout): void {
-    const [before, state] = [this.#layoutState, describeLayout(layout)];
+  #recordLayout(event: NodeEvent & { readonly layout: Layout }): void {
+    const [before, state] = [this.#layoutState, describeLayout(event.layout)];
     this.#layoutState = state;
-    if (before !== undefined && before !== state) this.#add("members-updated", "info", () => state);
+    if (before !== undefined && before !== state) this.#add(event, "info", () => state);
   }
 
-  #add(kind: string, level: EventEntry["level"], format: StoredEvent["format"]): StoredEvent {
-    const entry = { time: this.#now(), level, kind, format, count: 0 };
+  #add(event: NodeEvent, level: EventEntry["level"], format: StoredEvent["format"]): StoredEvent {
+    const subjects = subjectsOf(event);
+    const entry = { time: this.#now(), level, kind: event.kind, subjects, format, count: 0 };
     if (this.#entries.push(entry) > EVENTS_MAX) this.#entries.shift();
     return entry;
   }
