@@ -62,7 +62,7 @@ async function sendHttp(node: number, isTls: boolean, path: string, body?: strin
   assert.ok(response.statusCode! < 300, content);
 }
 
-/** Each function opens a connection to one node, and stores a key as its own value. None retries. */
+/** Each function connects to one node, and stores a key as its own value. None retries. */
 const GATEWAYS: Record<string, (node: number, isTls: boolean, key: string) => Promise<void>> = {
   async http(node, isTls, key) {
     await sendHttp(node, isTls, `/v1/kv/${BUCKET}/${key}`, key);
@@ -84,7 +84,7 @@ const GATEWAYS: Record<string, (node: number, isTls: boolean, key: string) => Pr
   },
 };
 
-/** The clients of all ports. Like a load balancer, it sends nothing to a node that is restarting. */
+/** The clients of all ports. Like a load balancer, they avoid a node that is restarting. */
 class Clients {
   readonly written: string[] = [];
   readonly failures: string[] = [];

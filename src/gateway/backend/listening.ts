@@ -21,7 +21,7 @@ export async function listenAt(server: Server, { host, port }: Address): Promise
 }
 
 /**
- * Puts TLS in front of the `connection` listeners that the server has, so call it after adding them.
+ * Puts TLS in front of the server's `connection` listeners, so call it after adding them.
  * They then receive decrypted sockets, and also plain ones while TLS is optional. Returns undefined
  * for a gateway without a certificate.
  */
