@@ -80,5 +80,5 @@ gossip:
   intervalMs: 200 ms
 
 log:
-  # Setting a level changes the log format from plain text to JSON.
-  # level: info
+  # The levels are error, warn, info and debug.
+  level: info

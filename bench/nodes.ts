@@ -10,6 +10,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { parseLogLine } from "#src/server/runtime/node-log.ts";
 
 export interface Nodes {
   readonly addresses: readonly string[];
@@ -89,22 +90,26 @@ export class NodeProcess {
 
   /** The port is read from the node's output, because another checkout may use another protocol. */
   get redisPort(): number {
-    if (this.#redisPort === undefined) throw new Error(`${this.id} has printed no Redis port`);
+    if (this.#redisPort === undefined) throw new Error(`${this.id} has logged no Redis port`);
     return this.#redisPort;
   }
 
-  /** Resolves when the node prints its ready line. */
+  /** Resolves when the node logs that it is ready. */
   start(): Promise<void> {
     const child = spawn(process.execPath, [...this.#execArgs, this.#cli, "start", ...this.#args], {
-      stdio: ["ignore", "pipe", "inherit", "ipc"],
+      stdio: ["ignore", "inherit", "pipe", "ipc"],
     });
     this.#child = child;
     return new Promise((resolve, reject) => {
       const late = (): void => reject(new Error(`${this.id} did not become ready in time`));
       const timer = setTimeout(late, this.#readyWithinMs);
-      createInterface({ input: child.stdout! }).on("line", (line) => {
-        if (line.startsWith("redis ")) this.#redisPort = Number(/:(\d+)/.exec(line)?.[1]);
-        if (!line.startsWith("ready ")) return;
+      createInterface({ input: child.stderr! }).on("line", (line) => {
+        const entry = parseLogLine(line);
+        if (entry === undefined || entry.level === "error") process.stderr.write(`${line}\n`);
+        if (entry?.["gateway"] === "redis" && typeof entry["address"] === "string") {
+          this.#redisPort = Number(entry["address"].split(":").at(-1));
+        }
+        if (entry?.kind !== "ready") return;
         clearTimeout(timer);
         resolve();
       });

@@ -150,11 +150,7 @@ const bundle = await rolldown({
   },
   platform: "node",
   // These packages are optional or loaded on demand.
-  external: [
-    ...Object.keys(manifest.peerDependencies),
-    /^(pino|yaml)$/,
-    /^@(bufbuild|connectrpc)\//,
-  ],
+  external: [...Object.keys(manifest.peerDependencies), "yaml", /^@(bufbuild|connectrpc)\//],
   treeshake: { moduleSideEffects: "no-external" },
   logLevel: "warn",
   checks: { pluginTimings: false },

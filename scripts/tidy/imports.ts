@@ -72,7 +72,6 @@ const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/net/", /^@opentelemetry\/api$/],
   ["src/server/config/", /^yaml$/],
   ["src/server/disk/", /^(lmdb|classic-level)$/],
-  ["src/server/telemetry/", /^pino$/],
 ];
 
 /** These layers are deterministic, so they import no packages and no Node.js modules. */

@@ -53,7 +53,7 @@ test("settings: a node keeps its identity across restarts, advertises its addres
     const put = ["put", "key", "value", "-w", "all", "--node", `localhost:${outside}`];
     const stored = await gramme([...put, "--timeout", "20000"]);
     assert.equal(stored.code, 0, stored.stderr);
-    assert.match(nodes[0].stdout, new RegExp(`listening n0 at ${at(first)}`));
+    assert.match(nodes[0].log, new RegExp(`n0 listens at ${at(first)}`));
     const before = (await grammeJson(["status", "--node", at(second)])) as unknown as Status;
     assert.deepEqual(
       before.nodes.map(({ id, address, state }) => [id, address, state]),

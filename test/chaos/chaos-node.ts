@@ -19,7 +19,7 @@ const STORAGE_EXIT = 5;
 const PORT = 7_400;
 const KIB = 1024;
 export const DISK_MIB = 24;
-const UNEXPLAINED = /damaged|were lost|new identity|rejected by|state is unknown/;
+const UNEXPLAINED = /damaged|were lost|new identity|connection-rejected|state is unknown/;
 /**
  * Small sizes, so that segments are sealed and compacted constantly and a full disk is hit quickly.
  */

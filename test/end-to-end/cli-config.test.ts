@@ -38,7 +38,7 @@ test("cli: a node applies its --config file, and flags and variables override it
   const large = await gramme(["put", "key", "x".repeat(1_025), "--node", at(port)]);
   const { clusterId, partitions } = await grammeJson(["ring", "--node", at(port)]);
   assert.equal(await node.stop(), 0);
-  assert.match(node.readyLine, /^ready filed /);
+  assert.match(node.readyLine, /^filed is ready /);
   assert.match(large.stderr, /VALUE_TOO_LARGE/);
   assert.deepEqual([clusterId, partitions], ["from-env", 64]);
 

@@ -91,7 +91,7 @@ test("cli: requests succeed with one node down, and exit with 3 and the counts w
   try {
     await dev.json(["put", "key", "value", ...LONG_TIMEOUT]);
     await dev.killNode("n1");
-    await until("the loss of n1 is logged", () => dev.running.stderr.includes("lost n1"));
+    await until("the loss of n1 is logged", () => dev.running.stderr.includes("connection to n1"));
     assert.equal((await dev.run(["get", "key", ...LONG_TIMEOUT])).stdout, "value\n");
     assert.equal((await dev.run(["put", "key", "newer", ...LONG_TIMEOUT])).code, 0);
     const { nodes } = await dev.json(["status"]);
@@ -99,7 +99,9 @@ test("cli: requests succeed with one node down, and exit with 3 and the counts w
     assert.deepEqual(states, ["running", "down", "running"]);
 
     await dev.killNode("n2");
-    await until("the loss of n2 is logged", () => dev.running.stderr.includes("n0 | lost n2"));
+    await until("the loss of n2 is logged", () =>
+      dev.running.stderr.includes("n0 | n0 lost its connection to n2"),
+    );
     for (const args of [
       ["get", "key"],
       ["put", "key", "newest"],
@@ -156,7 +158,7 @@ test("cli: the command that dev prints restarts a killed node", async () => {
     const args = hint.exec(dev.running.stderr)![1]!.split(" ");
     const again = await RunningProcess.start(args);
     try {
-      assert.match(again.readyLine, /^ready n2 at /);
+      assert.match(again.readyLine, /^n2 is ready at /);
       const { nodes } = await dev.json(["status"]);
       const states = (nodes as readonly { state: string }[]).map(({ state }) => state);
       assert.deepEqual(states, ["running", "running", "running"]);

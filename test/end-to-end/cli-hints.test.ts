@@ -74,7 +74,7 @@ async function kill(dev: Dev, id: string): Promise<void> {
   await dev.killNode(id);
   await until(`the loss of ${id} is logged`, () => {
     const { stderr } = dev.running;
-    return ["n0", "n1"].every((node) => stderr.includes(`${node} | lost ${id}`));
+    return ["n0", "n1"].every((node) => stderr.includes(`${node} lost its connection to ${id}`));
   });
 }
 

@@ -107,12 +107,12 @@ test("overlay: flags of start take effect", async (context) => {
     assert.equal(code, 2, stderr);
     assert.match(stderr, problem);
   }
-  const readyLine = async (...flags: readonly string[]): Promise<string> => {
+  const overlayId = async (...flags: readonly string[]): Promise<string> => {
     const node = await RunningProcess.start(["overlay", "start", "--data-dir", dir, ...flags]);
     await node.stop();
-    return node.readyLine;
+    return node.entries.find(({ kind }) => kind === "ready")!["overlayId"] as string;
   };
-  const first = await readyLine(...exposed, "--allow-insecure", "--ttl", "1m");
+  const first = await overlayId(...exposed, "--allow-insecure", "--ttl", "1m");
   assert.ok(first.includes(` at ${at(port)},`), first);
-  assert.equal(await readyLine(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
+  assert.equal(await overlayId(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
 });

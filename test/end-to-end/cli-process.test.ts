@@ -50,16 +50,10 @@ test("log: slow requests on every gateway are logged with their trace, rate-limi
     `GRAMME.OPTIONS traceparent ${third}`,
     ...Array<string>(2_000).fill("GET secret"),
   );
-  await eventually("the log reports suppressed lines", async () => {
-    await payload.send("GET secret");
-    assert.match(node.stderr, /"suppressed":\d+/);
-  });
   assert.equal(await node.stop(), 0);
-  const lines = node.stderr
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line) as Record<string, unknown>);
-  const slow = lines.filter(({ msg }) => msg === "slow-request");
+  const lines = node.entries.filter(({ kind }) => kind !== "ready");
+  assert.match(node.stderr, /"count":\d+/);
+  const slow = lines.filter(({ kind }) => kind === "slow-request");
   assert.deepEqual(
     slow.slice(0, 3).map(({ traceparent }) => traceparent),
     traces,
@@ -81,7 +75,7 @@ test("stop: notifies systemd, and exits with an error after the shutdown timeout
     existsSync(result) && readFileSync(result, "utf8") === text;
   await until("the node is ready", hasPrinted("READY=1\n"));
   assert.equal(await node.stop(), 3);
-  assert.match(node.stderr, /"msg":"listening"[^]*"error".*did not shut down within 200 ms/);
+  assert.match(node.stderr, /"kind":"listening"[^]*"error".*did not shut down within 200 ms/);
   await until("the node is stopping", hasPrinted("READY=1\nSTOPPING=1\n"));
 });
 

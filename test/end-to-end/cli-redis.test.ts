@@ -17,8 +17,8 @@ test("cli: a node opens its Redis listeners before it reports ready", async () =
   const args = ["start", "--id", "n0", "--listen", at(port), "--redis", `0.0.0.0:${redisPort}`];
   const more = ["--redis-cluster", at(clusterPort), "--redis-allow-anonymous", "--tokens", file];
   const node = await RunningProcess.start([...args, ...more]);
-  assert.match(node.stdout, new RegExp(`^redis cluster n0 at ${at(clusterPort)}$`, "m"));
-  assert.match(node.stdout, new RegExp(`^redis n0 at 0.0.0.0:${redisPort}$`, "m"));
+  assert.match(node.log, new RegExp(`n0 serves redis-cluster at ${at(clusterPort)}`));
+  assert.match(node.log, new RegExp(`n0 serves redis at 0.0.0.0:${redisPort}`));
   using payload = new RawRedisClient(redisPort);
   payload.socket.write(`SET motto hello\r\nAUTH ${String(token)}\r\n`);
   const replies = await payload.send("SET motto hello");

@@ -74,7 +74,7 @@ test("cli: a node without peers logs the missing members and each failing seed",
     15_000,
   );
   await until("waiting", () =>
-    /not ready, waiting for n0 \(no address is known yet\), n1 \(no/.test(node.stderr),
+    /not ready: waiting for n0 \(no address is known yet\), n1 \(no/.test(node.stderr),
   );
   const { nodes } = await status(port);
   const self = nodes.find(({ id }) => id === "n2")!;

@@ -10,12 +10,12 @@ import { at, freePorts, untilFree } from "../support/ports.ts";
 test("cli: a single node listens, becomes ready, serves requests and exits with 0", async () => {
   const [port = 0] = await freePorts(1);
   const node = await RunningProcess.start(["start", "--id", "solo", "--listen", at(port)]);
-  assert.equal(node.stdout.split("\n")[0], `listening solo at ${at(port)}`);
-  assert.equal(node.readyLine, `ready solo at ${at(port)}, connected to 0 of 0 peers`);
+  assert.equal(node.entries[0]!.message, `solo listens at ${at(port)}.`);
+  assert.equal(node.readyLine, `solo is ready at ${at(port)}, and is connected to 0 of 0 peers.`);
   const stored = await gramme(["put", "key", "value", "--node", at(port)]);
   assert.equal(stored.stdout, "stored, acknowledged by solo (needed 1)\n");
   assert.equal(await node.stop(), 0);
-  assert.match(node.stdout, /^stopped solo$/m);
+  assert.deepEqual([node.stdout, node.entries.at(-1)!.kind], ["", "stopped"]);
   await untilFree([port]);
 });
 
@@ -39,8 +39,8 @@ test("cli: start without arguments keeps its data, and --memory writes none", as
   const { stdout } = await gramme(["get", "key"], { env });
   await second.stop();
   assert.equal(stdout, "value\n");
-  assert.match(second.readyLine, /^ready n0 /);
-  assert.match(first.stderr, /^storing data in \S+\.gramme.node-n0;/m);
+  assert.match(second.readyLine, /^n0 is ready /);
+  assert.match(first.stderr, /n0 stores its data in \S+\.gramme.node-n0\. /);
   const printed = await gramme(["config", "print"]);
   assert.match(printed.stdout, /^id +n0 +default\nlisten +127\.0\.0\.1:7400 +default$/m);
 });
@@ -54,7 +54,7 @@ test("cli: a node becomes ready once every key has a quorum", async () => {
   ];
   // The first two nodes form a quorum, so neither waits indefinitely for the third.
   const nodes = await Promise.all([RunningProcess.start(args(0)), RunningProcess.start(args(1))]);
-  for (const node of nodes) assert.match(node.readyLine, /connected to 1 of 2 peers$/);
+  for (const node of nodes) assert.match(node.readyLine, /connected to 1 of 2 peers\.$/);
   const ring = await grammeJson(["ring", "--node", at(ports[0]!)]);
   const { clusterId, strategy, virtualNodes } = ring;
   assert.deepEqual([clusterId, strategy, virtualNodes], ["by-hand", "ring", 8]);

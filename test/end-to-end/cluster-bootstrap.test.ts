@@ -110,7 +110,7 @@ test("bootstrap: a cluster created from a peer list is joined, not bootstrapped 
     const [seed = "", listen = ""] = cluster.addresses;
     const own = ["start", "--id", "n1", "--listen", listen];
     again = RunningProcess.watch([...own, "--bootstrap-expect", "3", "--seeds", seed, ...args]);
-    await output(again, /^ready n1 at /m);
+    await output(again, /^ready n1 /m);
     await putAndGet([listen], 50);
   } finally {
     await again?.stop();

@@ -20,12 +20,12 @@ test("members: a node removed while down exits when it returns, and can be added
     await putAndGet([cluster.addresses[2]!], 50);
     const back = RunningProcess.watch(cluster.argsOf(1));
     assert.equal(await back.ended(), 0, back.stderr);
-    assert.match(back.stdout, /^removed n1 from cluster gramme/m);
+    assert.match(back.log, /n1 was removed from cluster gramme/m);
     const again = cluster.join(1);
     await output(again, /n1 is not a member of cluster gramme yet; .* --add n1=/);
     await cluster.apply(["--add", `n1=${cluster.addresses[1]}@d`]);
     await output(again, /the data from before its removal was moved to .*log\.quarantine-1/);
-    await output(again, /^ready n1 at/m);
+    await output(again, /^ready n1 /m);
     assert.equal(await again.stop(), 0);
     await cluster.startMember(1);
     assert.match((await cluster.layout(["show"])).stdout, /^n1 .* up$/m);

@@ -42,7 +42,7 @@ test("restarts: members that were declared lost neither confirm each other nor a
 
   for (const node of [start(1), start(2)]) {
     await output(node, /is not a member of cluster gramme yet; run: gramme layout apply --add/);
-    assert.doesNotMatch(node.stdout, /^listening/m);
+    assert.doesNotMatch(node.log, /^listening/m);
   }
 });
 

@@ -162,7 +162,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     await set.expectMembers(INITIAL);
     for (const ordinal of [3, 4]) {
       assert.equal(await set.pod(ordinal).ended(), 0);
-      assert.match(set.pod(ordinal).stdout, /^removed db-\d from cluster/m);
+      assert.match(set.pod(ordinal).log, /db-\d was removed from cluster/m);
     }
   });
 

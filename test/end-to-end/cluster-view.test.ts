@@ -144,7 +144,7 @@ test("cluster view: reports a paused node, its hints, and the recovery", async (
     async () => {
       const { events } = await call<{ events: readonly EventEntry[] }>("events");
       const text = events.map(({ message }) => message).join("\n");
-      assert.match(text, /delivered 1 hint to n2[^]*lost its connection to n2[^]*n1 started/);
+      assert.match(text, /delivered 1 hint to n2[^]*lost its connection to n2[^]*n1 listens/);
       assert.ok(!JSON.stringify(events).includes("secret-key"));
     },
     30_000,

@@ -77,7 +77,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   await client.close();
   process.kill(pid, "SIGKILL");
   assert.equal(await n1.ended(), 3);
-  assert.match(n1.stderr, /worker 1 of n1 has failed: SIGKILL/);
+  assert.match(n1.stderr, /n1 has failed: worker 1 has ended with SIGKILL/);
   await assertAllKeys();
   assert.equal(await statusOf("/v1/safe-to-stop"), 503);
   for (const workers of [1, 3]) {
@@ -96,7 +96,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   assert.equal(await n2.stop(), 0);
   await assertAllKeys();
   assert.equal(await n0.stop(), 0);
-  assert.equal(n0.stdout.match(/^(listening|ready|stopped) n0/gm)?.length, 3, n0.stdout);
+  assert.equal(n0.log.match(/^(listening|ready|stopped) n0/gm)?.length, 3, n0.log);
 });
 
 test("workers: settings that cannot work with several workers are rejected", async () => {

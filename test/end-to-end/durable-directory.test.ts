@@ -16,7 +16,14 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { CLI, type ProcessResult, gramme, grammeJson, RunningProcess } from "../support/cli.ts";
+import {
+  CLI,
+  entriesOf,
+  type ProcessResult,
+  gramme,
+  grammeJson,
+  RunningProcess,
+} from "../support/cli.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
@@ -85,17 +92,17 @@ for (const engine of ["log", "lmdb", "level"]) {
     assert.deepEqual([dir, sync, boot, findings], [solo.dir, "always", "first", ""]);
     assert.equal((await solo.run("put", "key", "value")).code, 0);
     assert.equal(await first.stop(), 0);
-    assert.equal(first.stderr, "");
+    assert.match(first.log, /has created a new store\.$/m);
 
     const second = await solo.start("--engine", engine);
     assert.equal((await solo.storage())["boot"], "clean");
     assert.equal((await solo.run("get", "key")).stdout, "value\n");
     await second.stop("SIGKILL");
-    assert.equal(second.stderr, "");
+    assert.match(second.log, /after a clean shutdown\.$/m);
 
     const third = await solo.start("--engine", engine);
     assert.equal((await solo.storage())["boot"], "unclean");
-    assert.match(third.stderr, /^the previous run did not shut down cleanly; [^\n]*\n$/);
+    assert.match(third.log, /did not shut down cleanly.* No action is needed\.$/m);
     assert.equal((await solo.run("get", "key")).stdout, "value\n");
     assert.equal(await third.stop("SIGINT"), 0);
   });
@@ -187,7 +194,7 @@ test("durable: a mismatched node, cluster, layout or engine is rejected without 
   for (const [args, expectedError] of cases) {
     const { code, stdout, stderr } = await solo.failToStart(...args);
     assert.equal(code, 5, `${args.join(" ")}: ${stderr}`);
-    assert.match(stderr, expectedError, args.join(" "));
+    assert.match(entriesOf(stderr)[0]!.message, expectedError, args.join(" "));
     assert.ok(stderr.includes(solo.dir), "the directory is named");
     assert.equal(stdout, "");
   }
@@ -212,7 +219,10 @@ test("durable: a member cannot start on another member's directory", async () =>
   for (const node of nodes) assert.equal(await node.stop(), 0);
   const { code, stderr } = await gramme([...args("n1", second), "--data-dir", dir]);
   assert.equal(code, 5);
-  assert.match(stderr, /belongs to the node "n0", but the configuration names the node "n1"/);
+  assert.match(
+    entriesOf(stderr)[0]!.message,
+    /belongs to the node "n0", but the configuration names the node "n1"/,
+  );
 });
 
 test("durable: a path that is a file or is below a file is rejected", async () => {

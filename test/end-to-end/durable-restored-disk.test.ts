@@ -174,7 +174,7 @@ test("restored disk: --trust-restored-data keeps all rows, including deleted one
   const { cluster, store } = await restoreCopy();
   try {
     await cluster.start(0, ["--trust-restored-data"]);
-    assert.match(cluster.stderrOf(0), /the restored data was accepted/);
+    assert.match(cluster.stderrOf(0), /The restored data of n0 was accepted/);
     assert.deepEqual((await cluster.status(0)).storage!.quarantined, []);
     await cluster.connected();
     await verify(store, "v");
@@ -276,7 +276,7 @@ test("restored disk: a client that connects while the data is discarded reaches 
         await sleep(10);
       }
     })();
-    await waitUntil("the node is ready", async () => running.stdout.includes("ready"));
+    await waitUntil("the node is ready", async () => /^ready /m.test(running.log));
     isDone = true;
     await coming;
     await waitUntil("the node serves all clients", async () => {

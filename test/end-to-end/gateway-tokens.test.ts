@@ -218,7 +218,7 @@ test("gateways: they serve TLS with the node's certificate and accept public add
     ...["--tls-cert", cert, "--tls-key", key, "--tls-ca", authority],
   ]);
   try {
-    assert.match(node.stdout, /^http n0 at https:/m);
+    assert.match(node.log, /n0 serves http at https:/);
     const ca = readFileSync(authority);
     const request = get(`https://127.0.0.1:${http}/v1/status`, { ca, ...authHeaders("root") });
     const [response] = (await once(request, "response")) as [IncomingMessage];

@@ -25,7 +25,7 @@ async function started(
   const [port, http] = (await freePorts(2)).map(at);
   const flags = ["--listen", port!, "--http", http!, "--partitions", "16"];
   const node = await RunningProcess.start(["start", "--id", "n0", ...flags, ...args]);
-  assert.match(node.stdout, new RegExp(`^http n0 at http://${http}$`, "m"));
+  assert.match(node.log, new RegExp(`n0 serves http at http://${http}`));
   return { node, http: http! };
 }
 

@@ -55,7 +55,7 @@ test("cluster: no operation fails during a rolling restart", async (t) => {
     for (const [index, each] of args.entries()) {
       assert.equal(await nodes[index]!.stop(), 0);
       nodes[index] = await RunningProcess.start(each);
-      assert.match(nodes[index].readyLine, /connected to 2 of 2 peers$/);
+      assert.match(nodes[index].readyLine, /connected to 2 of 2 peers\.$/);
     }
     clearInterval(timer);
     await Promise.all(open);

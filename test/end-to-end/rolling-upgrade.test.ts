@@ -53,7 +53,7 @@ class Cluster {
     return [
       ...["start", "--id", `n${index}`, "--data-dir", this.directory(index)],
       ...["--listen", at(this.#ports[index]!), "--advertise", this.address(index)],
-      ...["--http", this.#http(index), "--log", "info"],
+      ...["--http", this.#http(index), "--log", index === 3 ? "debug" : "info"],
       ...(NODES.includes(index)
         ? ["--peers", peers, ...SMALL_RING]
         : ["--join", this.address(0), "--auto-join"]),
@@ -249,6 +249,6 @@ test("upgrade: a cluster under load is upgraded, rolled back, upgraded again and
   await checkFinalizedCluster(cluster, next);
   const bucket = store.bucket("upgrade", text);
   assert.deepEqual(await bucket.getMany(load.acknowledged, PATIENT), load.acknowledged);
-  assert.match(cluster.logs, /peer-connection-closed/);
+  assert.match(cluster.logs, /has shut down/);
   assert.doesNotMatch(cluster.logs, /malformed/);
 });

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { type NodeLogEntry, parseLogLine } from "#src/server/runtime/node-log.ts";
 import { at, freeBasePort } from "./ports.ts";
 
 export interface ProcessResult {
@@ -67,10 +68,14 @@ export async function helpPages(path: readonly string[] = []): Promise<Map<strin
   return pages;
 }
 
+export function entriesOf(stderr: string): readonly NodeLogEntry[] {
+  return stderr.split("\n").flatMap((line) => parseLogLine(line) ?? []);
+}
+
 /** A long-running command, such as `dev` or `start`. */
 export class RunningProcess {
   readonly process: ChildProcess;
-  /** The `ready` line from stdout. */
+  /** The message of a node's `ready` entry, or the `ready` line of `gramme dev`. */
   readyLine = "";
   readonly #output: () => { readonly stdout: string; readonly stderr: string };
 
@@ -116,6 +121,16 @@ export class RunningProcess {
     return this.#output().stderr;
   }
 
+  /** The entries that a node has logged so far. */
+  get entries(): readonly NodeLogEntry[] {
+    return entriesOf(this.stderr);
+  }
+
+  /** The kind and the message of each entry, one entry per line. */
+  get log(): string {
+    return this.entries.map(({ kind, message }) => `${kind} ${message}\n`).join("");
+  }
+
   kill(signal: NodeJS.Signals): void {
     this.process.kill(signal);
   }
@@ -135,11 +150,17 @@ export class RunningProcess {
     return new Promise((resolve, reject) => {
       const fail = (problem: string): void => reject(new Error(`${problem}: ${this.stderr}`));
       const timer = setTimeout(fail, READY_WITHIN_MS, "not ready in time");
-      createInterface({ input: this.process.stdout! }).on("line", (line) => {
-        if (!line.startsWith("ready ")) return;
+      const onReady = (line: string): void => {
         this.readyLine = line;
         clearTimeout(timer);
         resolve();
+      };
+      createInterface({ input: this.process.stdout! }).on("line", (line) => {
+        if (line.startsWith("ready ")) onReady(line);
+      });
+      createInterface({ input: this.process.stderr! }).on("line", (line) => {
+        const entry = parseLogLine(line);
+        if (entry?.kind === "ready") onReady(entry.message);
       });
       this.process.once("exit", (code) => {
         clearTimeout(timer);

@@ -121,10 +121,10 @@ export class GrowingCluster {
   }
 }
 
-/** Waits until stdout or stderr matches the pattern. */
+/** Waits until the output or `log` matches the pattern. */
 export async function output(running: RunningProcess, pattern: RegExp): Promise<void> {
   for (const end = performance.now() + WITHIN_MS; ; await sleep(20)) {
-    const result = `${running.stdout}${running.stderr}`;
+    const result = `${running.stdout}${running.log}${running.stderr}`;
     if (pattern.test(result)) return;
     assert.ok(performance.now() < end, `${String(pattern)} did not appear in time: ${result}`);
   }

@@ -1,20 +1,22 @@
 /**
  * One node of a local cluster: a child process that runs `gramme start`.
  *
- *     stopped ──start──▶ starting ──prints "ready"──▶ running ◀──▶ paused
+ *     stopped ──start──▶ starting ──logs `ready`────▶ running ◀──▶ paused
  *        ▲─────────────────┴────────────exits────────────┴───────────┘
  *
- * The child stops when its IPC channel closes, so killing the parent leaves no orphans. Its stderr
- * is forwarded with the node id as a prefix.
+ * The child stops when its IPC channel closes, so killing the parent leaves no orphans. The
+ * warnings and errors in its log are printed with the node id as a prefix.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once, setMaxListeners } from "node:events";
 import { createInterface } from "node:readline";
 import { stripVTControlCharacters } from "node:util";
+import { type NodeLogEntry, parseLogLine } from "../../server/runtime/node-log.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { colorize, printStderr } from "../shared/output.ts";
 import type { DevNodeState } from "../shared/dev-api.ts";
 import { grammeCommand } from "./shell-command.ts";
+import { StartupProgress } from "./startup-progress.ts";
 
 /** A stopping node waits up to `limits.drainMs` for open requests. After this time it is killed. */
 const STOP_TIMEOUT_MS = 8_000;
@@ -29,6 +31,8 @@ export class DevNode {
   #process: ChildProcess | undefined = undefined;
   #exited: Promise<void> = Promise.resolve();
   #exitCode: number | null = 0;
+  #exitStatus = "";
+  #progress: StartupProgress | undefined = undefined;
   #isReady = false;
   #isStopping = false;
   #isPaused = false;
@@ -54,6 +58,11 @@ export class DevNode {
     return this.#process?.pid;
   }
 
+  /** Undefined unless the node is starting. */
+  get progress(): StartupProgress | undefined {
+    return this.state === "starting" ? this.#progress : undefined;
+  }
+
   /** Whether the last process exited with an error before it was ready. */
   get hasFailed(): boolean {
     const hasExited = this.#process === undefined && !this.#isStopping;
@@ -73,28 +82,28 @@ export class DevNode {
   /** `onExit` receives the signal or exit code, unless `stop` or `kill` ended the process. */
   start(onExit: (status: string) => void): void {
     const args = [...process.execArgv, ...this.#filterArgs(), process.argv[1]!, ...this.#args];
-    const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
+    const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe", "ipc"] });
     [this.#process, this.#errors, this.#isReady, this.#isStopping] = [child, [], false, false];
-    createInterface({ input: child.stdout! }).on("line", (line) => {
-      if (line.startsWith("ready ")) this.#isReady = true;
-    });
+    this.#progress = new StartupProgress(this.id, child.pid);
     createInterface({ input: child.stderr! }).on("line", (line) => this.#onStderrLine(line));
     child.on("error", (error) => this.#errors.push(error.message));
     this.#exited = new Promise((resolve) => {
       // Use `close` instead of `exit`, which can fire before the last output has been read.
       child.once("close", (code, signal) => {
         this.#exitCode = code;
+        this.#exitStatus = signal ?? `exit code ${code}`;
         this.#process = undefined;
         this.resume();
         resolve();
-        if (!this.#isStopping) onExit(signal ?? `exit code ${code}`);
+        if (!this.#isStopping) onExit(this.#exitStatus);
       });
     });
   }
 
   /** Returns the error for a node that exited before it was ready. */
   failure(): CommandError {
-    const [problem = "it exited without an error message", nodeHint = ""] = this.#errors;
+    const [problem = `it ended with ${this.#exitStatus} and no error message`, nodeHint = ""] =
+      this.#errors;
     const isUsageError = this.#exitCode === EXIT.usage;
     // The node's own hint for a port names a flag of `gramme start`.
     const hint = /^port \d+ is in use/.test(problem)
@@ -161,14 +170,28 @@ export class DevNode {
     return [`--import=${url.href}`];
   }
 
+  /** Startup errors are collected instead of printed, so that `failure` reports them only once. */
   #onStderrLine(line: string): void {
     const plain = stripVTControlCharacters(line);
     if (plain.trim() === "" || this.#isStopping) return;
-    // Startup errors are collected instead of printed, so that `failure` reports them only once.
-    if (!this.#isReady && ERROR_PREFIX.test(plain)) {
-      this.#errors.push(plain.replace(ERROR_PREFIX, ""));
-      return;
-    }
-    printStderr(`${colorize("dim", `${this.id} |`, process.stderr)} ${line}`);
+    const entry = parseLogLine(plain);
+    if (entry !== undefined) return this.#onEntry(entry);
+    // An invalid flag is reported before the log starts.
+    if (ERROR_PREFIX.test(plain)) this.#errors.push(plain.replace(ERROR_PREFIX, ""));
+    else this.#print(line);
+  }
+
+  #onEntry(entry: NodeLogEntry): void {
+    const { level, kind, message, problem, hint = "", stack } = entry;
+    this.#progress!.onEntry(entry);
+    if (kind === "ready") this.#isReady = true;
+    if (kind === "node-failed" && !this.#isReady) {
+      this.#errors.push(problem as string, hint as string);
+    } else if (level === "warn" || level === "error") this.#print(message);
+    if (typeof stack === "string") this.#print(stack);
+  }
+
+  #print(text: string): void {
+    printStderr(`${colorize("dim", `${this.id} |`, process.stderr)} ${text}`);
   }
 }

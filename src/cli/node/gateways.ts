@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Option, type Command } from "commander";
 import {
   extraBodyBytes,
+  type GatewayOptions,
   type GatewaySettings,
   gatewayTls,
 } from "../../gateway/backend/gateway-settings.ts";
@@ -24,14 +25,16 @@ import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
+import type { NodeSettings } from "../../server/config/node-settings.ts";
 import type { ListenerSettings, ProcessSettings } from "../../server/config/process-settings.ts";
 import type { TlsSettings } from "../../server/config/tls-settings.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
+import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
-import { printStderr, print, printError } from "../shared/output.ts";
 import { areFree } from "./local-cluster.ts";
+import { stackOf } from "./process-log.ts";
 
 /** The access settings that all gateways of a process share. */
 interface GatewayAccess {
@@ -56,7 +59,7 @@ export interface HttpPortFlags {
 const HTTP_PORT_DEFAULT = 7480;
 
 async function openHttp(
-  id: string,
+  log: NodeLog,
   all: AllGateways,
   valueBytesMax: number,
   metrics: MetricsSource,
@@ -69,10 +72,10 @@ async function openHttp(
     const gateway = await Gateway.listen(settings, {
       limits: { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) },
       ...metrics,
-      onBug: onHttpBug,
-      onTokenReloadError: onTokenFileError,
+      ...loggingOptions(log, "http"),
     });
-    print(`http ${id} at ${settings.tls ? "https" : "http"}://${gateway.address}`);
+    const address = `${settings.tls ? "https" : "http"}://${gateway.address}`;
+    log.onEvent({ kind: "gateway-listening", gateway: "http", address });
     return gateway;
   } catch (error) {
     throw listenFailure(error, "--http", listen);
@@ -94,11 +97,6 @@ export function httpPortFlag(command: Command): void {
       .env("GRAMME_HTTP_PORT")
       .argParser(integerIn(1, 65_535)),
   );
-}
-
-function onHttpBug(error: unknown): void {
-  printError("internal error while handling an HTTP request; this is a bug in gramme");
-  printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
 
 export interface RedisPortFlags {
@@ -135,11 +133,10 @@ function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
 async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespServer> {
   const { RespServer: Server } = await import("../../gateway/redis/resp-server.ts");
   try {
-    const server = await Server.start(node, redis, {
-      onTokenReloadError: onTokenFileError,
-    });
-    const name = redis.isCluster === true ? "redis cluster" : "redis";
-    print(`${name} ${node.settings.id} at ${server.address}`);
+    const { log } = node.host;
+    const gateway = redis.isCluster === true ? "redis-cluster" : "redis";
+    const server = await Server.start(node, redis, loggingOptions(log, gateway));
+    log.onEvent({ kind: "gateway-listening", gateway, address: server.address });
     return server;
   } catch (error) {
     const flag = redis.isCluster === true ? "--redis-cluster" : "--redis";
@@ -169,6 +166,7 @@ export async function redisPortsOf(flags: RedisPortFlags): Promise<readonly numb
 }
 
 export class Gateways {
+  readonly #log: NodeLog;
   #http: HttpGateway | undefined = undefined;
   #grpc: GrpcGateway | undefined = undefined;
   readonly #redis: RespServer[] = [];
@@ -177,17 +175,16 @@ export class Gateways {
   #isReady: () => boolean = () => false;
   #delay: Promise<void> | undefined = undefined;
 
+  constructor(log: NodeLog) {
+    this.#log = log;
+  }
+
   /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
-  async open(
-    id: string,
-    all: AllGateways,
-    valueBytesMax: number,
-    metrics: MetricsSource = {},
-  ): Promise<void> {
+  async open(all: AllGateways, valueBytesMax: number, metrics: MetricsSource = {}): Promise<void> {
     this.#redisSettings = redisSettingsOf(all);
     this.#shutdownDelayMs = all.http.shutdownDelayMs;
-    this.#http = await openHttp(id, all, valueBytesMax, metrics);
-    this.#grpc = await openGrpc(id, all.grpc, all, valueBytesMax);
+    this.#http = await openHttp(this.#log, all, valueBytesMax, metrics);
+    this.#grpc = await openGrpc(this.#log, all.grpc, all, valueBytesMax);
   }
 
   /** Returns the metrics of this process, or none without an HTTP gateway. */
@@ -253,7 +250,7 @@ export interface GrpcPortFlags {
  * Opens the gateway before the node starts, so that health probes get a response while it waits.
  */
 async function openGrpc(
-  id: string,
+  log: NodeLog,
   { listen, allowAnonymous }: ListenerSettings,
   access: GatewayAccess,
   valueBytesMax: number,
@@ -263,10 +260,9 @@ async function openGrpc(
   try {
     const gateway = await Gateway.listen(gatewaySettings(listen, allowAnonymous, access), {
       limits: { messageBytesMax: GRPC_LIMITS.messageBytesMax + extraBodyBytes(valueBytesMax) },
-      onBug: onGrpcBug,
-      onTokenReloadError: onTokenFileError,
+      ...loggingOptions(log, "grpc"),
     });
-    print(`grpc ${id} at ${gateway.address}`);
+    log.onEvent({ kind: "gateway-listening", gateway: "grpc", address: gateway.address });
     return gateway;
   } catch (error) {
     throw listenFailure(error, "--grpc", listen);
@@ -281,9 +277,11 @@ export function grpcPortFlag(command: Command): void {
   );
 }
 
-function onGrpcBug(error: unknown): void {
-  printError("internal error while handling a gRPC call; this is a bug in gramme");
-  printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
+function loggingOptions(log: NodeLog, gateway: string): Omit<GatewayOptions<object>, "limits"> {
+  return {
+    onBug: (error) => log.onEvent({ kind: "gateway-failed", gateway, stack: stackOf(error) }),
+    onTokenReloadError: (problem) => log.onEvent({ kind: "token-file-rejected", problem }),
+  };
 }
 
 function gatewaySettings(
@@ -292,19 +290,27 @@ function gatewaySettings(
   { tokens, tls: nodeTls }: GatewayAccess,
 ): GatewaySettings {
   const { tls } = gatewayTls(nodeTls);
-  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
   return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }
 
-/** Warns if a listener without TLS accepts tokens from other machines. */
-export function warnPlaintextTokens(listen: string): void {
-  const address = parseAddress(listen);
-  if ("problem" in address || isLoopback(address.host)) return;
-  printStderr(`warning: ${listen} does not require TLS, so tokens may be sent in plain text`);
-}
-
-function onTokenFileError(problem: string): void {
-  printStderr(`warning: ${problem}. The previous tokens remain in use`);
+/**
+ * Logs the listeners that accept tokens from other machines without TLS. `native` has the settings
+ * of the native port, if that port takes tokens.
+ */
+export function reportUnencryptedTokens(
+  log: NodeLog,
+  { tokens, http, grpc, redis }: AllGateways,
+  native: Partial<Pick<NodeSettings, "listen" | "tls" | "allowInsecure">>,
+): void {
+  if (tokens === undefined || (native.tls !== undefined && native.tls.optional !== true)) return;
+  const listeners = [native.listen, http.listen, grpc.listen, redis.listen, redis.cluster];
+  const exposed = listeners.filter((listen = "") => {
+    const address = parseAddress(listen);
+    return !("problem" in address) && !isLoopback(address.host);
+  });
+  if (exposed.length === 0) return;
+  const isAllowed = native.allowInsecure === true;
+  log.onEvent({ kind: "tokens-unencrypted", addresses: exposed.join(", "), isAllowed });
 }
 
 /** Converts a failure to bind a port to a usage error. Returns other errors unchanged. */

@@ -15,6 +15,7 @@ import { formatMember } from "../../server/config/member-settings.ts";
 import { sendRequest } from "../shared/cluster.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { formatDuration, printStderr } from "../shared/output.ts";
 import { DevNode } from "./dev-node.ts";
 
 export interface LocalClusterMember {
@@ -26,7 +27,8 @@ export interface LocalClusterMember {
 type ExitListener = (node: DevNode, status: string) => void;
 
 /** This exceeds the 30 s for which a node may wait for its peers before it is ready. */
-const READY_TIMEOUT_MS = 60_000;
+const STALL_MS_MAX = 60_000;
+const REPORT_INTERVAL_MS = 10_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
 /** The key of the readiness check. It is only read, and does not need to exist. */
@@ -75,21 +77,30 @@ export class LocalCluster {
   }
 
   /**
-   * Waits until the cluster is ready. Rejects with a CommandError if a node fails or on timeout.
+   * Waits until the cluster is ready. Rejects with a CommandError if a node fails, or if no node
+   * has made progress for `stallMsMax`.
    */
-  async ready(): Promise<void> {
-    const deadlineAt = performance.now() + READY_TIMEOUT_MS;
-    let problem = "";
-    while (!this.#isStopping && performance.now() < deadlineAt) {
+  async ready(stallMsMax: number = STALL_MS_MAX): Promise<void> {
+    let progress = { marks: "", at: performance.now() };
+    let reportedAt = progress.at;
+    while (!this.#isStopping) {
       const failed = this.#nodes.find(({ hasFailed }) => hasFailed);
       if (failed !== undefined) throw failed.failure();
-      problem = await this.#findProblem();
-      if (problem === "") return;
+      const problem = await this.#findProblem();
+      if (problem === "" || this.#isStopping) return;
+      const now = performance.now();
+      const marks = this.#nodes.map((node) => node.progress?.mark ?? node.state).join();
+      if (marks !== progress.marks) progress = { marks, at: now };
+      if (now >= progress.at + stallMsMax) {
+        const stalled = `the local cluster has made no progress for ${formatDuration(stallMsMax)}`;
+        throw new CommandError(EXIT.unavailable, `${stalled}. ${problem}`);
+      }
+      if (now >= reportedAt + REPORT_INTERVAL_MS) {
+        printStderr(`The cluster is still starting. ${problem}`);
+        reportedAt = now;
+      }
       await sleep(RETRY_DELAY_MS);
     }
-    if (this.#isStopping) return;
-    const after = `the local cluster is not ready after ${READY_TIMEOUT_MS} ms`;
-    throw new CommandError(EXIT.unavailable, `${after}: ${problem}`);
   }
 
   async stop(): Promise<void> {
@@ -103,18 +114,22 @@ export class LocalCluster {
    */
   async #findProblem(): Promise<string> {
     const first = this.#nodes.find(({ state }) => state === "running");
-    if (first === undefined) return "the nodes have not connected to each other";
+    if (first === undefined) return describeLate(this.#nodes);
     try {
       const layout = await probe(first.address);
       const members = this.#nodes.filter(({ id }) => layout.nodeNamed(id) !== undefined);
-      const late = members.find(({ state }) => state !== "running");
-      if (late !== undefined) return `${late.id} is ${late.state}`;
+      const late = members.filter(({ state }) => state !== "running");
+      if (late.length > 0) return describeLate(late);
       for (const node of members) if (node !== first) await probe(node.address);
       return "";
     } catch (error) {
-      return error instanceof Error ? error.message : String(error);
+      return `A test read has failed: ${error instanceof Error ? error.message : String(error)}`;
     }
   }
+}
+
+function describeLate(nodes: readonly DevNode[]): string {
+  return nodes.map(({ id, state, progress }) => progress?.state ?? `${id} is ${state}.`).join(" ");
 }
 
 export function localMembers(ports: readonly number[]): readonly LocalClusterMember[] {

@@ -1,8 +1,8 @@
 /**
- * `gramme start`: runs one node in the foreground. It prints two lines during startup:
+ * `gramme start`: runs one node in the foreground. Its log has two lines that mark the startup:
  *
- *     listening n0 at 127.0.0.1:7400      the port accepts connections
- *     ready n0 at 127.0.0.1:7400 …        peers are connected; another node may now be stopped
+ *     listening      the port accepts connections
+ *     ready          peers are connected; another node may now be stopped
  *
  * With `--join`, the node first waits until the cluster has added it as a member.
  *
@@ -19,7 +19,7 @@
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
-import { workerId } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, workerId } from "../../core/model/ring/node-id.ts";
 import { workerAddress } from "../../core/model/ring/node-layout.ts";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
@@ -33,13 +33,18 @@ import {
 } from "../../server/lifecycle/start-node.ts";
 import type { StatefulSetScaler } from "../../server/lifecycle/statefulset-scaler.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
-import { DiskFailureError } from "../../server/runtime/host.ts";
+import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
-import { redirectStderrTo, print, printStderr } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
-import { NodeReporter, beginStopping, exitAfterFailure } from "./node-reporter.ts";
+import { listenFailure, Gateways, reportUnencryptedTokens } from "./gateways.ts";
+import {
+  beginStopping,
+  exitAfterFailure,
+  logFailure,
+  notifySystemd,
+  startLog,
+} from "./process-log.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 import type { WorkerGroup } from "./worker-group.ts";
 import { limitYoungGeneration } from "./young-generation.ts";
@@ -69,7 +74,9 @@ export function defineStart(command: Command): void {
   ]);
   command.action(async () => {
     try {
-      await start(await readStartConfig(command));
+      const config = await readStartConfig(command);
+      const log = startLog(workerId(config.node.id, await workerIndex(config)), config.process.log);
+      await start(config, log).catch((error: unknown) => logFailure(log, error));
     } finally {
       await closeParentChannel();
     }
@@ -84,37 +91,43 @@ async function closeParentChannel(): Promise<void> {
   (cluster.worker ?? process).disconnect();
 }
 
-async function start(config: ResolvedConfig): Promise<void> {
-  const { id, tls, tokens, listen } = config.node;
+/** The supervisor logs under the node's name, like worker 0. */
+async function workerIndex({ resolved }: ResolvedConfig): Promise<number> {
+  if (resolved.workers === 1) return 0;
+  const { default: cluster } = await import("node:cluster");
+  return (cluster.worker?.id ?? 1) - 1;
+}
+
+async function start(config: ResolvedConfig, log: NodeLog): Promise<void> {
+  const { tls } = config.node;
   const { workers, maxMemory, storage } = config.resolved;
-  const gateways = new Gateways();
+  const gateways = new Gateways(log);
   let group: WorkerGroup | undefined;
   if (workers > 1) {
     const { default: cluster } = await import("node:cluster");
-    if (cluster.isPrimary) {
-      await createEventLog(config, 0);
-      return (await import("./supervisor.ts")).superviseWorkers(config);
-    }
+    if (cluster.isPrimary) return (await import("./supervisor.ts")).superviseWorkers(config, log);
     const { WorkerGroup: Group } = await import("./worker-group.ts");
     group = new Group(workers, () => gateways.metrics());
   }
   const worker = group?.index ?? 0;
-  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
+  reportUnencryptedTokens(log, config.process, config.node);
   limitYoungGeneration(maxMemory / workers);
   const signaled = Promise.race([waitForStopSignal(), group?.stopped ?? waitForParentExit()]);
-  const scaler = await createScaler(config);
+  const scaler = await createScaler(config, log);
   // The shutdown timeout does not apply to a handover or to the wait for a safe restart.
   const stop = signaled.then(() => scaler?.prepareToStop());
-  void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
-  const log = await createEventLog(config, worker);
+  void stop.then(() => {
+    log.onEvent({ kind: "stopping" });
+    beginStopping(log, config.process.shutdownTimeoutMs);
+  });
   if (storage !== undefined && worker === 0 && !config.configured.has("dataDir")) {
-    printStderr(`storing data in ${storage.dir}; choose another directory with --data-dir`);
+    log.onEvent({ kind: "default-directory-used", path: storage.dir });
   }
   try {
     scaler?.start();
     const all = { ...config.process, tls, redis: redisOfWorker(config.process, worker) };
     const groupMetrics = group?.metrics.bind(group);
-    await gateways.open(id, all, config.resolved.config.valueBytesMax, { groupMetrics });
+    await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
     await run(config.node, config.process.overlay, gateways, { stop, log, scaler, group });
   } finally {
     scaler?.stop();
@@ -130,18 +143,27 @@ function redisOfWorker({ redis }: ProcessSettings, worker: number): ProcessSetti
 
 interface RunDeps {
   readonly stop: Promise<void>;
-  readonly log: (event: NodeEvent) => void;
+  readonly log: NodeLog;
   readonly scaler: StatefulSetScaler | undefined;
   readonly group: WorkerGroup | undefined;
 }
 
 /** The code is loaded only if it is enabled. */
-async function createScaler(config: ResolvedConfig): Promise<StatefulSetScaler | undefined> {
+async function createScaler(
+  config: ResolvedConfig,
+  log: NodeLog,
+): Promise<StatefulSetScaler | undefined> {
   const { statefulset, serviceAccountDir } = config.process;
   if (statefulset === undefined) return undefined;
   const { StatefulSetScaler: Scaler } =
     await import("../../server/lifecycle/statefulset-scaler.ts");
-  return new Scaler({ statefulset, serviceAccountDir, pod: config.node.id, log: printStderr });
+  return new Scaler({
+    statefulset,
+    serviceAccountDir,
+    pod: config.node.id,
+    log: (message, level) =>
+      log.onEvent({ kind: "statefulset-reported", level: level ?? "info", message }),
+  });
 }
 
 async function run(
@@ -150,9 +172,13 @@ async function run(
   gateways: Gateways,
   { stop, log, scaler, group }: RunDeps,
 ): Promise<void> {
-  const reporter = new NodeReporter(settings.id, group?.index);
-  // The supervisor prints this line when all workers have stopped.
-  const reportStopped = (): void => void (group === undefined && print(`stopped ${settings.id}`));
+  const reportStopped = (): void => {
+    log.flush();
+    // The supervisor logs this when all workers have stopped.
+    if (group === undefined) log.onEvent({ kind: "stopped" });
+  };
+  let onRemoved = (): void => {};
+  const removed = new Promise<void>((resolve) => (onRemoved = resolve));
   const startup = new AbortController();
   void stop.then(() => startup.abort());
   // Unlike the log, this channel gives preloaded modules every event, complete and synchronously.
@@ -160,10 +186,10 @@ async function run(
   const onEvent = (event: NodeEvent): void => {
     diagnostics.publish(event);
     gateways.onEvent(event);
-    if (event.kind !== "request-finished") reporter.onEvent(event);
-    log(event);
+    if (event.kind === "removed") onRemoved();
   };
   const node = await startOrAbort(settings, {
+    log,
     onEvent,
     signal: startup.signal,
     worker: group,
@@ -178,29 +204,22 @@ async function run(
   }
   scaler?.attach(node, () => void gateways.leave());
   group?.shareReadiness(() => node.readiness.ownReasons);
-  void reporter.reportReady(node, startup.signal);
-  const waiting = setInterval(
-    () => reporter.reportWaiting(node.readiness.reasons),
-    WAITING_REPORT_INTERVAL_MS,
-  );
-  node.host.onFatal((error) => exitAfterFailure(settings.id, error));
+  if ((group?.index ?? 0) === 0) void reportReadiness(node, log, startup.signal);
+  node.host.onFatal((error) => exitAfterFailure(log, error));
   const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
-  await Promise.race([stop, scaler?.needsRestart ?? reporter.removed]);
-  clearInterval(waiting);
+  await Promise.race([stop, scaler?.needsRestart ?? removed]);
+  startup.abort();
   await gateways.close();
-  reporter.isStopping = true;
   await group?.drain();
   const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
-  if (undelivered > 0) {
-    printStderr(`stopping with ${undelivered} undelivered hints`);
-  }
+  if (undelivered > 0) log.onEvent({ kind: "hints-undelivered", hints: undelivered });
   await (announced?.close() ?? node.stop());
   reportStopped();
   const layout = node.host.layout();
   if (layout.node(node.host.id) === undefined && layout.nodeNamed(settings.id) !== undefined) {
     throw new CommandError(
       EXIT.unavailable,
-      `${settings.id} started as a member that was removed, but the cluster has added it again`,
+      "it started as a member that was removed, but the cluster has added it again",
       "start it again; without a data directory, use --join instead of --peers",
     );
   }
@@ -215,24 +234,28 @@ async function startOrAbort(
     return await startNode(settings, { ...options, runProgram: runRedisProgram });
   } catch (error) {
     if (error instanceof StartupAbortedError) return undefined;
-    if (error instanceof DiskFailureError) {
-      throw new CommandError(EXIT.storage, `${settings.id} has stopped: ${error.message}`);
-    }
     const listen = workerAddress(settings.listen, options.worker?.index ?? 0);
     throw listenFailure(error, "--listen", listen);
   }
 }
 
-/** Returns the event listener that writes the JSON log. The logger is loaded only if enabled. */
-async function createEventLog(
-  config: ResolvedConfig,
-  worker: number,
-): Promise<(event: NodeEvent) => void> {
-  const { level, slowMs } = config.process.log;
-  if (level === undefined && !config.configured.has("log.slowMs")) return () => {};
-  const { EventLog, stderrLogger } = await import("../../server/telemetry/event-log.ts");
-  const logger = stderrLogger(workerId(config.node.id, worker), level ?? "info");
-  redirectStderrTo(logger);
-  const events = new EventLog(logger, slowMs);
-  return (event) => events.onEvent(event);
+/** Logs why the node is not ready, until it is. Call this when all gateways are serving. */
+async function reportReadiness(node: RunningNode, log: NodeLog, stop: AbortSignal): Promise<void> {
+  const { host, readiness, address } = node;
+  let reported = "";
+  const timer = setInterval(() => {
+    const { completed, rows } = host.refillReport();
+    const reason = readiness.reasons.join("; ");
+    const event = { kind: "not-ready", reason, refilled: completed + rows } as const;
+    if (reason !== "" && JSON.stringify(event) !== reported) log.onEvent(event);
+    reported = JSON.stringify(event);
+  }, WAITING_REPORT_INTERVAL_MS);
+  const isReady = await readiness.wait(Infinity, stop);
+  clearInterval(timer);
+  if (!isReady) return;
+  const others = host.layout().nodes.filter(({ id }) => isOtherNode(id, host.id));
+  const connected = others.filter(({ id }) => host.isConnected(id)).length;
+  const peers = `is connected to ${connected} of ${others.length} peers`;
+  log.onEvent({ kind: "ready", address, peers });
+  notifySystemd(log, "READY=1");
 }

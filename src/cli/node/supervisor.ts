@@ -8,27 +8,25 @@
  */
 import cluster from "node:cluster";
 import { claimForWorkers } from "../../server/disk/worker-marker.ts";
+import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { print, printError } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { beginStopping } from "./node-reporter.ts";
+import { beginStopping } from "./process-log.ts";
 import type { ResolvedConfig } from "./resolved-config.ts";
 import { STARTING, type WorkerMessage, type WorkerState } from "./worker-messages.ts";
 
 /** When a node is removed, each worker needs a moment to learn and store that by itself. */
 const REMOVAL_GRACE_MS = 3_000;
 
-export async function superviseWorkers({ resolved, process: own }: ResolvedConfig): Promise<void> {
-  const { id, storage, workers: count } = resolved;
+export async function superviseWorkers(
+  { resolved, process: own }: ResolvedConfig,
+  log: NodeLog,
+): Promise<void> {
+  const { storage, workers: count } = resolved;
   if (storage !== undefined) claimForWorkers(storage.dir, count);
   cluster.schedulingPolicy = cluster.SCHED_RR;
-  const workers = Array.from({ length: count }, (_, index) => {
-    // Worker 0 prints the progress of the node.
-    cluster.setupPrimary({
-      stdio: ["ignore", index === 0 ? "inherit" : "ignore", "inherit", "ipc"],
-    });
-    return cluster.fork();
-  });
+  cluster.setupPrimary({ stdio: ["ignore", "inherit", "inherit", "ipc"] });
+  const workers = Array.from({ length: count }, () => cluster.fork());
   const states: WorkerState[] = workers.map(() => STARTING);
   let isStopping = false;
   let exitCode: number = EXIT.ok;
@@ -39,7 +37,7 @@ export async function superviseWorkers({ resolved, process: own }: ResolvedConfi
   const publish = (): void => send({ kind: "group", workers: states, isStopping });
   // A terminal or systemd signals every process, and a second signal would kill a worker.
   const stop = (): void => {
-    if (!isStopping) beginStopping(id, own.shutdownTimeoutMs);
+    if (!isStopping) beginStopping(log, own.shutdownTimeoutMs);
     isStopping = true;
     publish();
   };
@@ -61,11 +59,14 @@ export async function superviseWorkers({ resolved, process: own }: ResolvedConfi
     states[index] = { reasons: ["stopped"], isDrained: true };
     publish();
     if (status === EXIT.ok) return stopSoon();
-    if (typeof status === "string") printError(`worker ${index} of ${id} has failed: ${status}`);
+    if (typeof status === "string") {
+      const problem = `worker ${index} has ended with ${status}`;
+      log.onEvent({ kind: "node-failed", problem, hint: "restart the node" });
+    }
     exitCode ||= typeof status === "string" ? EXIT.unavailable : status;
     stop();
   });
   await Promise.all(exits);
-  if (exitCode === EXIT.ok) print(`stopped ${id}`);
+  if (exitCode === EXIT.ok) log.onEvent({ kind: "stopped" });
   process.exitCode = exitCode;
 }

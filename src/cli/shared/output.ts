@@ -20,27 +20,11 @@ export function printJson(document: unknown): void {
   print(JSON.stringify(document));
 }
 
-/** If stderr carries a structured log, all diagnostics must go through the logger. */
-interface Log {
-  info(line: string): void;
-  warn(line: string): void;
-  error(fields: object, line: string): void;
-}
-
-let log: Log | undefined = undefined;
-
-export function redirectStderrTo(target: Log): void {
-  log = target;
-}
-
 export function printStderr(line: string): void {
-  if (log === undefined) process.stderr.write(`${line}\n`);
-  else if (line.startsWith("warning: ")) log.warn(line);
-  else log.info(line);
+  process.stderr.write(`${line}\n`);
 }
 
 export function printError(message: string, hint = ""): void {
-  if (log !== undefined) return log.error({ hint }, message);
   printStderr(`${colorize("red", "error:", process.stderr)} ${message}`);
   if (hint !== "") printStderr(`${colorize("cyan", "hint:", process.stderr)}  ${hint}`);
 }

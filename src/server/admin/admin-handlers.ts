@@ -64,7 +64,7 @@ export function createAdminHandlers(host: Host): AdminHandlers {
       layout: truncateLayoutReport(host.layoutReport()),
       verified: host.verifiedPartitions(),
     }),
-    "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.recentEvents.list(limit, filter),
+    "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.log.list(limit, filter),
     "history.list": ({ span }) => ({ readings: host.history.list(span) }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),

@@ -47,7 +47,7 @@ export interface ProcessSettings {
     readonly clusterPublished?: string;
     readonly databases?: readonly string[];
   };
-  readonly log: { readonly level?: LogLevel; readonly slowMs: number };
+  readonly log: { readonly level: LogLevel; readonly slowMs: number };
 }
 
 const DELAY = duration(0, 10 * MINUTE);
@@ -106,18 +106,12 @@ const REDIS = section<ProcessSettings["redis"]>({
 });
 
 const LOG = section<ProcessSettings["log"]>({
-  level: setting(
-    oneOf(LOG_LEVELS),
-    undefined,
-    "Write JSON logs of this level and above to stderr",
-    { flag: "--log <level>", defaultText: "plain-text messages" },
-  ),
-  slowMs: setting(
-    DELAY,
-    500,
-    "Log a warning for each request that takes this long; setting this enables JSON logs",
-    { flag: "--log-slow <time>" },
-  ),
+  level: setting(oneOf(LOG_LEVELS), "info", "Write log lines of this level and above to stderr", {
+    flag: "--log <level>",
+  }),
+  slowMs: setting(DELAY, 500, "Log a warning for each request that takes this long", {
+    flag: "--log-slow <time>",
+  }),
 });
 
 export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>({

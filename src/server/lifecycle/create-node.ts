@@ -30,6 +30,7 @@ import { randomActorId } from "../disk/random-actor.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
 import { collectionBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
+import type { NodeLog } from "../runtime/node-log.ts";
 
 export interface CreatedNode {
   readonly host: Host;
@@ -38,17 +39,23 @@ export interface CreatedNode {
   readonly storage: NodeStorage | undefined;
 }
 
+/** What a host shares with the rest of its process. */
+interface HostEnv {
+  readonly tick: Tick;
+  readonly log: NodeLog;
+  readonly onEvent?: ((event: NodeEvent) => void) | undefined;
+}
+
 /** Creates the host, reports how the storage was opened, and watches for a newer boot. */
 export function createNode(
   settings: ResolvedSettings,
-  tick: Tick,
+  env: HostEnv,
   port: number,
   storage: NodeStorage | undefined,
-  onEvent: ((event: NodeEvent) => void) | undefined,
   layout?: Layout,
 ): CreatedNode {
-  const { host, advertise } = createHost(settings, tick, port, storage, layout);
-  if (onEvent !== undefined) host.onEveryEvent(onEvent);
+  const { host, advertise } = createHost(settings, env, port, storage, layout);
+  if (env.onEvent !== undefined) host.onEveryEvent(env.onEvent);
   if (storage !== undefined) watchBoot(host, storage);
   return { host, advertise, storage };
 }
@@ -143,7 +150,7 @@ export function resolveAdvertise(
  */
 export function createHost(
   settings: ResolvedSettings,
-  tick: Tick,
+  { tick, log }: HostEnv,
   port: number,
   storage: NodeStorage | undefined,
   layout?: Layout,
@@ -177,6 +184,7 @@ export function createHost(
     engine: (events, job) => storage?.engine(events, job) ?? memoryEngine(events, settings),
     identityStore: storage,
     tick,
+    log,
     drainMs: limits.drainMs,
     maxMemory: settings.maxMemory,
   });

@@ -94,7 +94,7 @@ export async function joinCluster(context: StartupContext, stored: StoredMember)
           ? `the members that responded have an older layout than this node; if cluster ` +
             `${clusterId} was created again, empty the data directory`
           : await requestJoin(context, result.endpoint!, layout, stored);
-    if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
+    if (reason !== "" && reason !== lastReason) onEvent({ kind: "join-waiting", reason });
     lastReason = reason;
     await waitForNextPoll(context, POLL_INTERVAL_MS);
   }

@@ -29,7 +29,7 @@ export interface RestartGateDelegate {
   readonly isRestarting: () => boolean;
   /** Resolves to false if the wait must end. */
   readonly sleep: (ms: number) => Promise<boolean>;
-  readonly log: (message: string) => void;
+  readonly log: (message: string, level?: "warn") => void;
 }
 
 /** Half of the chart's grace period. */
@@ -69,7 +69,7 @@ export class RestartGate {
         return;
       }
       if (now() >= giveUpAt) {
-        log(`warning: ${name} stops after waiting for ${limit}: ${reasons.join("; ")}`);
+        log(`${name} stops after waiting for ${limit}: ${reasons.join("; ")}`, "warn");
         break;
       }
       if (!this.#isWaiting) {

@@ -23,6 +23,8 @@ export interface ScaleDownStep {
   readonly next?: Layout;
   /** The state, for the log. Empty if there is nothing to do. */
   readonly message: string;
+  /** Set if the state needs an operator. */
+  readonly level?: "warn";
 }
 
 export function planScaleDown(
@@ -41,7 +43,11 @@ export function planScaleDown(
   const replicas = ownReplicas(target, region) ?? target.replicas;
   if (Math.min(count, nodes.filter(({ id }) => layout.regionOf(id) === region).length) < replicas) {
     const problem = `which leaves too few members for ${replicas} replicas of each key`;
-    return { surplus: undefined, message: `warning: ${state}, ${problem}; no member is removed` };
+    return {
+      surplus: undefined,
+      level: "warn",
+      message: `${state}, ${problem}; no member is removed`,
+    };
   }
   const removing = `${state}: removing ${formatNames(surplus)}`;
   const { change } = layout;
@@ -49,12 +55,12 @@ export function planScaleDown(
     // Forcing accepts crowded zones. The pods stop in any case, and their data must move first.
     const next = stepTowards(layout, { ...target, nodes, isForced: true }, []);
     if ("problem" in next) {
-      return { surplus: undefined, message: `warning: ${state}, but ${next.problem}` };
+      return { surplus: undefined, level: "warn", message: `${state}, but ${next.problem}` };
     }
     return { surplus, next, message: removing };
   }
   if (change.isPaused) {
-    return { surplus, message: `warning: ${removing} after gramme layout resume` };
+    return { surplus, level: "warn", message: `${removing} after gramme layout resume` };
   }
   const gone = missingReceivers(layout, isUp).filter((id) => surplus.includes(id));
   if (gone.length > 0 && change.lost.length === 0) {

@@ -23,6 +23,7 @@ import type { ReplicationOptions } from "../config/replication-settings.ts";
 import { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Transport } from "../runtime/host.ts";
+import { NodeLog } from "../runtime/node-log.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
 import { describeLayout, createHost, emitStorageOpened } from "./create-node.ts";
 
@@ -59,7 +60,8 @@ export async function startStandaloneNode({
   const opened =
     settings.storage === undefined ? undefined : await NodeStorage.open(settings.storage, owner);
   const clusterId = opened?.identity.clusterId ?? settings.clusterId;
-  const { host } = createHost({ ...settings, clusterId }, new Tick(), 0, opened);
+  const env = { tick: new Tick(), log: new NodeLog(ID) };
+  const { host } = createHost({ ...settings, clusterId }, env, 0, opened);
   const transport = new StandaloneTransport(host);
   host.attach(transport);
   if (onFatal !== undefined) host.onFatal(onFatal);

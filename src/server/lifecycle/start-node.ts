@@ -33,6 +33,7 @@ import { settingsOfWorker } from "../config/worker-settings.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
+import { NodeLog } from "../runtime/node-log.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
 import { RecentTransfers } from "../runtime/recent-transfers.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";
@@ -82,6 +83,8 @@ export interface RunningNode {
 export interface StartOptions {
   /** Receives every event, including those emitted during startup. */
   readonly onEvent?: (event: NodeEvent) => void;
+  /** Without it, the node keeps its latest entries in memory and writes none. */
+  readonly log?: NodeLog;
   /** Receives the error that stops the node, also during startup. See `Host.onFatal`. */
   readonly onFatal?: (error: unknown) => void;
   /** Resolves host names. The default uses this machine's hosts file and DNS configuration. */
@@ -122,12 +125,13 @@ export async function startNode(
   options: StartOptions = {},
 ): Promise<RunningNode> {
   // 1. Validate the settings, including the placement, before anything is opened.
-  const { worker, onEvent } = options;
+  const { worker, joinBlocker } = options;
   const settings = settingsOfWorker(resolveSettings(input, worker?.count), worker?.index ?? 0);
   rejectInsecureListen(input);
   initialLayout(settings);
   await loadTelemetry();
-  const socketEnv = createSocketEnv(settings, options);
+  const { log, onEvent } = eventSinks(settings, options);
+  const socketEnv = createSocketEnv(settings, onEvent);
   const listener = new NodeListener(socketEnv, settings.limits.handshakeTimeoutMs);
 
   // 2. Open the data directory, which fails if another process holds it. A joining node without
@@ -153,7 +157,7 @@ export async function startNode(
       onEvent,
       signal,
       abort,
-      joinBlocker: options.joinBlocker,
+      joinBlocker,
       address: formatAddress(resolveAdvertise(settings, bound.port)),
       resolver,
       endpoints: new Set(),
@@ -168,8 +172,8 @@ export async function startNode(
     const create = (opened: NodeStorage | undefined): CreatedNode => {
       const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
       const own = { ...settings, id };
-      const created = createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
-      return withCallbacks(created, options);
+      const env = { tick: socketEnv.tick, log, onEvent: options.onEvent };
+      return withCallbacks(createNode(own, env, bound.port, opened, placeholder), options);
     };
 
     // 4. A node that can join without an operator confirms that it has not been removed.
@@ -238,6 +242,18 @@ async function checkRestoredData(
   return empty;
 }
 
+/** `onEvent` is for events that occur outside the host, which logs its own. */
+function eventSinks(
+  { id }: ResolvedSettings,
+  { log = new NodeLog(id), onEvent: listener }: StartOptions,
+): { readonly log: NodeLog } & Pick<StartupContext, "onEvent"> {
+  const onEvent = (event: NodeEvent): void => {
+    log.onEvent(event);
+    listener?.(event);
+  };
+  return { log, onEvent };
+}
+
 function checkStoredLayout(layout: Layout, id: NodeId, settings: ResolvedSettings): void {
   if (layout.nodes.length > 1) requirePeerAuthentication(settings);
   assertWorkerCount(layout, id, settings);
@@ -249,8 +265,7 @@ function withCallbacks(node: CreatedNode, { runProgram, onFatal }: StartOptions)
   return node;
 }
 
-function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {
-  const emit = (event: NodeEvent): void => options.onEvent?.(event);
+function createSocketEnv(settings: ResolvedSettings, emit: (event: NodeEvent) => void): SocketEnv {
   const [security, auth] = [createSecurity(settings, emit), createAuth(settings, emit)];
   return { tick: new Tick(), pool: new WriterPool(), security, auth };
 }

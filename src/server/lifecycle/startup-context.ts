@@ -12,7 +12,8 @@ export interface StartupContext extends PollOptions {
   readonly address: string;
   /** The IP endpoints at which startup has found other nodes, or been called by them. */
   readonly endpoints: Set<string>;
-  readonly onEvent: ((event: NodeEvent) => void) | undefined;
+  /** Emits an event while the node has no host. */
+  readonly onEvent: (event: NodeEvent) => void;
   /** See `StartOptions`. */
   readonly joinBlocker: (() => string | undefined) | undefined;
   /** Aborts `signal`, so that the waiting step rejects with this error. */

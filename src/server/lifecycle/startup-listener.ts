@@ -138,7 +138,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
   }
 
   emit(event: NodeEvent): void {
-    if (this.#phase.host === undefined) this.#context.onEvent?.(event);
+    if (this.#phase.host === undefined) this.#context.onEvent(event);
     else this.#phase.host.emit(event);
   }
 

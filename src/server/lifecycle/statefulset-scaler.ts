@@ -22,7 +22,7 @@ export interface StatefulSetScalerDeps {
   readonly serviceAccountDir: string;
   /** The name of this pod. */
   readonly pod: string;
-  readonly log: (message: string) => void;
+  readonly log: (message: string, level?: "warn") => void;
 }
 
 const POLL_INTERVAL_MS = 2_000;
@@ -172,14 +172,20 @@ export class StatefulSetScaler {
       const isUninstalled = reading.cause === "deleted" || (reading.cause === "denied" && isAlone);
       // A handover that has begun outlasts an outage of the API.
       this.#isLeaving = !isUninstalled && (this.#isLeaving || isBeingRemoved);
-      return this.#log(`warning: ${reading.problem}; no member is removed`);
+      return this.#log(`${reading.problem}; no member is removed`, "warn");
     }
     const isUp = (id: NodeId): boolean => id === host.id || host.isConnected(id);
     const { statefulset } = this.#deps;
-    const { surplus, next, message } = planScaleDown(layout, statefulset, reading.count, isUp);
+    const { surplus, next, message, level } = planScaleDown(
+      layout,
+      statefulset,
+      reading.count,
+      isUp,
+    );
     this.#isLeaving = surplus !== undefined && (isBeingRemoved || surplus.includes(host.id));
     if (next === undefined) this.#lacksVoters = false;
-    this.#log(this.#lacksVoters ? `${message}, once most layout voters are reachable` : message);
+    const condition = this.#lacksVoters ? ", once most layout voters are reachable" : "";
+    this.#log(message + condition, level);
     if (next === undefined || this.#isProposing) return;
     this.#isProposing = true;
     host.changeLayout(next, ({ kind }) => {
@@ -193,8 +199,8 @@ export class StatefulSetScaler {
     this.#isRejectingClients = true;
   }
 
-  #log(message: string): void {
-    if (message !== "" && message !== this.#lastMessage) this.#deps.log(message);
+  #log(message: string, level?: "warn"): void {
+    if (message !== "" && message !== this.#lastMessage) this.#deps.log(message, level);
     this.#lastMessage = message;
   }
 

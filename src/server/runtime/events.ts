@@ -82,6 +82,43 @@ export type TransportEvent =
   | { readonly kind: "sends-dropped"; readonly peer: NodeId; readonly outboundBytes: number }
   | { readonly kind: "client-closed"; readonly remote: string; readonly reason: string };
 
+/** The events of `gramme start` and `gramme overlay start`. An embedded node has none of them. */
+export type ProcessEvent =
+  | { readonly kind: "default-directory-used"; readonly path: string }
+  /** Other machines can send tokens to these addresses without TLS. */
+  | { readonly kind: "tokens-unencrypted"; readonly addresses: string; readonly isAllowed: boolean }
+  | { readonly kind: "gateway-listening"; readonly gateway: string; readonly address: string }
+  /** Emitted when the reason has changed. `refilled` counts the partitions and rows so far. */
+  | { readonly kind: "not-ready"; readonly reason: string; readonly refilled?: number }
+  /** `peers` is a clause about the other nodes. Only an overlay node has an `overlayId`. */
+  | {
+      readonly kind: "ready";
+      readonly address: string;
+      readonly peers: string;
+      readonly overlayId?: string;
+    }
+  /** The node has taken a step toward the replica count of its StatefulSet, or cannot. */
+  | {
+      readonly kind: "statefulset-reported";
+      readonly level: "info" | "warn";
+      readonly message: string;
+    }
+  /** An overlay node has found something on disk that a clean shutdown does not leave. */
+  | { readonly kind: "overlay-data-checked"; readonly findings: string }
+  | { readonly kind: "stopping" }
+  | { readonly kind: "hints-undelivered"; readonly hints: number }
+  | { readonly kind: "stopped" }
+  | { readonly kind: "notification-failed"; readonly state: string; readonly problem: string }
+  /** A gateway has thrown an unexpected exception, and has failed that request. */
+  | { readonly kind: "gateway-failed"; readonly gateway: string; readonly stack: string }
+  /** The process exits with an error. */
+  | {
+      readonly kind: "node-failed";
+      readonly problem: string;
+      readonly hint: string;
+      readonly stack?: string;
+    };
+
 /** Any event that a node emits. Use `kind` to distinguish them. */
 export type NodeEvent =
   | CoreEvent
@@ -90,4 +127,5 @@ export type NodeEvent =
   | RestoreCheckEvent
   | ClusterEvent
   | CertificateEvent
+  | ProcessEvent
   | TransportEvent;

@@ -22,6 +22,7 @@ import { Tick } from "../../net/tcp/tick.ts";
 import { resolveSettings, initialLayout } from "../config/node-settings.ts";
 import type { NodeEvent } from "./events.ts";
 import { type HostDeps, type Transport, Host } from "./host.ts";
+import { NodeLog } from "./node-log.ts";
 
 const HASH_SECRET = { high: 1, low: 2 };
 const N2 = nodeId("n2");
@@ -69,6 +70,7 @@ function hostOf(
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
   const host = new Host({
+    log: new NodeLog("n0"),
     id: settings.id,
     actor: { high: 1, low: 2 },
     address: "127.0.0.1:1",

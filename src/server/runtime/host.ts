@@ -83,8 +83,8 @@ import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
+import type { NodeLog } from "./node-log.ts";
 import { ReadingHistory, takeReading } from "./reading-history.ts";
-import { RecentEvents } from "./recent-events.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -155,6 +155,7 @@ export interface HostDeps extends Omit<NodeDeps, "rows" | "effects"> {
   /** Persists the node's identity. Without it, the identity ends with the process. */
   readonly identityStore: IdentityStore | undefined;
   readonly tick: Tick;
+  readonly log: NodeLog;
   /** How long `close` waits for open requests. */
   readonly drainMs: number;
   /** The node's memory budget in bytes. */
@@ -189,7 +190,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly id: NodeId;
   readonly generation: number;
   readonly startedAt: number = performance.now();
-  readonly recentEvents: RecentEvents;
+  readonly log: NodeLog;
   readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
@@ -239,7 +240,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   constructor(deps: HostDeps) {
     this.id = deps.id;
-    this.recentEvents = new RecentEvents(deps.id);
+    this.log = deps.log;
     this.generation = deps.generation;
     this.#tick = deps.tick;
     this.#tick.first = this;
@@ -617,6 +618,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     // Only the simulator's checkers need this event, which every write emits.
     if (kind === "dot-minted") return;
     if (kind === "program-due") return void setImmediate(() => void this.#runProgram(event));
+    this.log.onEvent(event);
     if (kind === "request-finished") {
       this.requests.add(event);
       if (event.operation === "transaction") this.#transactionWrites.onFinished(event.key);
@@ -624,7 +626,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       for (const listener of this.#requestListeners) listener(event);
       return;
     }
-    this.recentEvents.onEvent(event);
     if (event.kind === "peer-lost") this.subscribers.onPeerLost(event.peer);
     for (const listener of this.#eventListeners) listener(event);
   }

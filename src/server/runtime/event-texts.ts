@@ -1,0 +1,298 @@
+/**
+ * The level and the message of each kind of event. A kind that has no text here occurs with every
+ * request or round, and is logged at `debug`.
+ *
+ * A warning means that something has gone wrong. What happens in a healthy cluster, such as the
+ * wait for a node that starts later or the clean shutdown of a peer, is `info`. A message never
+ * contains a key, a value or a token, because any of them may be a secret.
+ */
+import { formatCount } from "../../core/base/format-count.ts";
+import type { BootReason } from "../../core/cluster/identity/boot.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { isOtherNode, nodeName, type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { formatNames } from "../../core/node/cluster-health.ts";
+import type { LogLevel } from "../config/log-level.ts";
+import type { NodeEvent } from "./events.ts";
+
+export interface EventText {
+  readonly level: LogLevel;
+  /** A function receives the total amount of the events that the line stands for. */
+  readonly message: string | ((count: number) => string);
+  /** Events of one kind with the same series are counted, instead of being logged one by one. */
+  readonly series?: string;
+  /** What this event adds to the count. The default is 1. */
+  readonly amount?: number;
+  /** The line is written whatever the log level is. */
+  readonly isAlwaysWritten?: boolean;
+}
+
+/** What the texts remember of earlier events. */
+export class NodeState {
+  /** The name of the node. */
+  readonly self: string;
+  /** Worker 0 reports what concerns the whole node. */
+  readonly isFirstWorker: boolean;
+  layout: Layout | undefined = undefined;
+  isStopping = false;
+  isRemoved = false;
+  /** The peers that have announced their shutdown. */
+  readonly stoppingPeers: Set<string> = new Set();
+  /** The reason why the latest connection to a peer was closed. */
+  closeReason = "";
+
+  constructor(id: string) {
+    this.self = nodeName(id);
+    this.isFirstWorker = workerOf(id) === 0;
+  }
+}
+
+type EventOf<Kind> = Extract<NodeEvent, { readonly kind: Kind }>;
+
+/** Returns undefined for an event that is only of interest at `debug`. */
+export type Describe<Event = NodeEvent> = (event: Event, node: NodeState) => EventText | undefined;
+
+const BOOTS: Readonly<Record<BootReason, string>> = {
+  first: "has created a new store",
+  clean: "has opened its data after a clean shutdown",
+  unclean: "did not shut down cleanly, and has recovered its data from disk. No action is needed",
+  copied: "continues with a new identity, because its data directory is a copy",
+  restored: "continues with a new identity, because its data was restored from a backup",
+  superseded: "continues with a new identity, because other nodes have seen a newer boot of it",
+  damaged: "continues with a new identity, because the stored one is unreadable",
+  exhausted: "continues with a new identity, because the old one has run out of key epochs",
+};
+
+/** A node rejects connections with these codes while it starts. */
+const STARTING_CODES: ReadonlySet<string> = new Set(["UNFOUNDED", "UNSETTLED"]);
+
+const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } = {
+  // The process
+  "default-directory-used": ({ path }, { self }) =>
+    info(`${self} stores its data in ${path}. Choose another directory with --data-dir.`),
+  "tokens-unencrypted": perNode(({ addresses, isAllowed }, { self }) =>
+    (isAllowed ? info : warn)(
+      `${self} accepts tokens without TLS at ${addresses}, so the network can read them. ` +
+        (isAllowed ? "--allow-insecure permits this." : "Enable TLS, or set --allow-insecure."),
+    ),
+  ),
+  listening: perNode(({ address }, { self }) => info(`${self} listens at ${address}.`)),
+  "gateway-listening": perNode(({ gateway, address }, { self }) =>
+    info(`${self} serves ${gateway} at ${address}.`),
+  ),
+  "not-ready": ({ reason }, { self }) => info(`${self} is not ready: ${reason}.`),
+  // Scripts wait for this line.
+  ready: ({ address, peers }, { self }) => ({
+    ...info(`${self} is ready at ${address}, and ${peers}.`),
+    isAlwaysWritten: true,
+  }),
+  stopping: (_, node) => {
+    node.isStopping = true;
+    return node.isFirstWorker ? info(`${node.self} is shutting down.`) : undefined;
+  },
+  "hints-undelivered": ({ hints }, { self }) =>
+    warn(`${self} stops with ${formatCount(hints, "undelivered hint")}.`),
+  stopped: (_, { self }) => info(`${self} has stopped.`),
+  "node-failed": ({ problem }, { self }) => error(`${self} has failed: ${problem}.`),
+  "gateway-failed": ({ gateway }, { self }) => ({
+    ...error(`${self} had an internal error in a request to its ${gateway} gateway. Report it.`),
+    series: gateway,
+  }),
+  "notification-failed": ({ state, problem }, { self }) =>
+    warn(`${self} cannot send ${state} to systemd: ${problem}.`),
+  "statefulset-reported": ({ level, message }) => ({ level, message: `${message}.` }),
+  "stall-detected": ({ lateMs }, { self }) =>
+    warn(`${self} was stalled for ${Math.round(lateMs)} ms. It may lack CPU time or memory.`),
+
+  // Storage
+  "storage-opened": ({ reason, findings }, { self }) => {
+    const isUsual = (reason === "first" || reason === "clean") && findings === "";
+    const found = findings === "" ? "" : ` It found in the data directory: ${findings}.`;
+    return (isUsual ? info : warn)(`${self} ${BOOTS[reason]}.${found}`);
+  },
+  "overlay-data-checked": ({ findings }, { self }) =>
+    warn(`${self} found in the data directory: ${findings}.`),
+  "storage-read-failed": ({ problem }, { self }) =>
+    error(`${self} cannot read from its storage engine: ${problem}.`),
+  "restore-check-waiting": ({ reason }, { self }) => warn(`${self} is waiting: ${reason}.`),
+  "restored-data-accepted": (_, { self }) => info(`The restored data of ${self} was accepted.`),
+  "restored-data-quarantined": ({ path }, { self }) =>
+    error(
+      `The restored data of ${self} is too old: other nodes have collected tombstones since. It ` +
+        `was moved to ${path}, and the other replicas will refill the node.`,
+    ),
+  "disk-degraded": (_, { self }) =>
+    warn(`The disk of ${self} is much slower than those of its peers.`),
+  "disk-recovered": (_, { self }) => info(`The disk of ${self} has recovered.`),
+  "row-damaged": ({ key }, { self }) =>
+    counted("error", `${self} found`, "damaged row", `in bucket ${bucketOf(key)}`),
+  "key-lost": ({ key }, { self }) =>
+    counted("error", `${self} lost`, "key", `of bucket ${bucketOf(key)} with no readable copy`),
+
+  // Membership
+  "join-waiting": ({ reason }, { self }) => info(`${self} is waiting: ${reason}.`),
+  "seed-probed": perNode(({ seed, found, problem }, { self }) => {
+    if (problem !== "") return info(`${self} cannot use the seed ${seed}: ${problem}.`);
+    return info(`${self} found ${formatNames(found) || "no new node"} at the seed ${seed}.`);
+  }),
+  "members-updated": describeLayoutChange,
+  "member-changed": ({ member, state }, { stoppingPeers }) => {
+    if (state === "left") stoppingPeers.add(member);
+    else stoppingPeers.delete(member);
+    return undefined;
+  },
+  "member-rejected": ({ from, reason }, { self }) =>
+    warn(`${self} rejected a membership message from ${nodeName(from)}: ${reason}.`),
+  "rejected-by": ({ peer, reason }, { self }) =>
+    warn(`${nodeName(peer)} rejected a membership message from ${self}: ${reason}.`),
+  "format-raised": ({ formatVersion }) =>
+    info(`The upgrade to format version ${formatVersion} was finalized.`),
+  removed: ({ clusterId, epoch }, node) => {
+    const isNews = node.isFirstWorker && !node.isRemoved;
+    node.isRemoved = true;
+    if (!isNews) return undefined;
+    return info(
+      `${node.self} was removed from cluster ${clusterId} at epoch ${epoch}. Its data is now on ` +
+        "the other nodes. If it is started again, it joins as a new member.",
+    );
+  },
+  "removed-data-set-aside": ({ path }, { self }) =>
+    warn(
+      `${self} joins as a new member, and the data from before its removal was moved to ${path}.`,
+    ),
+  "removed-data-deleted": (_, { self }) =>
+    info(`${self} joins as a new member, and the data that it handed over earlier was deleted.`),
+
+  // Connections
+  "peer-connected": ({ peer }, node) => {
+    node.stoppingPeers.delete(peer);
+    if (!isBetweenNodes(peer, node)) return undefined;
+    return info(`${formatNames([node.self, peer].sort())} are connected.`);
+  },
+  // `peer-lost` follows at once, and reports the reason.
+  "peer-connection-closed": ({ reason }, node) => void (node.closeReason = reason),
+  "peer-lost": describePeerLoss,
+  "connection-rejected": describeRejection,
+  "sends-dropped": ({ peer }, { self }) => ({
+    ...warn(`${self} drops messages to ${nodeName(peer)}, which reads them too slowly.`),
+    series: peer,
+  }),
+  "certificate-reloaded": ({ path, expiresAt }, { self }) =>
+    info(`${self} reloaded certificate ${path}: valid until ${expiresAt}.`),
+  "certificate-rejected": ({ problem }, { self }) =>
+    error(`${self} keeps its previous certificate, because the new one is unusable: ${problem}.`),
+  "token-file-rejected": ({ problem }, { self }) => ({
+    ...error(`${self} keeps its previous tokens: ${problem}.`),
+    series: problem,
+  }),
+
+  // Background work
+  "hint-stored": ({ target }, { self }) =>
+    counted("info", `${self} stored`, "hint", `for ${nodeName(target)}`),
+  "hint-delivered": ({ target }, { self }) =>
+    counted("info", `${self} delivered`, "hint", `to ${nodeName(target)}`),
+  "hint-expired": ({ target }, { self }) =>
+    counted("warn", `${self} dropped`, "expired hint", `for ${nodeName(target)}`),
+  "read-repaired": ({ target }, { self }) =>
+    counted("info", `${self} sent`, "read repair", `to ${nodeName(target)}`),
+  "anti-entropy-finished": ({ peer, keysMoved, keysUnchanged }, { self }) => {
+    const amount = keysMoved - keysUnchanged;
+    if (amount <= 0) return undefined;
+    const source = `with ${nodeName(peer)} by anti-entropy`;
+    return { ...counted("info", `${self} repaired`, "key", source), amount };
+  },
+  "partition-received": (_, { self }) =>
+    counted("info", `${self} received`, "partition", "from other replicas"),
+  "stale-partition-erased": (_, { self }) =>
+    counted("info", `${self} erased`, "partition", "that it no longer owns"),
+  "refill-completed": ({ rows }, { self }) =>
+    info(`${self} completed its refill with ${formatCount(rows, "row")}.`),
+};
+
+export const EVENT_TEXTS: ReadonlyMap<string, Describe> = new Map(
+  Object.entries(TEXTS as Record<string, Describe>),
+);
+
+export function describeSlowRequest(
+  { operation, key, elapsedMs }: EventOf<"request-finished">,
+  { self }: NodeState,
+): EventText {
+  const request = `a ${operation} request in bucket ${bucketOf(key)}`;
+  return warn(`${self} took ${Math.round(elapsedMs)} ms for ${request}.`);
+}
+
+function info(message: string): EventText {
+  return { level: "info", message };
+}
+
+function warn(message: string): EventText {
+  return { level: "warn", message };
+}
+
+function error(message: string): EventText {
+  return { level: "error", message };
+}
+
+/** Returns a text such as "n0 stored 3 hints for n1." */
+function counted(level: LogLevel, start: string, noun: string, end: string): EventText {
+  return { level, series: end, message: (count) => `${start} ${formatCount(count, noun)} ${end}.` };
+}
+
+/** Every worker has the event, and one line is enough for the node. */
+function perNode<Event>(describe: Describe<Event>): Describe<Event> {
+  return (event, node) => (node.isFirstWorker ? describe(event, node) : undefined);
+}
+
+/** Two nodes have one connection for each pair of their workers. One of them stands for all. */
+function isBetweenNodes(peer: NodeId, { self, isFirstWorker }: NodeState): boolean {
+  return isFirstWorker && isOtherNode(peer, self) && nodeName(peer) !== self;
+}
+
+function describePeerLoss({ peer }: EventOf<"peer-lost">, node: NodeState): EventText | undefined {
+  const { self, layout, closeReason } = node;
+  const hasShutDown = node.stoppingPeers.delete(peer);
+  if (node.isStopping || node.isRemoved || !isBetweenNodes(peer, node)) return undefined;
+  const name = nodeName(peer);
+  if (hasShutDown) return info(`${name} has shut down.`);
+  const isLeaving = layout?.change?.leaving.some((id) => id === peer || nodeName(id) === self);
+  // A peer can reject a connection that this node has already accepted.
+  const isStarting = STARTING_CODES.has(closeReason.replace("rejected: ", ""));
+  const isExpected = isStarting || isLeaving === true || layout?.node(peer) === undefined;
+  return (isExpected ? info : warn)(`${self} lost its connection to ${name}: ${closeReason}.`);
+}
+
+function describeRejection(
+  { by, remote, code, message }: EventOf<"connection-rejected">,
+  { self }: NodeState,
+): EventText | undefined {
+  // `seed-probed` reports the rejections by seeds.
+  if (remote.startsWith("seed ") || STARTING_CODES.has(code)) return undefined;
+  // Each incoming connection has another port.
+  const other = by === "us" ? remote.slice(0, remote.lastIndexOf(":")) : remote;
+  const what = by === "us" ? "rejected a connection from" : "was rejected by";
+  return { ...warn(`${self} ${what} ${other}: ${code}: ${message}.`), series: `${other} ${code}` };
+}
+
+/** Every step of a change has its own epoch, so only changes of the description are reported. */
+function describeLayoutChange(
+  { layout }: EventOf<"members-updated">,
+  node: NodeState,
+): EventText | undefined {
+  const before = node.layout;
+  node.layout = layout;
+  if (before === undefined || !node.isFirstWorker) return undefined;
+  const message = describeLayout(layout);
+  return message === describeLayout(before) ? undefined : info(message);
+}
+
+function describeLayout({ change, workers, ownersEach }: Layout): string {
+  if (change === undefined) {
+    const shape = `${formatCount(workers.size, "node")} and ${formatCount(ownersEach, "replica")}`;
+    return `The layout change is complete. The cluster has ${shape} of each key.`;
+  }
+  if (change.isPaused) return "The layout change was paused.";
+  const { joining, leaving } = change;
+  const adds = joining.length === 0 ? "" : ` It adds ${formatNames(joining)}.`;
+  const removes = leaving.length === 0 ? "" : ` It removes ${formatNames(leaving)}.`;
+  return `A layout change is running.${adds}${removes}`;
+}
