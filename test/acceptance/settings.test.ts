@@ -118,7 +118,8 @@ test("settings: every setting rejects an invalid value and is named in the error
     }
     return { memory: true, [section]: fields };
   };
-  const known = SHARED_SETTINGS.filter(({ section }) => section !== "");
+  // `open` starts no gateway, so it has no Redis settings.
+  const known = SHARED_SETTINGS.filter(({ section }) => section !== "" && section !== "redis");
   const unknown = ["", "request", "hints", "tombstones", "background", "limits", "storage"].map(
     (section) => ({
       section,

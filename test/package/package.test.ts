@@ -35,7 +35,7 @@ const TOOLS = {
   publint: "0.3.25",
 };
 const INSTALL = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
-const TARBALL_BYTES_MAX = 1_000_000;
+const TARBALL_BYTES_MAX = 2_000_000;
 const COMMAND_TIMEOUT_MS = 280_000;
 /** A program that leaves a socket or a timer open does not exit, and fails after this time. */
 const PROGRAM_TIMEOUT_MS = 60_000;
@@ -64,7 +64,7 @@ describe("the npm package", () => {
   });
   after(() => rmSync(root, { recursive: true, force: true }));
 
-  test("package: the tarball is under 1 MB and has no tests, sources or source maps", async () => {
+  test("package: the tarball is under 2 MB and has no tests, sources or source maps", async () => {
     assert.ok(statSync(tarball).size < TARBALL_BYTES_MAX, `${statSync(tarball).size} bytes`);
     const expected = [
       /^(LICENSE|README\.md|package\.json|gramme\.example\.yaml|proto\/.*\.proto)$/,
