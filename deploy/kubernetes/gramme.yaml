@@ -6,8 +6,8 @@ kind: NetworkPolicy
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 spec:
   podSelector:
     matchLabels:
@@ -35,8 +35,8 @@ kind: PodDisruptionBudget
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 spec:
   # Any two nodes may hold replicas of the same key, however large the cluster is.
   maxUnavailable: 1
@@ -53,8 +53,8 @@ kind: ServiceAccount
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 ---
 # Source: gramme/templates/configmap.yaml
 apiVersion: v1
@@ -62,8 +62,8 @@ kind: ConfigMap
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 data:
   gramme.yaml: |
     allowInsecure: true
@@ -93,8 +93,8 @@ kind: Role
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -107,8 +107,8 @@ kind: RoleBinding
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: gramme }
 subjects: [{ kind: ServiceAccount, name: gramme }]
 
@@ -119,9 +119,9 @@ kind: Service
 metadata:
   name: gramme-headless
   labels:
-    app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
     app.kubernetes.io/component: discovery
+    app.kubernetes.io/instance: gramme
+    app.kubernetes.io/name: gramme
 spec:
   clusterIP: None
   # Nodes must find each other before they are ready, and while they hand over their data.
@@ -140,8 +140,8 @@ kind: Service
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
 spec:
   type: ClusterIP
   selector:
@@ -161,8 +161,8 @@ kind: StatefulSet
 metadata:
   name: gramme
   labels:
+    app.kubernetes.io/instance: gramme
     app.kubernetes.io/name: gramme
-    app.kubernetes.io/instance: "gramme"
   annotations:
     gramme/member-count: "3"
 spec:
@@ -181,11 +181,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: gramme
-        app.kubernetes.io/instance: "gramme"
         app.kubernetes.io/component: node
+        app.kubernetes.io/instance: gramme
+        app.kubernetes.io/name: gramme
       annotations:
-        checksum/config: "42c778e609b0278feed2031a2e3417ee32b44d34a7a2d47a054f10e65972aacd"
+        checksum/config: 42c778e609b0278feed2031a2e3417ee32b44d34a7a2d47a054f10e65972aacd
     spec:
       enableServiceLinks: false
       securityContext:

@@ -1,5 +1,6 @@
 /** Lints and renders the chart, and gives its settings to the real CLI. It needs no cluster. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import {
   cpSync,
   mkdirSync,
@@ -13,13 +14,20 @@ import {
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test, type TestContext } from "node:test";
+import { connect } from "node:tls";
 import { parse, parseAllDocuments } from "yaml";
 import { formatGrant, parseGrant } from "#src/net/auth/grant.ts";
 import { TokenFile } from "#src/net/auth/token-file.ts";
+import { RunningProcess } from "../support/cli.ts";
+import { at, freePorts } from "../support/ports.ts";
 import { helmProgram } from "../support/programs.ts";
 import { gramme, run } from "./command.ts";
+import { type CertificateSpec, FakeCertManager } from "./fake-cert-manager.ts";
 
 interface Container {
+  readonly name: string;
+  readonly envFrom?: readonly object[];
+  readonly volumeMounts: readonly object[];
   readonly command: readonly string[];
   readonly args: readonly string[];
   readonly env: readonly {
@@ -33,13 +41,17 @@ interface Manifest {
   readonly kind: string;
   readonly metadata: {
     readonly name: string;
+    readonly labels: Readonly<Record<string, string>>;
     readonly annotations?: Readonly<Record<string, string>>;
   };
   readonly data: Readonly<Record<string, string>>;
   readonly spec: {
     readonly activeDeadlineSeconds?: number;
+    readonly selector: object;
     readonly template: {
+      readonly metadata: Manifest["metadata"];
       readonly spec: {
+        readonly volumes: readonly object[];
         readonly containers: readonly Container[];
         readonly initContainers?: readonly Container[];
       };
@@ -50,6 +62,8 @@ interface Manifest {
 const helm = helmProgram();
 const CHART = "deploy/helm/gramme";
 const ALL_FEATURES = "--values=test/deploy/fixtures/all-features.yaml";
+const CERT_MANAGER =
+  "--set=tls.enabled=true,tls.certManager.enabled=true,tls.certManager.issuerRef.name=private";
 const POD_FIELDS: Readonly<Record<string, string>> = {
   "metadata.name": "gramme-4",
   "metadata.namespace": "shop",
@@ -76,7 +90,7 @@ function createUpgrader(
   const copy = mkdtempSync(join(tmpdir(), "gramme-chart-"));
   t.after(() => rmSync(copy, { recursive: true }));
   cpSync(CHART, copy, { recursive: true });
-  for (const name of ["_helpers.tpl", "secret.yaml"]) {
+  for (const name of ["_helpers.tpl", "secret.yaml", "validate.yaml"]) {
     const file = join(copy, "templates", name);
     const lookup = /lookup "\S+" ("\w+") \.Release\.Namespace \$name/g;
     writeFileSync(file, readFileSync(file, "utf8").replace(lookup, "dig $1 dict .Values.global"));
@@ -138,6 +152,7 @@ class Mounts {
 test("chart: passes the linter", helm, async () => {
   await run(helm.path, ["lint", "--strict", CHART]);
   await run(helm.path, ["lint", "--strict", CHART, ALL_FEATURES]);
+  await run(helm.path, ["lint", "--strict", CHART, CERT_MANAGER]);
 });
 
 test("chart: the plain manifests are current, and contain no credentials", helm, async () => {
@@ -245,6 +260,83 @@ test("chart: merges gateway settings, and exposes the Redis Cluster port", helm,
   assert.match(JSON.stringify(find(manifests, "StatefulSet")), /\["sleep","20"\]/);
 });
 
+test("chart: adds labels and annotations to every object, but to no selector", helm, async () => {
+  const manifests = await render(ALL_FEATURES);
+  const { selector, template } = find(manifests, "StatefulSet").spec;
+  for (const { metadata } of [...manifests, template]) {
+    assert.equal(metadata.labels["example.com/cost-center"], "42", metadata.name);
+    assert.equal(metadata.annotations?.["example.com/owner"], "shop", metadata.name);
+  }
+  assert.equal(template.metadata.labels["example.com/tier"], "database");
+  assert.equal(template.metadata.annotations?.["example.com/team"], "storage");
+  assert.deepEqual(selector, find(await render(), "StatefulSet").spec.selector);
+  for (const { kind, spec } of manifests) {
+    if (kind === "StatefulSet" || kind === "CronJob" || kind === "Job") continue;
+    assert.doesNotMatch(JSON.stringify(spec ?? {}), /cost-center/, kind);
+  }
+});
+
+test("chart: adds variables, volumes and sidecars to the pod of a node", helm, async (t) => {
+  const manifests = await render(ALL_FEATURES);
+  const { containers, volumes } = find(manifests, "StatefulSet").spec.template.spec;
+  const [node, sidecar] = containers as [Container, Container];
+  assert.deepEqual([node.name, sidecar.name], ["gramme", "agent"]);
+  assert.deepEqual(node.envFrom, [{ configMapRef: { name: "tracing" } }]);
+  assert.deepEqual(node.volumeMounts.at(-1), { name: "scratch", mountPath: "/scratch" });
+  assert.deepEqual(volumes.at(-1), { name: "scratch", emptyDir: {} });
+  const output = await new Mounts(t, manifests).run(node, ["gramme", "config", "print"]);
+  assert.match(output, /^maxMemory +600 MiB +GRAMME_MAX_MEMORY$/m);
+  assert.match(output, /^workers +2 /m);
+});
+
+test("chart: opens a port for each worker, and keeps their number", helm, async (t) => {
+  const installed = await render("--set=workers=2,config.redis.cluster=0.0.0.0:6380");
+  const ports = JSON.stringify(find(installed, "NetworkPolicy")).match(/(?<="port":)\d+/g)!;
+  assert.deepEqual(ports.sort(), ["6379", "6380", "6381", "7400", "7401", "7480", "7490"]);
+  const upgrade = createUpgrader(t);
+  await upgrade([find(installed, "ConfigMap")], "--set=workers=2");
+  await assert.rejects(upgrade([find(installed, "ConfigMap")]), /set it back to 2/);
+});
+
+test("chart: a node uses a certificate from cert-manager, and its renewal", helm, async (t) => {
+  const values = "--set=cluster.name=shop,tls.ttl=2d,tls.hosts={db.example.com,10.0.0.5}";
+  const manifests = await render(CERT_MANAGER, values);
+  const pod = find(manifests, "StatefulSet").spec.template.spec;
+  const spec = find(manifests, "Certificate").spec as unknown as CertificateSpec;
+  assert.ok(pod.initContainers === undefined && manifests.every(({ kind }) => kind !== "Job"));
+  assert.deepEqual(pod.volumes.at(-1), {
+    name: "tls",
+    secret: { secretName: spec.secretName, defaultMode: 0o440 },
+  });
+  assert.deepEqual([spec.duration, spec.ipAddresses], ["48h", ["127.0.0.1", "10.0.0.5"]]);
+
+  const { root } = new Mounts(t, manifests);
+  const issuer = await FakeCertManager.create(join(root, "tls"), spec);
+  const first = await issuer.issue();
+  const env = Object.fromEntries(
+    pod.containers[0]!.env.filter(({ name }) => name.startsWith("GRAMME_TLS_")).map(
+      ({ name, value }) => [name, value!.replace("/etc/gramme", root)],
+    ),
+  );
+  const [native, http] = (await freePorts(2)) as [number, number];
+  const flags = ["--id=gramme-31", "--cluster=shop", `--listen=${at(native)}`, `--http=${at(http)}`];
+  const node = await RunningProcess.start(["start", ...flags], env);
+  t.after(() => node.stop());
+  const ca = readFileSync(env["GRAMME_TLS_CA"]!);
+  const fingerprints = async (): Promise<readonly string[]> => {
+    const sockets = [native, http].map((port) => connect(port, "127.0.0.1", { ca }));
+    await Promise.all(sockets.map((socket) => once(socket, "secureConnect")));
+    const found = sockets.map((socket) => socket.getPeerCertificate().fingerprint);
+    for (const socket of sockets) socket.destroy();
+    return found;
+  };
+  assert.deepEqual(await fingerprints(), [first, first]);
+  const second = await issuer.issue();
+  assert.deepEqual(await fingerprints(), [second, second]);
+  // The CLI presents the same certificate as a client, and verifies the node's identity in it.
+  await gramme(["put", "greeting", "hello", `--node=${at(native)}`], { env });
+});
+
 for (const [name, values] of Object.entries({
   "the defaults": [],
   "all features": [ALL_FEATURES],
@@ -319,6 +411,11 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["recovery.gramme-1={--trust-restored-data,--discard-restored-data}", /cannot both/],
     ["preStopSeconds=3600", /must exceed it/],
     ["tls.optional=true", /require tls.enabled/],
+    ["tls.enabled=true,tls.certManager.enabled=true", /require each other/],
+    [`${CERT_MANAGER.slice("--set=".length)},replicaCount=33`, /names only 32 pods/],
+    ["config.workers=2", /config.workers is managed by the chart/],
+    ["podLabels.app\\.kubernetes\\.io/name=db", /selects its pods by the label/],
+    ["extraEnv[0].name=GRAMME_DATA_DIR", /GRAMME_DATA_DIR is managed by the chart/],
     ["backup.enabled=true", /requires backup.claimName/],
   ] as const) {
     // The message of the error starts with the command, which contains the values.

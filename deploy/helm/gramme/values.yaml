@@ -22,6 +22,10 @@ cluster:
   # For a further region: addresses of nodes in the first one. See docs/how-to/run-across-regions.md.
   join: []
 
+# The number of processes in each pod, one per core. Raise resources to match. It cannot change
+# after the installation. See docs/how-to/use-all-cores.md.
+workers: 1
+
 # Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
 # a rolling restart. The chart manages `listen` and `allowAnonymous` of each gateway.
 config:
@@ -52,10 +56,17 @@ tls:
   optional: false
   # A Secret with `ca.crt` and `ca.key` from `gramme certs init`, which replaces the generated one.
   existingSecret: ""
-  # The validity of a pod's certificate. It is issued again whenever the pod is replaced.
+  # The validity of a certificate. Without cert-manager, it is renewed only when its pod is replaced.
   ttl: 365d
   # Further DNS names and IP addresses for the certificates, such as those of a load balancer.
   hosts: []
+  # Gets one certificate for all pods from cert-manager, which renews it without a restart.
+  certManager:
+    enabled: false
+    # An Issuer or a ClusterIssuer of a private CA. It must allow URIs and provide `ca.crt`.
+    issuerRef: { name: "", kind: Issuer }
+    # The certificate names this many pods, so replicaCount cannot be higher.
+    podsMax: 32
 
 # The HTTP gateway is always enabled, because it serves the probes.
 redis:
@@ -68,6 +79,7 @@ service:
   annotations: {}
 clusterDomain: cluster.local
 
+# See docs/how-to/size-a-node.md, also before you change the size.
 persistence:
   size: 10Gi
   # Empty selects the default storage class.
@@ -93,7 +105,21 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+
+# For all objects of the release, except the volume claims.
+commonLabels: {}
+commonAnnotations: {}
+# For the pods of the nodes.
+podLabels: {}
 podAnnotations: {}
+
+# These are added to the node's container as `env`, `envFrom` and `volumeMounts`.
+extraEnv: []
+extraEnvFrom: []
+extraVolumeMounts: []
+# These are added to the node's pod as `volumes` and `containers`.
+extraVolumes: []
+sidecars: []
 
 # Set the ids to null on a platform that assigns them, such as OpenShift.
 podSecurityContext:

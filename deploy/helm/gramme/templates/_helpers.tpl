@@ -3,21 +3,29 @@
 {{- ternary .Release.Name (printf "%s-gramme" .Release.Name) (contains "gramme" .Release.Name) -}}
 {{- end -}}
 
-{{- define "gramme.labels" -}}
+{{/* Selects all objects of the release. */}}
+{{- define "gramme.releaseLabels" -}}
 app.kubernetes.io/name: gramme
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{/* Selects the pods of the StatefulSet, and not those of jobs and tests. */}}
 {{- define "gramme.nodeLabels" -}}
-{{ include "gramme.labels" . }}
+{{ include "gramme.releaseLabels" . }}
 app.kubernetes.io/component: node
 {{- end -}}
 
-{{- define "gramme.monitoringLabels" -}}
-{{ include "gramme.labels" . }}
-{{- with .Values.monitoring.labels }}
-{{ toYaml . }}
+{{/*
+The labels and annotations of an object. The argument has the chart's context as `root`, and may
+have the object's `component`, and its own `labels` and `annotations`.
+*/}}
+{{- define "gramme.metadata" -}}
+{{- $values := .root.Values -}}
+{{- $labels := include "gramme.releaseLabels" .root | fromYaml -}}
+{{- with .component }}{{ $_ := set $labels "app.kubernetes.io/component" . }}{{ end -}}
+labels: {{- merge $labels (.labels | default dict) $values.commonLabels | toYaml | nindent 2 }}
+{{- with merge (dict) (.annotations | default dict) $values.commonAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
@@ -25,8 +33,10 @@ app.kubernetes.io/component: node
 {{- .Values.auth.existingSecret | default (printf "%s-auth" (include "gramme.name" .)) -}}
 {{- end -}}
 
+{{/* The Secret that has the key `ca.crt`. With cert-manager, it also has the nodes' certificate. */}}
 {{- define "gramme.caSecret" -}}
-{{- .Values.tls.existingSecret | default (printf "%s-ca" (include "gramme.name" .)) -}}
+{{- $suffix := ternary "tls" "ca" .Values.tls.certManager.enabled -}}
+{{- .Values.tls.existingSecret | default (printf "%s-%s" (include "gramme.name" .) $suffix) -}}
 {{- end -}}
 
 {{/* "off", "optional" or "required". Probes and scrapes use TLS only if it is required. */}}
@@ -78,6 +88,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   "listen" "0.0.0.0:7400"
   "secretFile" "/etc/gramme/auth/secret"
 -}}
+{{- if gt (int .Values.workers) 1 }}{{ $_ := set $config "workers" (int .Values.workers) }}{{ end -}}
 {{- with .Values.cluster.region }}{{ $_ := set $config "region" . }}{{ end -}}
 {{- with .Values.cluster.join -}}
   {{- $config = omit $config "replicas" "bootstrapExpect" "partitions" -}}
@@ -97,7 +108,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   {{- $_ := set $config "tls" (dict "clients" "any" "optional" .Values.tls.optional) -}}
 {{- end -}}
 {{- $reserved := concat (keys $config) (list "id" "advertise" "seeds" "peers" "join" "autoJoin"
-  "region" "zone" "replicas" "bootstrapExpect" "partitions" "dataDir" "tokens" "allowInsecure" "tls") -}}
+  "region" "zone" "replicas" "bootstrapExpect" "partitions" "workers" "dataDir" "tokens" "allowInsecure" "tls") -}}
 {{- range $key, $value := .Values.config -}}
   {{- if has $key (list "http" "grpc" "redis") -}}
     {{- if not (hasKey $config $key) -}}

@@ -4,7 +4,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
-  labels: {{- include "gramme.labels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" .) | nindent 2 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -14,8 +14,7 @@ spec:
       activeDeadlineSeconds: {{ int .Values.backup.deadlineSeconds }}
       template:
         metadata:
-          labels: {{- include "gramme.labels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
+          {{- include "gramme.metadata" (dict "root" . "component" "backup") | nindent 10 }}
         spec:
           {{- include "gramme.pod" . | nindent 10 }}
           automountServiceAccountToken: false

@@ -2,22 +2,20 @@
 Helm cannot create certificates with the URI that identifies a node, so `gramme certs` creates the
 CA, and each pod issues its own certificate. These objects exist only while the hook runs.
 */ -}}
-{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
+{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) (not .Values.tls.certManager.enabled) }}
 {{- $name := include "gramme.caSecret" . }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations: {{- toYaml $hook | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations: {{- toYaml $hook | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 rules:
   # RBAC cannot limit `create` to one name. The job can neither read nor change a Secret.
   - { apiGroups: [""], resources: [secrets], verbs: [create] }
@@ -26,8 +24,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations: {{- toYaml $hook | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects: [{ kind: ServiceAccount, name: {{ $name }} }]
 ---
@@ -35,15 +32,12 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations: {{- toYaml $hook | nindent 4 }}
-    helm.sh/hook-weight: "1"
+  {{- include "gramme.metadata" (dict "root" . "annotations" (merge (dict "helm.sh/hook-weight" "1") $hook)) | nindent 2 }}
 spec:
   backoffLimit: 3
   template:
     metadata:
-      labels: {{- include "gramme.labels" . | nindent 8 }}
-        app.kubernetes.io/component: ca
+      {{- include "gramme.metadata" (dict "root" . "component" "ca") | nindent 6 }}
     spec:
       {{- include "gramme.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}

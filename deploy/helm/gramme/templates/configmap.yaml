@@ -2,7 +2,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "gramme.name" . }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" .) | nindent 2 }}
 data:
   gramme.yaml: | {{- include "gramme.config" . | nindent 4 }}
   {{- range $pod, $flags := .Values.recovery }}

@@ -5,10 +5,10 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.monitoringLabels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
-    matchLabels: {{- include "gramme.labels" . | nindent 6 }}
+    matchLabels: {{- include "gramme.releaseLabels" . | nindent 6 }}
       app.kubernetes.io/component: discovery
   endpoints:
     - port: http
@@ -33,7 +33,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.monitoringLabels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec: {{- .Files.Get "files/alerts.yaml" | trim | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
@@ -42,8 +42,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard
-  labels: {{- include "gramme.monitoringLabels" . | nindent 4 }}
-    grafana_dashboard: "1"
+  {{- include "gramme.metadata" (dict "root" . "labels" (merge (dict "grafana_dashboard" "1") .Values.monitoring.labels)) | nindent 2 }}
 data:
   gramme.json: | {{- .Files.Get "files/dashboard.json" | trim | nindent 4 }}
 {{- end }}

@@ -4,7 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "gramme.name" . }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "gramme.nodeLabels" . | nindent 6 }}
@@ -12,12 +12,15 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{- include "gramme.labels" . | nindent 14 }}
+            matchLabels: {{- include "gramme.releaseLabels" . | nindent 14 }}
         {{- with .Values.networkPolicy.clients }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       ports:
-        {{- range include "gramme.ports" . | fromYaml }}
-        - port: {{ . }}
+        {{- range $name, $port := include "gramme.ports" . | fromYaml }}
+        {{- $isPerWorker := or (eq $name "native") (and (eq $name "redis-cluster") (not (dig "redis" "clusterPublished" "" $.Values.config))) }}
+        {{- range until (ternary (int $.Values.workers) 1 $isPerWorker) }}
+        - port: {{ add $port . }}
+        {{- end }}
         {{- end }}
 {{- end }}

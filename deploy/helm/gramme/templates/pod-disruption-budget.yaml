@@ -2,7 +2,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "gramme.name" . }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
+  {{- include "gramme.metadata" (dict "root" .) | nindent 2 }}
 spec:
   # Any two nodes may hold replicas of the same key, however large the cluster is.
   maxUnavailable: 1

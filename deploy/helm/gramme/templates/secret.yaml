@@ -1,3 +1,4 @@
+{{- /* The volumes outlive the release, so Helm keeps their credentials too. */ -}}
 {{- if not .Values.auth.existingSecret }}
 {{- $name := include "gramme.authSecret" . }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
@@ -7,10 +8,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations:
-    # The volumes outlive the release, so their credentials do too.
-    helm.sh/resource-policy: keep
+  {{- include "gramme.metadata" (dict "root" . "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 data:
   secret: {{ get $old "secret" | default (randAlphaNum 43 | b64enc) | quote }}
   {{- range $token, $allowed := $grants }}

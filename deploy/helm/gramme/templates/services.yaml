@@ -3,8 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-headless
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-    app.kubernetes.io/component: discovery
+  {{- include "gramme.metadata" (dict "root" . "component" "discovery") | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other before they are ready, and while they hand over their data.
@@ -18,10 +17,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "gramme.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
   selector: {{- include "gramme.nodeLabels" . | nindent 4 }}

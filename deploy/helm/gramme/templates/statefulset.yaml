@@ -1,14 +1,13 @@
 {{- $name := include "gramme.name" . }}
 {{- $domain := printf "$(POD_NAMESPACE).svc.%s" .Values.clusterDomain }}
 {{- $headless := printf "%s-headless.%s" $name $domain }}
+{{- $usesCertManager := .Values.tls.certManager.enabled }}
 {{- $scheme := ternary "HTTPS" "HTTP" (eq (include "gramme.tlsMode" .) "required") -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-  annotations:
-    gramme/member-count: {{ include "gramme.memberCount" . | quote }}
+  {{- include "gramme.metadata" (dict "root" . "annotations" (dict "gramme/member-count" (include "gramme.memberCount" .))) | nindent 2 }}
 spec:
   replicas: {{ int .Values.replicaCount }}
   serviceName: {{ $name }}-headless
@@ -21,12 +20,8 @@ spec:
     matchLabels: {{- include "gramme.nodeLabels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "gramme.nodeLabels" . | nindent 8 }}
-      annotations:
-        checksum/config: {{ include "gramme.config" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- $annotations := merge (dict "checksum/config" (include "gramme.config" . | sha256sum)) .Values.podAnnotations }}
+      {{- include "gramme.metadata" (dict "root" . "component" "node" "labels" .Values.podLabels "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "gramme.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
@@ -49,7 +44,7 @@ spec:
           whenUnsatisfiable: {{ .Values.topologySpread.host }}
           labelSelector:
             matchLabels: {{- include "gramme.nodeLabels" . | nindent 14 }}
-      {{- if .Values.tls.enabled }}
+      {{- if and .Values.tls.enabled (not $usesCertManager) }}
       {{- $hosts := list "localhost" "127.0.0.1" $name (printf "%s.$(POD_NAMESPACE)" $name)
         (printf "%s.$(POD_NAMESPACE).svc" $name) (printf "%s.%s" $name $domain)
         (printf "$(GRAMME_ID).%s" $headless) }}
@@ -116,10 +111,17 @@ spec:
             - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
             {{- end }}
             {{- if .Values.tls.enabled }}
+            {{- $file := ternary "tls" "node-$(GRAMME_ID)" $usesCertManager }}
             - { name: GRAMME_TLS_CA, value: /etc/gramme/tls/ca.crt }
-            - { name: GRAMME_TLS_CERT, value: "/etc/gramme/tls/node-$(GRAMME_ID).crt" }
-            - { name: GRAMME_TLS_KEY, value: "/etc/gramme/tls/node-$(GRAMME_ID).key" }
+            - { name: GRAMME_TLS_CERT, value: "/etc/gramme/tls/{{ $file }}.crt" }
+            - { name: GRAMME_TLS_KEY, value: "/etc/gramme/tls/{{ $file }}.key" }
             {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             {{- range $port, $number := include "gramme.ports" . | fromYaml }}
             - { name: {{ $port }}, containerPort: {{ $number }} }
@@ -152,6 +154,12 @@ spec:
             {{- if .Values.tls.enabled }}
             - { name: tls, mountPath: /etc/gramme/tls, readOnly: true }
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
@@ -165,13 +173,22 @@ spec:
               - { key: tokens, path: tokens }
               - { key: admin-token, path: admin-token }
               {{- end }}
-        {{- if .Values.tls.enabled }}
+        {{- if $usesCertManager }}
+        # Kubernetes updates these files after a renewal, and the node reloads them.
+        - name: tls
+          secret:
+            secretName: {{ include "gramme.caSecret" . }}
+            defaultMode: 288 # 0440
+        {{- else if .Values.tls.enabled }}
         - name: ca
           secret:
             secretName: {{ include "gramme.caSecret" . }}
             defaultMode: 288 # 0440
         - name: tls
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

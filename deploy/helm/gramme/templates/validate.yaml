@@ -29,8 +29,29 @@
 {{- if lt (int .Values.terminationGracePeriodSeconds) (add .Values.preStopSeconds 30) -}}
   {{- fail "terminationGracePeriodSeconds includes preStopSeconds, and must exceed it by at least 30; raise it" -}}
 {{- end -}}
-{{- if and (not .Values.tls.enabled) (or .Values.tls.optional .Values.tls.existingSecret .Values.tls.hosts) -}}
-  {{- fail "tls.optional, tls.existingSecret and tls.hosts require tls.enabled" -}}
+{{- if and (not .Values.tls.enabled) (or .Values.tls.optional .Values.tls.existingSecret .Values.tls.hosts .Values.tls.certManager.enabled) -}}
+  {{- fail "tls.optional, tls.existingSecret, tls.hosts and tls.certManager require tls.enabled" -}}
+{{- end -}}
+{{- with .Values.tls.certManager -}}
+  {{- if ne .enabled (not (empty .issuerRef.name)) -}}
+    {{- fail "tls.certManager.enabled and tls.certManager.issuerRef.name require each other; set both" -}}
+  {{- end -}}
+  {{- if and .enabled $.Values.tls.existingSecret -}}
+    {{- fail "tls.existingSecret has no effect with tls.certManager; remove one of the two" -}}
+  {{- end -}}
+  {{- if and .enabled (gt $count (int .podsMax)) -}}
+    {{- fail (printf "the certificate names only %d pods; raise tls.certManager.podsMax" (int .podsMax)) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $key := list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" -}}
+  {{- if or (hasKey $.Values.commonLabels $key) (hasKey $.Values.podLabels $key) -}}
+    {{- fail (printf "the chart selects its pods by the label %s; remove it from commonLabels and podLabels" $key) -}}
+  {{- end -}}
+{{- end -}}
+{{- range .Values.extraEnv -}}
+  {{- if regexMatch "^GRAMME_(ID|ADVERTISE|SEEDS|CONFIG|DATA_DIR|WORKERS|TOKEN_FILE|TLS_.*)$" .name -}}
+    {{- fail (printf "the variable %s is managed by the chart; remove it from extraEnv" .name) -}}
+  {{- end -}}
 {{- end -}}
 {{- if and .Values.backup.enabled (not .Values.backup.claimName) -}}
   {{- fail "backup.enabled requires backup.claimName, the name of an existing PersistentVolumeClaim" -}}
@@ -44,6 +65,10 @@
     {{- if ne (toString (get $old $key)) (toString (get $new $key)) -}}
       {{- fail (printf "cluster.%s applies only when the cluster is created; set it back to %v" $value (get $old $key)) -}}
     {{- end -}}
+  {{- end -}}
+  {{- $workers := dig "workers" 1 $old | int -}}
+  {{- if ne $workers (int $.Values.workers) -}}
+    {{- fail (printf "workers applies only when the release is installed; set it back to %d" $workers) -}}
   {{- end -}}
   {{- if and (ne (hasKey $old "tls") (hasKey $new "tls")) (not (dig "tls" "optional" false $old)) (not $.Values.tls.optional) -}}
     {{- fail "nodes with and without TLS reject each other; first upgrade with tls.enabled=true and tls.optional=true" -}}

@@ -2,11 +2,8 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "gramme.name" . }}-test
-  labels: {{- include "gramme.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+  {{- include "gramme.metadata" (dict "root" . "component" "test" "annotations" $hook) | nindent 2 }}
 spec:
   {{- include "gramme.pod" . | nindent 2 }}
   automountServiceAccountToken: false
