@@ -18,10 +18,21 @@ const HEAD = [
 /** Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. */
 export function withSettings(page: string): string {
   return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
+    if (name === "reloadable") return `${begin}${listReloadable()}\n${end}`;
     const settings = [...SETTINGS, ...OVERLAY_SETTINGS];
     const rows = settings.filter((setting) => tableOf(setting) === name).map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
+}
+
+/** Returns one list item per section. */
+function listReloadable(): string {
+  const settings = SETTINGS.filter(({ isReloadable }) => isReloadable);
+  const items = [...new Set(settings.map(({ section }) => section))].map((name) => {
+    const names = settings.filter(({ section }) => section === name).map((each) => each.name);
+    return `- \`${names.join("`, `")}\``;
+  });
+  return items.join("\n");
 }
 
 function tableOf({ command, section }: Setting): string {
@@ -33,6 +44,7 @@ function formatRow(setting: Setting): string {
   const sentences = [
     `${description}.`,
     setting.isClusterWide && "Use the same value on all nodes.",
+    setting.isReloadable && "[Reloadable](#changing-a-setting).",
     setting.isFlagOnly && "Applies to one start, so it cannot be set in a file.",
     howToChange && `To change it: ${howToChange}.`,
   ];

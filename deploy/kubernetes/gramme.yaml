@@ -239,7 +239,9 @@ spec:
               file="/etc/gramme/config/$GRAMME_ID.flags" flags=
               if [ -f "$file" ]; then
                 read -r flags < "$file"
-                echo "warning: starting with $flags; remove the recovery flags once this pod is ready" >&2
+                node --print 'JSON.stringify({ time: new Date(), level: "warn", node: process.env.GRAMME_ID,
+                  kind: "recovery-flags-used", message: process.argv[1] })' \
+                  "$GRAMME_ID starts with $flags. Remove the recovery flags once this pod is ready." >&2
               fi
               exec gramme start $flags
           # The CLI reads these variables too, so `kubectl exec` needs no flags.

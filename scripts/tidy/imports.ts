@@ -32,7 +32,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/gateway/redis": ["*", "commands", "session", "lua", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
-  "src/net": ["tls *", "tcp fs", "auth"],
+  "src/net": ["tls *", "tcp", "auth", "fs"],
   "src/sim": [
     "*",
     "playground",

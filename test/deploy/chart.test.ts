@@ -22,7 +22,7 @@ import { RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { helmProgram } from "../support/programs.ts";
 import { gramme, run } from "./command.ts";
-import { type CertificateSpec, FakeCertManager } from "./fake-cert-manager.ts";
+import { type CertificateSpec, FakeIssuer } from "./fake-issuer.ts";
 
 interface Container {
   readonly name: string;
@@ -311,7 +311,7 @@ test("chart: a node uses a certificate from cert-manager, and its renewal", helm
   assert.deepEqual([spec.duration, spec.ipAddresses], ["48h", ["127.0.0.1", "10.0.0.5"]]);
 
   const { root } = new Mounts(t, manifests);
-  const issuer = await FakeCertManager.create(join(root, "tls"), spec);
+  const issuer = await FakeIssuer.create(join(root, "tls"), spec);
   const first = await issuer.issue();
   const env = Object.fromEntries(
     pod.containers[0]!.env.filter(({ name }) => name.startsWith("GRAMME_TLS_")).map(
@@ -319,7 +319,12 @@ test("chart: a node uses a certificate from cert-manager, and its renewal", helm
     ),
   );
   const [native, http] = (await freePorts(2)) as [number, number];
-  const flags = ["--id=gramme-31", "--cluster=shop", `--listen=${at(native)}`, `--http=${at(http)}`];
+  const flags = [
+    "--id=gramme-31",
+    "--cluster=shop",
+    `--listen=${at(native)}`,
+    `--http=${at(http)}`,
+  ];
   const node = await RunningProcess.start(["start", ...flags], env);
   t.after(() => node.stop());
   const ca = readFileSync(env["GRAMME_TLS_CA"]!);

@@ -43,7 +43,7 @@ test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", a
     assert.equal(answers.filter((answer) => answer === "hello\n").length, 2);
     assert.match(answers.at(-2)!, /URI:gramme:gramme\/node\/n0\n {2}DNS:localhost/);
     await until("the node logs the renewal", () =>
-      /reloaded certificate .*: valid/.test(node!.stderr),
+      /reloaded its certificate: .* is valid until/.test(node!.stderr),
     );
     assert.equal(statSync(join(certs, "node-n0.key")).mode & 0o777, 0o600);
     await gramme(["certs", "node", certs, "--id", "n0", "--replace", "--ttl", "3d"]);

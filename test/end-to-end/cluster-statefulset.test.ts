@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Store, text } from "gramme/client";
+import { nodeOf } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { Certificates } from "../support/certificates.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
@@ -14,7 +15,7 @@ import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { eventually } from "../support/eventually.ts";
 import { FakeKubernetes } from "../support/fake-kubernetes.ts";
 import { output } from "../support/growing-cluster.ts";
-import { at, freePorts } from "../support/ports.ts";
+import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
 const PODS = 5;
 const WITHIN_MS = 60_000;
@@ -33,7 +34,10 @@ class StatefulSet {
   /** The native addresses of all pods, followed by their HTTP addresses. */
   readonly #addresses: readonly string[];
 
-  constructor(api: FakeKubernetes, ports: readonly number[]) {
+  readonly #workers: number;
+
+  constructor(api: FakeKubernetes, ports: readonly number[], workers = 1) {
+    this.#workers = workers;
     this.#api = api;
     this.#addresses = ports.map(at);
   }
@@ -45,6 +49,7 @@ class StatefulSet {
       ["--http", this.#addresses[PODS + ordinal]!, "--data-dir", this.volume(ordinal)],
       ["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, ...SMALL_RESERVE, ...SMALL_RING],
       ["--bootstrap-expect", "3", "--seeds", this.#addresses.slice(0, PODS).join(",")],
+      ["--workers", `${this.#workers}`],
       ["--statefulset", "db", "--service-account-dir", this.#api.serviceAccountDir],
     ];
     const pod = RunningProcess.watch(args.flat(), this.#api.env);
@@ -86,7 +91,7 @@ class StatefulSet {
       for (const [ordinal, id] of ids.entries()) {
         assert.equal((await this.get(ordinal, "/readyz")).status, 200);
         assert.equal(
-          (JSON.parse((await this.get(ordinal, "/v1/status")).body) as NodeStatus).id,
+          nodeOf((JSON.parse((await this.get(ordinal, "/v1/status")).body) as NodeStatus).id),
           id,
         );
       }
@@ -283,6 +288,44 @@ test("statefulset: a restart waits while the cluster needs the pod", async (cont
     await blockRollout([0, 1, 2]);
     api.replicas = 0;
     assert.equal(await set.pod(2).ended(), 0);
+  });
+});
+
+test("statefulset: pods with workers scale and restart as whole nodes", async (context) => {
+  const api = await FakeKubernetes.start("db");
+  const base = await freeBasePort(3 * PODS);
+  const native = Array.from({ length: PODS }, (_, ordinal) => base + 2 * ordinal);
+  const http = Array.from({ length: PODS }, (_, ordinal) => base + 2 * PODS + ordinal);
+  const set = new StatefulSet(api, [...native, ...http], 2);
+  context.after(async () => {
+    await set.end();
+    api.stop();
+  });
+  api.replicas = 4;
+  for (const ordinal of [0, 1, 2, 3]) set.start(ordinal);
+  await set.expectMembers([...INITIAL, "db-3"]);
+  const stopLoad = startLoad(await set.connect());
+  context.after(stopLoad);
+
+  await context.test("all workers hand over their data before the pod stops", async () => {
+    api.replicas = 3;
+    set.pod(3).kill("SIGTERM");
+    await set.expectMembers(INITIAL);
+    assert.equal(await set.pod(3).ended(), 0);
+    api.replicas = 4;
+    set.start(3);
+    await set.expectMembers([...INITIAL, "db-3~2"]);
+    assert.equal(set.pod(3).log.match(/^removed-data-deleted /gm)?.length, 2);
+    assert.deepEqual((await stopLoad()).failures, []);
+  });
+
+  await context.test("a restart waits for other pods, and not for its own workers", async () => {
+    await set.pod(0).stop("SIGKILL");
+    set.pod(3).kill("SIGTERM");
+    await output(set.pod(3), /db-3 waits for up to 30 min/);
+    assert.doesNotMatch(set.pod(3).log, /^stopping /m);
+    await Promise.all([1, 2].map((ordinal) => set.pod(ordinal).stop("SIGKILL")));
+    assert.equal(await set.pod(3).ended(), 0);
   });
 });
 

@@ -228,8 +228,8 @@ test("tls: a renewed certificate is used for new connections", async () => {
   assert.notEqual(await shown(), first);
   const { validTo } = new X509Certificate(readFileSync(tls.cert));
   assert.equal(node.status().certificateExpiresAt, new Date(validTo).toISOString());
-  const kinds = events.map(({ kind }) => kind).filter((kind) => kind.startsWith("certificate"));
-  assert.deepEqual(kinds, ["certificate-rejected", "certificate-reloaded"]);
+  const kinds = events.map(({ kind }) => kind).filter((kind) => kind.startsWith("reload"));
+  assert.deepEqual(kinds, ["reload-failed", "reloaded"]);
   await node.stop();
 });
 

@@ -12,6 +12,7 @@ import {
   flagName,
   formatDefault,
   formatSettingValue,
+  howToApply,
   type Setting,
   suggestSetting,
 } from "../../server/config/setting.ts";
@@ -189,7 +190,7 @@ function findSetting(name: string, settings: readonly Setting[]): Setting {
 }
 
 function formatExplanation(setting: Setting): string {
-  const { allowed, description, flag, howToChange, isClusterWide, isFlagOnly, name } = setting;
+  const { allowed, description, flag, isClusterWide, isFlagOnly, name } = setting;
   const sources = [
     flag ?? `--set ${name}=VALUE`,
     ...variablesOf(setting),
@@ -199,7 +200,7 @@ function formatExplanation(setting: Setting): string {
     ["allowed", allowed],
     ["default", formatDefault(setting) ?? "none"],
     ["set with", sources.join(", ")],
-    ["to change", howToChange ?? "restart the node with the new value"],
+    ["to change", howToApply(setting)],
     ...(isClusterWide ? [["scope", "use the same value on all nodes"]] : []),
   ];
   const rows = lines.map(([label = "", value = ""]) => `  ${label.padEnd(11)}${value}`);
@@ -216,6 +217,7 @@ function toDocument(setting: Setting): object {
     flag: flag ?? null,
     variable: variable ?? null,
     isClusterWide: isClusterWide === true,
+    isReloadable: setting.isReloadable === true,
     howToChange: howToChange ?? null,
   };
 }

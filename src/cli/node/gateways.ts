@@ -280,7 +280,8 @@ export function grpcPortFlag(command: Command): void {
 function loggingOptions(log: NodeLog, gateway: string): Omit<GatewayOptions<object>, "limits"> {
   return {
     onBug: (error) => log.onEvent({ kind: "gateway-failed", gateway, stack: stackOf(error) }),
-    onTokenReloadError: (problem) => log.onEvent({ kind: "token-file-rejected", problem }),
+    onTokenReloadError: (problem) =>
+      log.onEvent({ kind: "reload-failed", subject: "tokens", problem }),
   };
 }
 

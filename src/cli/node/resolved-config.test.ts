@@ -76,9 +76,11 @@ for (const setting of SETTINGS.filter(({ isFlagOnly }) => !isFlagOnly)) {
       [await read(file, { [variable]: second }), second, variable],
       [await read([...file, ...args], { [variable]: second }), third, long],
     ] as const;
-    for (const [configured, sample, source] of sources) {
+    const overridden = sources[0][0].get(name);
+    for (const [index, [configured, sample, source]] of sources.entries()) {
       const value = validateSetting(setting, setting.fromText(sample));
-      assert.deepEqual([...configured], [[name, { value, source }]]);
+      const entry = { value, source, ...(index > 0 && { overridden }) };
+      assert.deepEqual([...configured], [[name, entry]]);
     }
   });
 }
@@ -171,7 +173,11 @@ test("settings: a switch that is on by default can be turned off, also for dev",
 test("settings: GRAMME_SECRET overrides the file's secretFile, and is not recorded", async () => {
   writeFileSync(FILE, "secretFile: /nowhere");
   const configured = await read(["--config", FILE], { GRAMME_SECRET: "swordfish" });
-  assert.deepEqual(configured.get("secretFile"), { value: undefined, source: "GRAMME_SECRET" });
+  assert.deepEqual(configured.get("secretFile"), {
+    value: undefined,
+    source: "GRAMME_SECRET",
+    overridden: { value: "/nowhere", source: `${FILE}:1` },
+  });
 });
 
 test("settings: unknown variables of a section are rejected", async () => {

@@ -43,6 +43,8 @@ interface SourcedValue {
   readonly value: unknown;
   /** For example `--listen`, `GRAMME_LISTEN` or `gramme.yaml:3`. */
   readonly source: string;
+  /** The entry of the file, if a flag or a variable overrides it. */
+  readonly overridden?: SourcedValue;
 }
 
 /** The settings that the user has set, by name. */
@@ -135,7 +137,9 @@ export async function readSettings(
   );
   const configured = new Map<string, SourcedValue>();
   for (const setting of settings) {
-    const entry = fromFlags(command, setting) ?? fromEnvironment(setting) ?? file.get(setting.name);
+    const inFile = file.get(setting.name);
+    const override = fromFlags(command, setting) ?? fromEnvironment(setting);
+    const entry = override && inFile ? { ...override, overridden: inFile } : (override ?? inFile);
     if (entry !== undefined) configured.set(setting.name, entry);
   }
   return configured;

@@ -11,6 +11,8 @@
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
  *
+ * On SIGHUP, it reloads its settings (see `settings-reloader.ts`).
+ *
  * With `--workers`, this process supervises one copy of itself per worker (see `supervisor.ts`).
  *
  * With `--statefulset`, a pod that is removed by a scale-down hands over its data first, and a
@@ -36,7 +38,7 @@ import type { NodeEvent } from "../../server/runtime/events.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
-import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
+import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, reportUnencryptedTokens } from "./gateways.ts";
 import {
   beginStopping,
@@ -46,6 +48,7 @@ import {
   startLog,
 } from "./process-log.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
+import { SettingsReloader } from "./settings-reloader.ts";
 import type { WorkerGroup } from "./worker-group.ts";
 import { limitYoungGeneration } from "./young-generation.ts";
 
@@ -76,7 +79,8 @@ export function defineStart(command: Command): void {
     try {
       const config = await readStartConfig(command);
       const log = startLog(workerId(config.node.id, await workerIndex(config)), config.process.log);
-      await start(config, log).catch((error: unknown) => logFailure(log, error));
+      const reloader = new SettingsReloader(command, config, log);
+      await start(config, log, reloader).catch((error: unknown) => logFailure(log, error));
     } finally {
       await closeParentChannel();
     }
@@ -98,7 +102,11 @@ async function workerIndex({ resolved }: ResolvedConfig): Promise<number> {
   return (cluster.worker?.id ?? 1) - 1;
 }
 
-async function start(config: ResolvedConfig, log: NodeLog): Promise<void> {
+async function start(
+  config: ResolvedConfig,
+  log: NodeLog,
+  reloader: SettingsReloader,
+): Promise<void> {
   const { tls } = config.node;
   const { workers, maxMemory, storage } = config.resolved;
   const gateways = new Gateways(log);
@@ -107,15 +115,25 @@ async function start(config: ResolvedConfig, log: NodeLog): Promise<void> {
     const { default: cluster } = await import("node:cluster");
     if (cluster.isPrimary) return (await import("./supervisor.ts")).superviseWorkers(config, log);
     const { WorkerGroup: Group } = await import("./worker-group.ts");
-    group = new Group(workers, () => gateways.metrics());
+    group = new Group(
+      workers,
+      () => gateways.metrics(),
+      () => reloader.reload(),
+    );
+    void group.leaving.then(() => gateways.leave());
   }
+  process.on("SIGHUP", () => (group === undefined ? reloader.reload() : group.requestReload()));
   const worker = group?.index ?? 0;
   reportUnencryptedTokens(log, config.process, config.node);
   limitYoungGeneration(maxMemory / workers);
-  const signaled = Promise.race([waitForStopSignal(), group?.stopped ?? waitForParentExit()]);
-  const scaler = await createScaler(config, log);
+  const signal = waitForStopSignal(NODE_STOP_SIGNALS);
+  // Worker 0 acts for its pod.
+  const scaler = worker === 0 ? await createScaler(config, log) : undefined;
+  const prepare = scaler?.prepareToStop.bind(scaler);
   // The shutdown timeout does not apply to a handover or to the wait for a safe restart.
-  const stop = signaled.then(() => scaler?.prepareToStop());
+  const stop =
+    group?.waitForStop(signal, prepare) ??
+    Promise.race([signal, waitForParentExit()]).then(prepare);
   void stop.then(() => {
     log.onEvent({ kind: "stopping" });
     beginStopping(log, config.process.shutdownTimeoutMs);
@@ -128,7 +146,7 @@ async function start(config: ResolvedConfig, log: NodeLog): Promise<void> {
     const all = { ...config.process, tls, redis: redisOfWorker(config.process, worker) };
     const groupMetrics = group?.metrics.bind(group);
     await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
-    await run(config.node, config.process.overlay, gateways, { stop, log, scaler, group });
+    await run(config, gateways, { stop, log, scaler, group, reloader });
   } finally {
     scaler?.stop();
     await gateways.close();
@@ -146,6 +164,7 @@ interface RunDeps {
   readonly log: NodeLog;
   readonly scaler: StatefulSetScaler | undefined;
   readonly group: WorkerGroup | undefined;
+  readonly reloader: SettingsReloader;
 }
 
 /** The code is loaded only if it is enabled. */
@@ -167,10 +186,9 @@ async function createScaler(
 }
 
 async function run(
-  settings: NodeSettings,
-  overlay: readonly string[] | undefined,
+  { node: settings, process: { overlay, statefulset } }: ResolvedConfig,
   gateways: Gateways,
-  { stop, log, scaler, group }: RunDeps,
+  { stop, log, scaler, group, reloader }: RunDeps,
 ): Promise<void> {
   const reportStopped = (): void => {
     log.flush();
@@ -196,18 +214,20 @@ async function run(
     ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
   if (node === undefined) return reportStopped();
+  reloader.attach(node);
   try {
     await gateways.serve(node);
   } catch (error) {
     await node.stop();
     throw error;
   }
-  scaler?.attach(node, () => void gateways.leave());
+  scaler?.attach(node, () => (group === undefined ? void gateways.leave() : group.leave()));
   group?.shareReadiness(() => node.readiness.ownReasons);
   if ((group?.index ?? 0) === 0) void reportReadiness(node, log, startup.signal);
   node.host.onFatal((error) => exitAfterFailure(log, error));
   const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
-  await Promise.race([stop, scaler?.needsRestart ?? removed]);
+  // A pod that was removed stays idle until its scaler, which worker 0 has, ends it.
+  await Promise.race([stop, statefulset === undefined ? removed : (scaler?.needsRestart ?? stop)]);
   startup.abort();
   await gateways.close();
   await group?.drain();

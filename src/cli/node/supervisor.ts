@@ -10,7 +10,7 @@ import cluster from "node:cluster";
 import { claimForWorkers } from "../../server/disk/worker-marker.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
+import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { beginStopping } from "./process-log.ts";
 import type { ResolvedConfig } from "./resolved-config.ts";
 import { STARTING, type WorkerMessage, type WorkerState } from "./worker-messages.ts";
@@ -28,13 +28,16 @@ export async function superviseWorkers(
   cluster.setupPrimary({ stdio: ["ignore", "inherit", "inherit", "ipc"] });
   const workers = Array.from({ length: count }, () => cluster.fork());
   const states: WorkerState[] = workers.map(() => STARTING);
+  let isSignaled = false;
   let isStopping = false;
+  let reloads = 0;
   let exitCode: number = EXIT.ok;
   const send = (message: WorkerMessage, recipients = workers): void => {
     // A worker that has just exited needs no message.
     for (const worker of recipients) worker.send(message, () => {});
   };
-  const publish = (): void => send({ kind: "group", workers: states, isStopping });
+  const publish = (): void =>
+    send({ kind: "group", workers: states, isSignaled, isStopping, reloads });
   // A terminal or systemd signals every process, and a second signal would kill a worker.
   const stop = (): void => {
     if (!isStopping) beginStopping(log, own.shutdownTimeoutMs);
@@ -42,11 +45,25 @@ export async function superviseWorkers(
     publish();
   };
   const stopSoon = (): void => void setTimeout(stop, REMOVAL_GRACE_MS).unref();
-  void Promise.race([waitForStopSignal(), waitForParentExit()]).then(stop);
+  const onSignal = (): void => {
+    isSignaled = true;
+    // A pod may first have to hand over its data, or wait until the cluster can do without it.
+    if (own.statefulset === undefined) stop();
+    else publish();
+  };
+  const reload = (): void => {
+    reloads++;
+    publish();
+  };
+  void Promise.race([waitForStopSignal(NODE_STOP_SIGNALS), waitForParentExit()]).then(onSignal);
+  process.on("SIGHUP", reload);
   const exits = workers.map(async (worker, index) => {
     worker.on("message", (message: WorkerMessage) => {
       if (message.kind === "scrape") return send(message);
       if (message.kind === "metrics") return send(message, [workers[message.to]!]);
+      if (message.kind === "reload") return reload();
+      if (message.kind === "signaled") return onSignal();
+      if (message.kind === "prepared") return states[0]!.isLeaving ? stopSoon() : stop();
       if (message.kind === "state") states[index] = message;
       if (states[index]!.isDrained) stopSoon();
       publish();

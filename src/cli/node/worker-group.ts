@@ -12,18 +12,23 @@ const SCRAPE_TIMEOUT_MS = 3_000;
 export class WorkerGroup implements WorkerPlace {
   readonly index: number = cluster.worker!.id - 1;
   readonly count: number;
-  /** Resolves when the supervisor stops the node. */
-  readonly stopped: Promise<unknown>;
+  /** Resolves when worker 0 has called `leave`. */
+  readonly leaving: Promise<unknown>;
+  readonly #signaled: Promise<unknown>;
+  readonly #stopped: Promise<unknown>;
   readonly #events = new EventEmitter().setMaxListeners(0);
   #states: readonly WorkerState[];
   #own = STARTING;
   #lastScrapeId = 0;
+  #reloads = 0;
 
-  /** `metrics` returns the metrics of this worker. */
-  constructor(count: number, metrics: () => string) {
+  /** `metrics` returns the metrics of this worker, and `reload` reloads its settings. */
+  constructor(count: number, metrics: () => string, reload: () => void) {
     this.count = count;
     this.#states = new Array<WorkerState>(count).fill(STARTING);
-    this.stopped = once(this.#events, "stop");
+    this.leaving = once(this.#events, "leave");
+    this.#signaled = once(this.#events, "signal");
+    this.#stopped = once(this.#events, "stop");
     process.on("message", (message: WorkerMessage) => {
       if (message.kind === "scrape") {
         send({ ...message, kind: "metrics", from: this.index, text: metrics() });
@@ -32,11 +37,35 @@ export class WorkerGroup implements WorkerPlace {
       } else if (message.kind === "group") {
         this.#states = message.workers;
         this.#events.emit("group");
+        if (message.reloads > this.#reloads) reload();
+        this.#reloads = message.reloads;
+        if (message.workers[0]!.isLeaving) this.#events.emit("leave");
+        if (message.isSignaled) this.#events.emit("signal");
         if (message.isStopping) this.#events.emit("stop");
       }
     });
     // The response includes a stop that was requested while this process was loading.
     this.#report({});
+  }
+
+  /**
+   * Resolves when the supervisor stops the node. `signal` is this process's stop signal. After a
+   * signal to any process, the node first waits for `prepare` of the worker that has it.
+   */
+  async waitForStop(signal: Promise<void>, prepare?: () => Promise<void>): Promise<void> {
+    void signal.then(() => send({ kind: "signaled" }));
+    if (prepare) void this.#signaled.then(prepare).then(() => send({ kind: "prepared" }));
+    await this.#stopped;
+  }
+
+  /** Makes all workers reload their settings. */
+  requestReload(): void {
+    send({ kind: "reload" });
+  }
+
+  /** Makes all workers stop taking clients. */
+  leave(): void {
+    this.#report({ isLeaving: true });
   }
 
   notReady(): readonly string[] {

@@ -2,15 +2,19 @@
  * Waits for a request to stop the process. Only the first signal is handled, so a second Ctrl-C
  * terminates the process immediately.
  */
-const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
-export function waitForStopSignal(): Promise<void> {
+/** A node reloads its settings on SIGHUP. Every other command stops when its terminal closes. */
+export const NODE_STOP_SIGNALS: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM"];
+
+export function waitForStopSignal(
+  signals: readonly NodeJS.Signals[] = [...NODE_STOP_SIGNALS, "SIGHUP"],
+): Promise<void> {
   return new Promise((resolve) => {
     const onSignal = (): void => {
-      for (const signal of SIGNALS) process.off(signal, onSignal);
+      for (const signal of signals) process.off(signal, onSignal);
       resolve();
     };
-    for (const signal of SIGNALS) process.on(signal, onSignal);
+    for (const signal of signals) process.on(signal, onSignal);
   });
 }
 

@@ -133,7 +133,8 @@ class Job implements BackgroundJob {
 }
 
 export class BackgroundScheduler {
-  readonly #shareMax: number;
+  /** The operator's cap on the share of all kinds together, in (0, 1]. It may change. */
+  shareMax: number;
   readonly #jobs: readonly Job[] = BACKGROUND_KINDS.map((kind) => new Job(this, kind));
   #windowEndsAt: Instant = Number.NEGATIVE_INFINITY;
   #operations = 0;
@@ -144,9 +145,8 @@ export class BackgroundScheduler {
   #writeIntervalMs = 0;
   #nextWriteAt: Instant = Number.NEGATIVE_INFINITY;
 
-  /** `shareMax` is the operator's cap on the share of all kinds together, in (0, 1]. */
   constructor(shareMax: number) {
-    this.#shareMax = shareMax;
+    this.shareMax = shareMax;
   }
 
   job(kind: BackgroundKind): BackgroundJob {
@@ -169,7 +169,7 @@ export class BackgroundScheduler {
     const own = this.#job(kind);
     const { min, max } = LOADED_SHARE;
     const guaranteed = min + (max - min) * ramp(own.backlog, 0, BACKLOG_URGENT);
-    const total = Math.min(this.#shareMax, Math.max(guaranteed, 1 - this.#clientLoad(now)));
+    const total = Math.min(this.shareMax, Math.max(guaranteed, 1 - this.#clientLoad(now)));
     if (total === 1) return 1;
     let running = 1;
     for (const job of this.#jobs) if (job !== own && job.paidUntil > now) running++;
@@ -227,7 +227,7 @@ export class BackgroundScheduler {
     const { min } = WRITE_INTERVAL_MS;
     const max = WRITE_INTERVAL_MS.max * Math.max(1, this.#memberCount / SMALL_CLUSTER_MEMBERS);
     // A cap slows background work, so writes must become that much slower for it to catch up.
-    const slowdown = Math.max(1, LOADED_SHARE.max / this.#shareMax);
+    const slowdown = Math.max(1, LOADED_SHARE.max / this.shareMax);
     // The cubic curve gives fine steps at high write rates.
     const intervalMs = min + (max - min) * stall * stall * stall;
     this.#writeIntervalMs = stall === 0 ? 0 : intervalMs * slowdown;

@@ -42,3 +42,6 @@ export interface NodeDeps {
   readonly rows: EngineReader;
   readonly effects: Effects<Message, CoreEvent>;
 }
+
+/** The settings that `Node.reconfigure` replaces. */
+export type CoreSettings = Pick<NodeDeps, "config" | "membership" | "antiEntropy" | "tombstoneGc">;

@@ -80,7 +80,7 @@ import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 import { LostKeys } from "./lost-keys.ts";
-import type { NodeDeps } from "./node-deps.ts";
+import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
 import { type RegionLag, regionLag } from "./region-lag.ts";
@@ -134,11 +134,20 @@ export class Node {
     },
     wallMs: () => this.#wall.ms,
   };
+  readonly #settings: CoreSettings;
   #isStarted = false;
   /** The time of the input that is being processed. */
   #now: Instant = 0;
 
-  constructor(deps: NodeDeps) {
+  constructor(given: NodeDeps) {
+    // Nodes may share the objects that they are given, and `reconfigure` changes these.
+    this.#settings = {
+      config: { ...given.config },
+      membership: { ...given.membership },
+      antiEntropy: { ...given.antiEntropy },
+      tombstoneGc: { ...given.tombstoneGc },
+    };
+    const deps = { ...given, ...this.#settings };
     this.id = deps.id;
     this.generation = deps.generation;
     this.#outbox = new Outbox(deps.effects);
@@ -221,6 +230,22 @@ export class Node {
     this.#layouts.start(now);
     this.logs.start(now);
     this.logs.flush(now);
+  }
+
+  /**
+   * Replaces the settings. They may differ only in values that are declared as reloadable, which
+   * the subsystems either read on each use or receive here.
+   */
+  reconfigure(now: Instant, next: CoreSettings): void {
+    const { config, membership, antiEntropy, tombstoneGc } = this.#settings;
+    const isRepairSooner = next.antiEntropy.intervalMs < antiEntropy.intervalMs;
+    Object.assign(config, next.config);
+    Object.assign(membership, next.membership);
+    Object.assign(antiEntropy, next.antiEntropy);
+    Object.assign(tombstoneGc, next.tombstoneGc);
+    this.background.shareMax = config.backgroundPercentMax / 100;
+    this.#coordinator.onReconfigured();
+    if (isRepairSooner) this.#antiEntropy.onIntervalShortened(now);
   }
 
   /**

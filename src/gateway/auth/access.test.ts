@@ -31,7 +31,9 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
   const old = tokenOf("old", generateToken("old"), ["read *"], Date.now() - 1);
   writeTokens(path, [shop, old]);
   const errors: string[] = [];
-  const file = new TokenFile(path, (problem) => errors.push(problem));
+  const file = new TokenFile(path, (event) => {
+    if (event.kind === "reload-failed") errors.push(event.problem);
+  });
   assert.equal(
     file.find(generateToken("shop")),
     undefined,

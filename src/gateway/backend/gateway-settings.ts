@@ -83,7 +83,11 @@ export function resolveGatewayConfig(
   const isLocal = !allowAnonymous && tokens === undefined;
   if (isLocal) requireLoopback(name, listen);
   const authenticator = new Authenticator(
-    tokens === undefined ? undefined : openTokenFile(tokens, onTokenReloadError),
+    tokens === undefined
+      ? undefined
+      : openTokenFile(tokens, (event) => {
+          if (event.kind === "reload-failed") onTokenReloadError?.(event.problem);
+        }),
   );
   const credentials = tls && loadCredentials(tls);
   return { address, authenticator, credentials, isTlsOptional: tls?.optional === true, isLocal };

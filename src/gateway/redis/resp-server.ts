@@ -115,8 +115,11 @@ export class RespServer implements RespServerState {
       isClosed: false,
     };
     this.batches = new ProgramBatches(this.scope);
-    const { clientConnectionsMax } = node.settings.limits;
-    this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
+    const { limits } = node.settings;
+    this.#admitted = new FairSlots(
+      () => limits.clientConnectionsMax,
+      (socket) => socket.destroy(),
+    );
     this.#changeFeed = new ChangeFeedClient(this.members);
     const reports = new SubscriberReports(this.members, node.host.id);
     this.channels = new PubSub(node, this.#changeFeed, reports, databases, (session, pushes) => {
@@ -134,7 +137,7 @@ export class RespServer implements RespServerState {
       commandBytesMax: COMMAND_BYTES_MAX,
     };
     this.#server = createServer({ allowHalfOpen: true }, (socket) => this.#onConnection(socket));
-    const timeoutMs = node.settings.limits.handshakeTimeoutMs;
+    const timeoutMs = limits.handshakeTimeoutMs;
     this.#tlsAcceptor = acceptTls(this.#server, config, { timeoutMs });
   }
 

@@ -9,13 +9,16 @@
 export type FairSlotOwner = string | object | undefined;
 
 export class FairSlots<Holder> implements Iterable<Holder> {
-  readonly #limit: number;
+  readonly #limit: number | (() => number);
   readonly #evict: (holder: Holder) => void;
   readonly #owners: Map<Holder, FairSlotOwner> = new Map();
   readonly #byOwner: Map<FairSlotOwner, Set<Holder>> = new Map();
 
-  /** `evict` is called for a holder that has just lost its slot. */
-  constructor(limit: number, evict: (holder: Holder) => void) {
+  /**
+   * `limit` is a function if it can change. A lower limit takes no slot away. `evict` is called for
+   * a holder that has just lost its slot.
+   */
+  constructor(limit: number | (() => number), evict: (holder: Holder) => void) {
     this.#limit = limit;
     this.#evict = evict;
   }
@@ -26,7 +29,7 @@ export class FairSlots<Holder> implements Iterable<Holder> {
 
   /** Returns whether the owner may `add` a holder, after evicting another if necessary. */
   tryReserve(owner: FairSlotOwner): boolean {
-    if (this.size < this.#limit) return true;
+    if (this.size < (typeof this.#limit === "number" ? this.#limit : this.#limit())) return true;
     let largest: ReadonlySet<Holder> = new Set();
     for (const holders of this.#byOwner.values()) {
       if (holders.size > largest.size) largest = holders;

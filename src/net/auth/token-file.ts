@@ -13,8 +13,10 @@
  * The file stores only hashes, so reading it reveals no token. Write access to it grants any
  * access.
  */
-import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { checkKey } from "../../core/model/ring/key.ts";
+import { type ReloadListener, WatchedFiles } from "../fs/watched-files.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
 import { RateLimiter } from "./rate-limiter.ts";
@@ -23,64 +25,47 @@ export class TokenFileError extends Error {
   override readonly name = "TokenFileError";
 }
 
-/** Minimum time between checks for changes. Checks are triggered by requests. */
+/** A request checks the file for changes at most this often. */
 const RELOAD_INTERVAL_MS = 1_000;
 const HASH = /^[0-9a-f]{64}$/;
 
 export class TokenFile {
   readonly rateLimiter: RateLimiter = new RateLimiter();
-  readonly #path: string;
-  #tokens: ReadonlyMap<string, Token>;
-  #modifiedAt: number;
-  #checkedAt: number = performance.now();
-  readonly #onReloadError: (problem: string) => void;
-  /** The reason the last reload failed, or undefined if it succeeded. */
-  #problem: string | undefined = undefined;
+  readonly #file: WatchedFiles<ReadonlyMap<string, Token>>;
 
-  /**
-   * Throws TokenFileError if the file is missing or invalid. Later reload failures are reported to
-   * `onReloadError`.
-   */
-  constructor(path: string, onReloadError: (problem: string) => void = () => {}) {
-    this.#path = path;
-    this.#onReloadError = onReloadError;
-    this.#modifiedAt = modifiedTime(path);
-    this.#tokens = readTokens(path);
+  /** Throws TokenFileError if the file is missing or invalid. */
+  constructor(path: string, onReload?: ReloadListener) {
+    const load = (): ReadonlyMap<string, Token> => readTokens(path);
+    this.#file = new WatchedFiles({ subject: "tokens", paths: [path], load, summarize, onReload });
   }
 
   /** Returns the token for a secret, or undefined if it is unknown or expired. */
   find(secret: string): Token | undefined {
-    this.#reloadIfChanged();
-    const token = this.#tokens.get(tokenName(secret) ?? "");
+    const token = this.#file.get(RELOAD_INTERVAL_MS).get(tokenName(secret) ?? "");
     if (token === undefined || !matchesToken(token, secret)) return undefined;
     return (token.expiresMs ?? Infinity) > Date.now() ? token : undefined;
   }
 
   /** Returns the token with its current grants, or undefined if it has expired or was revoked. */
   revalidate({ name, hash }: Token): Token | undefined {
-    this.#reloadIfChanged();
-    const token = this.#tokens.get(name);
+    const token = this.#file.get(RELOAD_INTERVAL_MS).get(name);
     if (token?.hash !== hash) return undefined;
     return token.expiresMs === undefined || token.expiresMs > Date.now() ? token : undefined;
   }
 
-  /** If the new file is truncated or invalid, the previously loaded tokens stay in effect. */
-  #reloadIfChanged(): void {
-    const now = performance.now();
-    if (now - this.#checkedAt < RELOAD_INTERVAL_MS) return;
-    this.#checkedAt = now;
-    try {
-      const modifiedAt = modifiedTime(this.#path);
-      if (modifiedAt === this.#modifiedAt) return;
-      this.#tokens = readTokens(this.#path);
-      this.#modifiedAt = modifiedAt;
-      this.#problem = undefined;
-    } catch (error) {
-      if (!(error instanceof TokenFileError)) throw error;
-      if (error.message !== this.#problem) this.#onReloadError(error.message);
-      this.#problem = error.message;
-    }
+  /** Reloads the file now if it has changed. */
+  check(): void {
+    this.#file.get();
   }
+}
+
+function summarize(next: ReadonlyMap<string, Token>, previous: ReadonlyMap<string, Token>): string {
+  const changes = [...new Set([...previous.keys(), ...next.keys()])].flatMap((name) => {
+    if (!next.has(name)) return `${name} was revoked`;
+    if (!previous.has(name)) return `${name} was added`;
+    return isDeepStrictEqual(next.get(name), previous.get(name)) ? [] : `${name} was changed`;
+  });
+  return changes.join(", ") || "no token has changed";
 }
 
 /** Returns an empty map if the file does not exist. */
@@ -104,14 +89,6 @@ export function writeTokens(path: string, tokens: Iterable<Token>): void {
   const next = `${path}.next`;
   writeFileSync(next, `${JSON.stringify(document, null, 2)}\n`, { mode: 0o600 });
   renameSync(next, path);
-}
-
-function modifiedTime(path: string): number {
-  try {
-    return statSync(path).mtimeMs;
-  } catch (error) {
-    throw unreadableError(path, error);
-  }
 }
 
 function readTokens(path: string): ReadonlyMap<string, Token> {

@@ -46,6 +46,8 @@ export interface SecureAcceptor {
 export interface TransportSecurity {
   /** The expiry time of the local certificate, or undefined if there is none. */
   readonly expiresAt: Date | undefined;
+  /** Reloads the certificate files now if they have changed. */
+  checkFiles(): void;
   /** Opens a connection. Output is buffered until the peer's certificate has been verified. */
   dial(to: DialTarget): Socket;
   /** Creates an acceptor that closes connections that stay idle for `timeoutMs`. */

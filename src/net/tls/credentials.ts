@@ -3,12 +3,12 @@
  * authorities.
  *
  * The files are checked for changes on every new connection, so a renewed certificate takes effect
- * without a restart or a signal. If the files are inconsistent, for example during a replacement,
- * the previous credentials stay in use and the listener is notified.
+ * without a restart or a signal.
  */
 import { constants, createPrivateKey, X509Certificate } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
+import { type ReloadListener, WatchedFiles } from "../fs/watched-files.ts";
 
 /**
  * The paths of the PEM files for TLS. Without `cert` and `key`, the process verifies its peers but
@@ -46,38 +46,23 @@ export interface LoadedCredentials {
   readonly certificate: X509Certificate | undefined;
 }
 
-/**
- * Called when the files change, with the new credentials or the error that prevented the reload.
- */
-export type CredentialsListener = (change: LoadedCredentials | CredentialsError) => void;
-
 export class Credentials {
-  readonly #files: TlsFiles;
-  readonly #onChange: CredentialsListener;
-  #loaded: LoadedCredentials;
-  #fingerprint: string;
+  readonly #files: WatchedFiles<LoadedCredentials>;
 
   /** Throws a CredentialsError for the first unusable file. */
-  constructor(files: TlsFiles, onChange: CredentialsListener = () => {}) {
-    this.#files = files;
-    this.#onChange = onChange;
-    this.#fingerprint = fingerprintOf(files);
-    this.#loaded = loadCredentials(files);
+  constructor(files: TlsFiles, onReload?: ReloadListener) {
+    this.#files = new WatchedFiles({
+      subject: "certificate",
+      paths: [files.cert, files.key, files.ca].filter((path) => path !== undefined),
+      load: () => loadCredentials(files),
+      summarize: ({ certificate }) => `${files.cert} is valid until ${certificate?.validTo}`,
+      onReload,
+    });
   }
 
   /** The current credentials, reloaded if the files have changed. */
   get current(): LoadedCredentials {
-    const fingerprint = fingerprintOf(this.#files);
-    if (fingerprint === this.#fingerprint) return this.#loaded;
-    this.#fingerprint = fingerprint;
-    try {
-      this.#loaded = loadCredentials(this.#files);
-      this.#onChange(this.#loaded);
-    } catch (error) {
-      if (!(error instanceof CredentialsError)) throw error;
-      this.#onChange(error);
-    }
-    return this.#loaded;
+    return this.#files.get();
   }
 }
 
@@ -158,20 +143,6 @@ function parsePrivateKey(files: TlsFiles, pem: string): ReturnType<typeof create
       files.key!,
       `not a valid private key in unencrypted PEM format: ${errorMessage(error)}`,
     );
-  }
-}
-
-/** Returns a value that changes when a file is written or replaced, including through a symlink. */
-function fingerprintOf({ cert, key, ca }: TlsFiles): string {
-  return [cert, key, ca].map((path) => (path === undefined ? "" : fileFingerprint(path))).join(" ");
-}
-
-function fileFingerprint(path: string): string {
-  try {
-    const { ino, mtimeMs, size } = statSync(path);
-    return `${ino}/${mtimeMs}/${size}`;
-  } catch (error) {
-    return errorMessage(error);
   }
 }
 

@@ -53,6 +53,10 @@ export class TlsSecurity implements TransportSecurity {
     return certificate && new Date(certificate.validTo);
   }
 
+  checkFiles(): void {
+    void this.#credentials.current;
+  }
+
   dial(to: DialTarget): Socket {
     const address = `${to.host}:${to.port}`;
     const mayBePlain = this.#isOptional && to.socket === undefined;

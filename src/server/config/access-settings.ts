@@ -1,5 +1,6 @@
 /** Loads and checks the settings that authenticate clients and peers. */
 import { TokenFile, TokenFileError } from "../../net/auth/token-file.ts";
+import type { ReloadListener } from "../../net/fs/watched-files.ts";
 import { SettingsError } from "./settings-error.ts";
 import type { TlsSettings } from "./tls-settings.ts";
 
@@ -10,12 +11,9 @@ interface AccessSettings {
 }
 
 /** Throws a SettingsError if the file is missing or invalid. */
-export function openTokenFile(
-  path: string,
-  onReloadError: ((problem: string) => void) | undefined,
-): TokenFile {
+export function openTokenFile(path: string, onReload: ReloadListener | undefined): TokenFile {
   try {
-    return new TokenFile(path, onReloadError);
+    return new TokenFile(path, onReload);
   } catch (error) {
     if (!(error instanceof TokenFileError)) throw error;
     const hint =

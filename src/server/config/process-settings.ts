@@ -9,6 +9,7 @@ import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-set
 import {
   configCommandOf,
   listSettings,
+  RELOADABLE,
   section,
   type Setting,
   setting,
@@ -107,9 +108,11 @@ const REDIS = section<ProcessSettings["redis"]>({
 
 const LOG = section<ProcessSettings["log"]>({
   level: setting(oneOf(LOG_LEVELS), "info", "Write log lines of this level and above to stderr", {
+    ...RELOADABLE,
     flag: "--log <level>",
   }),
   slowMs: setting(DELAY, 500, "Log a warning for each request that takes this long", {
+    ...RELOADABLE,
     flag: "--log-slow <time>",
   }),
 });

@@ -4,6 +4,7 @@ import { REPLICAS_MAX } from "../../core/model/ring/layout.ts";
 import { CONFIG_BOUNDS, DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
 import {
   listSettings,
+  RELOADABLE,
   section,
   setting,
   type SettingDetails,
@@ -194,16 +195,19 @@ const REQUEST = section<RequestSettings>({
     duration,
     "Timeout for requests that do not set their own; " +
       "a write to a collection gets 1 s more per 1,000 members",
+    RELOADABLE,
   ),
   timeoutMsMax: boundedSetting(
     "requestTimeoutMsMax",
     duration,
     "Longest timeout that a request may set",
+    RELOADABLE,
   ),
   speculativeReadDelayMs: boundedSetting(
     "speculativeReadDelayMs",
     duration,
     "Time to wait for the first replicas before a read also queries the others",
+    RELOADABLE,
   ),
   hedgeRatio: coreSetting(
     "hedgeRatio",
@@ -214,21 +218,25 @@ const REQUEST = section<RequestSettings>({
     "readRepair",
     BOOLEAN,
     "Update the stale replicas that a read finds; damaged rows are always repaired",
+    RELOADABLE,
   ),
   fallbackDelayMs: boundedSetting(
     "fallbackDelayMs",
     duration,
     "Time to wait for an unresponsive replica before a write goes to a fallback node",
+    RELOADABLE,
   ),
   inFlightMax: boundedSetting(
     "inFlightMax",
     integer,
     "Maximum number of concurrent requests on a node; further requests fail with OVERLOADED",
+    RELOADABLE,
   ),
   inFlightBytesMax: boundedSetting(
     "inFlightBytesMax",
     size,
     "Maximum total size of the concurrent requests on a node",
+    RELOADABLE,
   ),
   valueBytesMax: boundedSetting("valueBytesMax", size, "Maximum size of one value", CLUSTER_WIDE),
   recordBytesMax: boundedSetting(
@@ -241,13 +249,13 @@ const REQUEST = section<RequestSettings>({
     "siblingsMax",
     integer,
     "Maximum number of siblings of a key after a put",
-    CLUSTER_WIDE,
+    { ...CLUSTER_WIDE, ...RELOADABLE },
   ),
   vectorEntriesMax: boundedSetting(
     "vectorEntriesMax",
     integer,
     "Maximum number of entries in the context that a client sends",
-    CLUSTER_WIDE,
+    { ...CLUSTER_WIDE, ...RELOADABLE },
   ),
 });
 
@@ -262,16 +270,19 @@ const HINTS = section<HintSettings>({
     "hintBytesPerTargetMax",
     size,
     "Maximum size of the hints stored for one unavailable replica",
+    RELOADABLE,
   ),
   bytesMax: boundedSetting(
     "hintBytesMax",
     size,
     "Maximum total size of the hints stored on a node",
+    RELOADABLE,
   ),
   windowMs: boundedSetting(
     "hintWindowMs",
     duration,
     "Stop storing hints for a replica that has been down this long; anti-entropy repairs it",
+    RELOADABLE,
   ),
   expiryMs: boundedSetting(
     "hintExpiryMs",
@@ -284,6 +295,7 @@ const HINTS = section<HintSettings>({
     "hintDeliveryDelayMs",
     duration,
     "Delay between a replica reconnecting and the start of hint delivery",
+    RELOADABLE,
   ),
 });
 
@@ -292,6 +304,7 @@ const TOMBSTONES = section<TombstoneSettings>({
     "gcIntervalMs",
     duration,
     "Interval between checks for tombstones that can be collected",
+    RELOADABLE,
   ),
   gcEpochMs: boundedSetting(
     "gcEpochMs",
@@ -305,6 +318,7 @@ const BACKGROUND = section<BackgroundSettings>({
     "backgroundPercentMax",
     integer,
     "Maximum percentage of a node's time for background work, even when idle",
+    RELOADABLE,
   ),
 });
 
@@ -313,6 +327,7 @@ const GOSSIP = section<GossipSettings>({
     "gossipIntervalMs",
     duration,
     "Interval at which a node sends membership updates to other members",
+    RELOADABLE,
   ),
 });
 
@@ -322,6 +337,7 @@ const ANTI_ENTROPY = section<AntiEntropySettings>({
     duration,
     "Interval between comparisons of a partition with another replica; it grows up to eightfold " +
       "while they agree",
+    RELOADABLE,
   ),
 });
 

@@ -1,7 +1,7 @@
 /** The section `limits`: bounds on the connections to peers and clients. */
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
-import { section, setting } from "./setting.ts";
+import { RELOADABLE, section, setting } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
   duration,
@@ -76,21 +76,25 @@ export const LIMITS: SettingSchema<ServerLimits> = section<ServerLimits>({
     integer(1, 100_000),
     1_024,
     "Maximum number of native client connections; further connections are rejected",
+    RELOADABLE,
   ),
   clientInFlightMax: setting(
     integer(1, 100_000),
     1_024,
     "Number of open requests at which the node stops reading from a client connection",
+    RELOADABLE,
   ),
   clientOutboundBytesMax: setting(
     size(64 * KIB, GIB),
     64 * MIB,
     "Size of unread responses at which the node stops reading from a client connection",
+    RELOADABLE,
   ),
   clientIdleMs: setting(
     duration(0, 2 ** 31 - 1),
     10 * MINUTE,
     "Close a client connection that has been idle this long; 0 disables the timeout",
+    RELOADABLE,
   ),
   handshakeTimeoutMs: setting(
     duration(10, MINUTE),
@@ -116,6 +120,7 @@ export const LIMITS: SettingSchema<ServerLimits> = section<ServerLimits>({
     duration(0, 10 * MINUTE),
     5_000,
     "Time that a stopping node waits for open requests to finish",
+    RELOADABLE,
   ),
 });
 

@@ -25,6 +25,8 @@ export type SettingDetails = {
   readonly isClusterWide?: boolean;
   /** The setting applies to one start and would be harmful at the next, so only a flag sets it. */
   readonly isFlagOnly?: boolean;
+  /** A running node applies a new value on SIGHUP. The code must then read it on each use. */
+  readonly isReloadable?: boolean;
   /** How to change the value, if restarting the node with a new one is not enough. */
   readonly howToChange?: string;
   /** The field of the core's `NodeConfig` that receives the value. */
@@ -48,6 +50,8 @@ export interface Setting extends ValueMetadata, SettingDetails {
 export type SettingEntries<Values> = {
   readonly [Key in keyof Values]-?: SettingSchema<Values[Key]>;
 };
+
+export const RELOADABLE: SettingDetails = { isReloadable: true };
 
 export const UNKNOWN_SETTING = "there is no such setting";
 export const MISSING_SETTING = "is required";
@@ -189,6 +193,12 @@ export function flagName({ flag }: SettingDetails): string | undefined {
 export function formatSettingValue({ units }: Setting, value: unknown): string {
   if (units !== undefined && typeof value === "number") return formatQuantity(value, units);
   return Array.isArray(value) ? value.join(", ") : String(value);
+}
+
+/** Returns what an operator must do so that a running node uses a new value. */
+export function howToApply({ howToChange, isReloadable }: SettingDetails): string {
+  if (isReloadable) return "edit the configuration file, and send SIGHUP to the node";
+  return howToChange ?? "restart the node with the new value";
 }
 
 /** Returns undefined if the setting has no default. */

@@ -1,10 +1,6 @@
 /** The section `tls`: the certificate of a node and the authorities that it trusts. */
-import {
-  Credentials,
-  CredentialsError,
-  type CredentialsListener,
-  type TlsFiles,
-} from "../../net/tls/credentials.ts";
+import type { ReloadListener } from "../../net/fs/watched-files.ts";
+import { Credentials, CredentialsError, type TlsFiles } from "../../net/tls/credentials.ts";
 import { CLIENT_AUTH_MODES, type TlsPolicy } from "../../net/tls/tls-security.ts";
 import { required, section, setting, type SettingEntries } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
@@ -49,10 +45,10 @@ export const TLS: SettingSchema<TlsSettings> = section<TlsSettings>({
 /** Throws a SettingsError for files that cannot be used. */
 export function loadCredentials(
   files: { readonly cert: string; readonly key: string; readonly ca: string },
-  onChange?: CredentialsListener,
+  onReload?: ReloadListener,
 ): Credentials {
   try {
-    return new Credentials(files, onChange);
+    return new Credentials(files, onReload);
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
     throw new SettingsError(`tls.${error.field}`, error.path, error.problem, CERTS_HINT);

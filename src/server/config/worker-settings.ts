@@ -32,9 +32,8 @@ export function checkWorkers(process: ProcessSettings, node: ResolvedSettings): 
   const reject = (problem: string, hint: string): never => {
     throw new SettingsError("workers", workers, problem, hint);
   };
-  for (const name of ["statefulset", "overlay"] as const) {
-    if (process[name] === undefined) continue;
-    reject(`cannot be combined with --${name}`, "remove one of them");
+  if (process.overlay !== undefined) {
+    reject("cannot be combined with --overlay", "remove one of them");
   }
   if (node.maxMemory < workers * MAX_MEMORY_MIN) {
     reject("each worker needs 16 MiB of the memory budget", "raise --max-memory");

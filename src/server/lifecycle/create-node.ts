@@ -17,6 +17,8 @@ import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-confi
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import type { CoreSettings } from "../../core/node/node-deps.ts";
+import type { NodeConfig } from "../../core/protocol/config.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
 import type { EngineEvents } from "../../core/storage/engine.ts";
@@ -165,16 +167,9 @@ export function createHost(
     actor: storage?.identity.actor ?? randomActorId(),
     address: formatAddress(advertise),
     generation: storage?.identity.generation ?? Date.now(),
-    config,
-    membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs },
-    antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, intervalMs: config.antiEntropyIntervalMs },
+    ...coreSettingsOf(config),
     rebalance: DEFAULT_LAYOUT_CONFIG,
     collections: { bytesMax: collectionBytesMaxOf(settings.maxMemory) },
-    tombstoneGc: {
-      ...DEFAULT_TOMBSTONE_GC_CONFIG,
-      intervalMs: config.gcIntervalMs,
-      gcEpochMs: config.gcEpochMs,
-    },
     layout: layout ?? initialLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
     trustRestoredData: settings.trustRestoredData,
@@ -189,6 +184,19 @@ export function createHost(
     maxMemory: settings.maxMemory,
   });
   return { host, advertise };
+}
+
+export function coreSettingsOf(config: NodeConfig): CoreSettings {
+  return {
+    config,
+    membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs },
+    antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, intervalMs: config.antiEntropyIntervalMs },
+    tombstoneGc: {
+      ...DEFAULT_TOMBSTONE_GC_CONFIG,
+      intervalMs: config.gcIntervalMs,
+      gcEpochMs: config.gcEpochMs,
+    },
+  };
 }
 
 function memoryEngine(events: EngineEvents, { maxMemory }: ResolvedSettings): MemoryEngine {

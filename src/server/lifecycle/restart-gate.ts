@@ -2,7 +2,7 @@
  * Delays the restart of a pod while the cluster needs it. A StatefulSet rollout replaces pods from
  * the highest ordinal down, and does not check the pods below the one that it deletes.
  *
- *     no other member responds           stop; the cluster is down in any case
+ *     no other node responds             stop; the cluster is down in any case
  *     no unhealthy member needs it       stop
  *     another member is waiting too      both stop; a rollout never terminates two pods at once
  *     otherwise                          keep serving, for up to 30 minutes
@@ -11,7 +11,7 @@
  * is waiting, or that it is the last one. See docs/internals/decisions/0035-statefulset-scaling.md.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, nodeName } from "../../core/model/ring/node-id.ts";
 import { checkSafeToStop, type MemberHealth } from "../../core/node/safe-to-stop.ts";
 import type { MemberStatus } from "./member-health.ts";
 
@@ -58,7 +58,8 @@ export class RestartGate {
     const limit = `${WAIT_MS_MAX / 60_000} min`;
     while (isRestarting()) {
       const [own, ...others] = await fetchMembers();
-      const reasons = others.length === 0 ? [] : temporaryReasons(layout(), own, others);
+      const isAlone = !others.some(({ id }) => isOtherNode(id, own.id));
+      const reasons = isAlone ? [] : temporaryReasons(layout(), own, others);
       if (reasons.length === 0) break;
       const name = nodeName(own.id);
       const waiting = others.find(({ isWaitingToStop }) => isWaitingToStop === true);

@@ -89,5 +89,5 @@ function missingReceivers(layout: Layout, isUp: (member: NodeId) => boolean): re
 }
 
 function formatNames(ids: readonly NodeId[]): string {
-  return ids.map(nodeName).join(", ");
+  return [...new Set(ids.map(nodeName))].join(", ");
 }

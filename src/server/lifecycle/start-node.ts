@@ -47,6 +47,7 @@ import { isReturning, joinCluster, placeholderLayout } from "./join.ts";
 import { fetchMemberHealth, type MemberStatus } from "./member-health.ts";
 import { runMembershipCheck } from "./membership-check.ts";
 import { NodeReadiness } from "./node-readiness.ts";
+import { reloadNode, watchAccessFiles } from "./reload-node.ts";
 import { RestartGate } from "./restart-gate.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
@@ -76,6 +77,11 @@ export interface RunningNode {
   /** Queries the other members to decide whether this node can be stopped now. */
   safeToStop(): Promise<StopVerdict>;
   readonly restartGate: RestartGate;
+  /**
+   * Applies new settings, which may differ from `settings` only in reloadable values. It also
+   * checks the certificate and the token file for changes.
+   */
+  reload(next: Pick<ResolvedSettings, "config" | "limits">): void;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
@@ -339,12 +345,12 @@ async function serve(
     isSeed: (seed) => settings.seeds.includes(seed) || storage?.addresses.includes(seed) === true,
     seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),
-    requestTimeoutMs: settings.config.requestTimeoutMs,
     status: (peers, isAdmin) =>
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
   watchWorkerCount(host, settings);
+  watchAccessFiles(host, socketEnv);
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
   startHost(host, storage);
   if (joined !== undefined) await adoptLayout(host, joined);
@@ -367,6 +373,7 @@ async function serve(
     readiness,
     safeToStop: () => fetchMembers().then((all) => checkSafeToStop(host.layout(), host.id, all)),
     restartGate,
+    reload: (next) => reloadNode({ host, settings, socketEnv }, next),
     stop: () => host.close(),
   };
 }

@@ -1,6 +1,6 @@
 /**
  * Makes the cluster follow the replica count of a Kubernetes StatefulSet. Every pod runs this loop,
- * and the layout voters accept one of several identical proposals.
+ * in its worker 0, and the layout voters accept one of several identical proposals.
  *
  *     read the count ─▶ planScaleDown ─▶ propose the next layout ─▶ wait ─▶ …
  *
@@ -9,7 +9,7 @@
  * Otherwise it runs until the cluster can do without it (`restart-gate.ts`).
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, type NodeId } from "../../core/model/ring/node-id.ts";
 import { podOrdinal } from "../config/process-settings.ts";
 import type { Host } from "../runtime/host.ts";
 import { readReplicaCount, type ReplicaCount } from "./kubernetes-api.ts";
@@ -168,7 +168,9 @@ export class StatefulSetScaler {
     // There may be no signal yet, because the OrderedReady policy terminates pods one by one.
     if (isBeingRemoved) this.#stopAcceptingClients();
     if ("problem" in reading) {
-      const isAlone = !layout.nodes.some(({ id }) => id !== host.id && host.isConnected(id));
+      const isAlone = !layout.nodes.some(
+        ({ id }) => isOtherNode(id, host.id) && host.isConnected(id),
+      );
       const isUninstalled = reading.cause === "deleted" || (reading.cause === "denied" && isAlone);
       // A handover that has begun outlasts an outage of the API.
       this.#isLeaving = !isUninstalled && (this.#isLeaving || isBeingRemoved);

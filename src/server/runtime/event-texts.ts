@@ -177,14 +177,20 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     ...warn(`${self} drops messages to ${nodeName(peer)}, which reads them too slowly.`),
     series: peer,
   }),
-  "certificate-reloaded": ({ path, expiresAt }, { self }) =>
-    info(`${self} reloaded certificate ${path}: valid until ${expiresAt}.`),
-  "certificate-rejected": ({ problem }, { self }) =>
-    error(`${self} keeps its previous certificate, because the new one is unusable: ${problem}.`),
-  "token-file-rejected": ({ problem }, { self }) => ({
-    ...error(`${self} keeps its previous tokens: ${problem}.`),
-    series: problem,
+  // An operator who has changed something waits for one of these lines.
+  reloaded: ({ subject, summary }, { self }) => ({
+    ...info(`${self} reloaded its ${subject}: ${summary}.`),
+    isAlwaysWritten: true,
   }),
+  "reload-failed": ({ subject, problem }, { self }) => ({
+    ...error(`${self} keeps its previous ${subject}: ${problem}`),
+    // Each port notices an invalid token file by itself.
+    ...(subject === "tokens" && { series: problem }),
+  }),
+  "setting-not-applied": perNode(({ setting, reason }, { self }) => ({
+    ...warn(`${self} does not apply the new value of ${setting}; ${reason}.`),
+    isAlwaysWritten: true,
+  })),
 
   // Background work
   "hint-stored": ({ target }, { self }) =>

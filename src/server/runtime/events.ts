@@ -6,6 +6,7 @@ import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
+import type { ReloadEvent } from "../../net/fs/watched-files.ts";
 
 export type StorageEvent = {
   readonly kind: "storage-opened";
@@ -40,14 +41,12 @@ export type ClusterEvent =
   /** This node was removed from the cluster, and its data is now on the other nodes. */
   | { readonly kind: "removed"; readonly clusterId: string; readonly epoch: number };
 
-/** The certificate files have changed on disk. */
-export type CertificateEvent =
-  /** New connections use the new certificate, which is valid until `expiresAt`. */
-  | { readonly kind: "certificate-reloaded"; readonly path: string; readonly expiresAt: string }
-  /** The new files are unusable, so the previous certificate remains in use. */
-  | { readonly kind: "certificate-rejected"; readonly problem: string }
-  /** The changed token file is invalid. The previous tokens stay in effect. */
-  | { readonly kind: "token-file-rejected"; readonly problem: string };
+/** A reload has found a changed setting that the running node does not use. */
+export type SettingEvent = {
+  readonly kind: "setting-not-applied";
+  readonly setting: string;
+  readonly reason: string;
+};
 
 /** Events about the listener and the connections to peers and clients. */
 export type TransportEvent =
@@ -126,6 +125,7 @@ export type NodeEvent =
   | StorageReadEvent
   | RestoreCheckEvent
   | ClusterEvent
-  | CertificateEvent
+  | ReloadEvent
+  | SettingEvent
   | ProcessEvent
   | TransportEvent;

@@ -31,7 +31,7 @@ import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { NodeDeps } from "../../core/node/node-deps.ts";
+import type { CoreSettings, NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import {
@@ -203,15 +203,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   loadedBytes = 0;
   /** Runs the programs of the transactions that this node coordinates. */
   runProgram: ProgramRunner | undefined = undefined;
+  /** The timeout of requests that do not set their own. */
+  requestTimeoutMs: number;
   readonly #gate: RequestGate;
   readonly #transactionWrites: TransactionWrites;
-  readonly #requestTimeoutMs: number;
   readonly #valueBytesMax: number;
   readonly #node: Node;
   readonly #engine: Engine;
   readonly #identityStore: IdentityStore | undefined;
   readonly #tick: Tick;
-  readonly #drainMs: number;
+  #drainMs: number;
   readonly #alarm: DeadlineTimer;
   readonly #open: IdTable<OpenRequest> = new IdTable(0, REQUEST_ID_END);
   readonly #eventListeners: Set<(event: NodeEvent) => void> = new Set();
@@ -256,9 +257,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#engine,
       () => this.#node,
     );
-    this.#requestTimeoutMs = deps.config.requestTimeoutMs;
+    this.requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#valueBytesMax = deps.config.valueBytesMax;
-    this.#transactionWrites = new TransactionWrites(this.#requestTimeoutMs);
+    this.#transactionWrites = new TransactionWrites(() => this.requestTimeoutMs);
     this.#gate = new RequestGate({
       isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
@@ -294,6 +295,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#isSuspended = false;
     this.#node.start(performance.now());
     this.history.start();
+    this.#tick.schedule();
+  }
+
+  /** See `Node.reconfigure`. */
+  reconfigure(next: CoreSettings & Pick<HostDeps, "drainMs">): void {
+    this.requestTimeoutMs = next.config.requestTimeoutMs;
+    this.#drainMs = next.drainMs;
+    this.#node.reconfigure(performance.now(), next);
     this.#tick.schedule();
   }
 
@@ -676,7 +685,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       request,
       bytes: request.value.length + rowBytes,
       waitsForCapacity,
-      timeoutMs: request.timeoutMs || (requester !== undefined ? this.#requestTimeoutMs : Infinity),
+      timeoutMs: request.timeoutMs || (requester !== undefined ? this.requestTimeoutMs : Infinity),
       state: "new",
       requester,
       requestId,

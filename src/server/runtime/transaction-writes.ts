@@ -15,13 +15,13 @@ interface LargeRun {
 }
 
 export class TransactionWrites {
-  readonly #timeoutMs: number;
+  readonly #timeoutMs: () => number;
   /** The oldest run is first. */
   readonly #runs: Map<number, LargeRun> = new Map();
   #bytes = 0;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(timeoutMs: number) {
+  constructor(timeoutMs: () => number) {
     this.#timeoutMs = timeoutMs;
   }
 
@@ -36,7 +36,7 @@ export class TransactionWrites {
     if (bytes < LARGE_BYTES_MIN) return;
     let large = this.#runs.get(run);
     if (large === undefined) {
-      const timer = setTimeout(() => this.release(run), this.#timeoutMs).unref();
+      const timer = setTimeout(() => this.release(run), this.#timeoutMs()).unref();
       this.#runs.set(run, (large = { key, bytes: 0, timer }));
     }
     this.#bytes += bytes - large.bytes;

@@ -415,17 +415,21 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
 /** Returns the slots for the client connections of a node, which all tokens share fairly. */
 export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnection> {
-  return new FairSlots(limits.clientConnectionsMax, (connection) =>
-    connection.frames.destroy(
-      "limits.clientConnectionsMax is reached, and this token has the most connections",
-    ),
+  return new FairSlots(
+    () => limits.clientConnectionsMax,
+    (connection) =>
+      connection.frames.destroy(
+        "limits.clientConnectionsMax is reached, and this token has the most connections",
+      ),
   );
 }
 
 /** Returns the slots for relayed connections, each of which also takes a client slot. */
 export function createRelaySlots(limits: ServerLimits): FairSlots<ClientConnection> {
-  return new FairSlots(Math.ceil(limits.clientConnectionsMax * RELAY_SHARE), (connection) =>
-    connection.frames.destroy("the limit of relays is reached, and this token has the most"),
+  return new FairSlots(
+    () => Math.ceil(limits.clientConnectionsMax * RELAY_SHARE),
+    (connection) =>
+      connection.frames.destroy("the limit of relays is reached, and this token has the most"),
   );
 }
 

@@ -3,7 +3,6 @@ import { scryptSync } from "node:crypto";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { ConnectionAuth, TransportSecurity } from "../../net/tcp/security.ts";
 import { identitiesOf, identityUri } from "../../net/tls/certificate-identity.ts";
-import { CredentialsError, type CredentialsListener } from "../../net/tls/credentials.ts";
 import { TlsSecurity } from "../../net/tls/tls-security.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import { type TlsSettings, CERTS_HINT, loadCredentials } from "../config/tls-settings.ts";
@@ -22,13 +21,12 @@ export function createAuth(
   { clusterId, secret, tokens }: ResolvedSettings,
   emit: (event: NodeEvent) => void,
 ): ConnectionAuth {
-  const onReloadError = (problem: string): void => emit({ kind: "token-file-rejected", problem });
   // The salt makes this key independent of the one that seals contexts.
   const salt = `gramme peer authentication ${clusterId}`;
   return {
     isNode: true,
     clusterKey: secret === undefined ? undefined : scryptSync(secret, salt, 32),
-    tokens: tokens === undefined ? undefined : openTokenFile(tokens, onReloadError),
+    tokens: tokens === undefined ? undefined : openTokenFile(tokens, emit),
   };
 }
 
@@ -39,18 +37,7 @@ export function createSecurity(
 ): TransportSecurity | undefined {
   if (tls === undefined) return undefined;
   const { cert, key, ca, ...rules } = tls;
-  const onChange: CredentialsListener = (change) => {
-    if (change instanceof CredentialsError) {
-      emit({ kind: "certificate-rejected", problem: change.message });
-    } else {
-      emit({
-        kind: "certificate-reloaded",
-        path: cert,
-        expiresAt: change.certificate?.validTo ?? "",
-      });
-    }
-  };
-  const credentials = loadCredentials({ cert, key, ca }, onChange);
+  const credentials = loadCredentials({ cert, key, ca }, emit);
   const needed = identityUri({ cluster: clusterId, role: "node", name: nodeName(id) });
   const { certificate } = credentials.current;
   const holders = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);

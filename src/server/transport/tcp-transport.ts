@@ -69,7 +69,6 @@ export interface TcpTransportDeps {
   /** Maximum size of a frame from a client. */
   readonly requestBytesMax: number;
   /** The timeout for requests that do not set their own. */
-  readonly requestTimeoutMs: number;
   /** The address at which other nodes and clients reach this node. */
   readonly advertise: Address;
   readonly resolver: NameResolver;
@@ -95,7 +94,6 @@ export class TcpTransport
 {
   readonly id: NodeId;
   readonly limits: ServerLimits;
-  readonly requestTimeoutMs: number;
   readonly socketEnv: SocketEnv;
   readonly resolver: NameResolver;
   readonly lookup: LookupFunction;
@@ -132,7 +130,6 @@ export class TcpTransport
     this.limits = deps.limits;
     this.#clients = createClientSlots(this.limits);
     this.#relays = createRelaySlots(this.limits);
-    this.requestTimeoutMs = deps.requestTimeoutMs;
     this.socketEnv = deps.socketEnv;
     this.resolver = deps.resolver;
     this.lookup = createLookup(deps.resolver);
@@ -154,6 +151,10 @@ export class TcpTransport
     const intervalMs = this.limits.peerTimeoutMs / CHECKS_PER_TIMEOUT;
     this.#checkedAt = performance.now();
     this.#livenessTimer = setInterval(() => this.#checkLiveness(intervalMs), intervalMs);
+  }
+
+  get requestTimeoutMs(): number {
+    return this.#host.requestTimeoutMs;
   }
 
   get buffers(): BufferBudget {

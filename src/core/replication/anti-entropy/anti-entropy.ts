@@ -203,6 +203,10 @@ export class AntiEntropy {
     if (now >= this.#nextSlice()) this.#slice(now);
   }
 
+  onIntervalShortened(now: Instant): void {
+    this.#schedule.onIntervalShortened(now);
+  }
+
   /** When to call `advance` next. An early call is harmless. */
   get nextDeadline(): Instant | undefined {
     const { readyAt } = this.#deps.job;

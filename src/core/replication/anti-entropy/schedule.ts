@@ -142,6 +142,15 @@ export class RepairSchedule {
     this.onPeerUp(now, peer);
   }
 
+  /** Makes every scheduled pair due within the new interval. */
+  onIntervalShortened(now: Instant): void {
+    const { intervalMs } = this.#config;
+    for (const pair of this.#all()) {
+      const isLate = Number.isFinite(pair.dueAt) && pair.dueAt > now + intervalMs;
+      if (isLate) this.#setDue(pair, now + this.#jitter(intervalMs));
+    }
+  }
+
   /** Handles a newly built tree, which makes the partition ready for comparison. */
   onTree(now: Instant, partition: number): void {
     for (const byPartition of this.#pairs.values()) {

@@ -187,6 +187,11 @@ export class Coordinator implements CoordinatorEnv {
     return this.#operations.size;
   }
 
+  /** Call this after `config` has changed. */
+  onReconfigured(): void {
+    this.#limit.setMax(this.config.inFlightMax);
+  }
+
   /** The current adaptive limit on requests in flight. */
   inFlightLimit(now: Instant): number {
     return this.#limit.valueAt(now);

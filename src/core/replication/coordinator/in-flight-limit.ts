@@ -41,8 +41,7 @@ const LATENCY_MS_INITIAL = 20;
 export class InFlightLimit {
   /** The current limit, an integer. */
   value: number;
-  readonly #max: number;
-  readonly #floor: number;
+  #max: number;
   #windowEndsAt: Instant = 0;
   #samples = 0;
   #sumMs = 0;
@@ -61,8 +60,17 @@ export class InFlightLimit {
 
   constructor(max: number) {
     this.#max = max;
-    this.#floor = Math.min(FLOOR, max);
     this.value = max;
+  }
+
+  /** Changes the maximum. A limit that is reduced by an overload does not rise with it. */
+  setMax(max: number): void {
+    this.value = this.value === this.#max ? max : Math.min(this.value, max);
+    this.#max = max;
+  }
+
+  get #floor(): number {
+    return Math.min(FLOOR, this.#max);
   }
 
   /** Returns the limit, taking into account the time that has passed without requests. */

@@ -1,8 +1,8 @@
 /**
  * `CONFIG GET` and `CONFIG SET`. `maxmemory` and `maxmemory-policy` are the size limit of the
  * selected database's bucket, and `notify-keyspace-events` applies to the cluster. Encoding
- * thresholds have no effect. Nodes are configured at startup, so any other setting can only be set
- * to the value that is already in effect.
+ * thresholds have no effect. Nodes are configured by their operator, so any other setting can
+ * only be set to the value that is already in effect.
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
 import { textOf } from "../resp/arguments.ts";

@@ -1,6 +1,6 @@
 /**
- * Issues the certificate that a cert-manager `Certificate` describes, with OpenSSL, and mounts it as
- * the kubelet mounts a Secret: each file links into `..data`, which one rename replaces.
+ * Issues the certificate that a cert-manager `Certificate` describes, with OpenSSL, and mounts it
+ * as the kubelet mounts a Secret: each file links into `..data`, which one rename replaces.
  */
 import { X509Certificate } from "node:crypto";
 import { copyFileSync, mkdtempSync, readFileSync, renameSync, symlinkSync } from "node:fs";
@@ -22,17 +22,17 @@ const EXTENDED_USAGES: Readonly<Record<string, string>> = {
   "client auth": "clientAuth",
 };
 
-export class FakeCertManager {
+export class FakeIssuer {
   readonly #mount: string;
   readonly #spec: CertificateSpec;
   readonly #authority: string;
 
-  static async create(mount: string, spec: CertificateSpec): Promise<FakeCertManager> {
+  static async create(mount: string, spec: CertificateSpec): Promise<FakeIssuer> {
     const authority = await createCertificate(mount, "issuer", []);
     for (const file of ["ca.crt", "tls.crt", "tls.key"]) {
       symlinkSync(join("..data", file), join(mount, file));
     }
-    return new FakeCertManager(mount, spec, authority);
+    return new FakeIssuer(mount, spec, authority);
   }
 
   private constructor(mount: string, spec: CertificateSpec, authority: string) {
