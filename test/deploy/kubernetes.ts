@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { gramme, run, step } from "./command.ts";
 import { Load } from "./load.ts";
 import { Namespace, NODE_PODS, poll } from "./namespace.ts";
@@ -14,6 +15,20 @@ export interface Image {
 }
 
 const CHART = "deploy/helm/gramme";
+/** A rollout would replace the next pod within 15 s of a successful readiness probe. */
+const STALLED_ROLLOUT_MS = 45_000;
+/** Stores keys whose index takes over 100 MB. A limit of 384Mi allows about 80 MB for it. */
+const FILL_SCRIPT = `
+  import { readFileSync } from "node:fs";
+  import { connect } from "/opt/gramme/dist/bundle/client.js";
+  const token = readFileSync(process.env.GRAMME_TOKEN_FILE, "utf8");
+  const store = await connect(["127.0.0.1:7400"], { token, requestTimeoutMs: 60_000 });
+  let count = 0;
+  const fill = async () => {
+    while (count < 100_000) await store.put(String(count++).padStart(1_000, "k"), 0);
+  };
+  await Promise.all(Array.from({ length: 128 }, fill));
+  await store.close();`;
 
 export function testChart(
   name: string,
@@ -64,6 +79,46 @@ export function testTls(name: string, image: Image): Promise<void> {
     await step("reject a start with fewer pods than members", async () => {
       await upgrade(namespace, "--set=replicaCount=0");
       await assert.rejects(upgrade(namespace, "--set=replicaCount=3"), /stopped with 4 members/);
+    });
+  });
+}
+
+/** Lowers the memory limit below what the stored rows need, and then raises it again. */
+export function testMemoryLimit(name: string, image: Image): Promise<void> {
+  return Namespace.with(name, async (namespace) => {
+    await install(namespace, image);
+    await step("store 100,000 keys", async () => {
+      await untilSettledWithoutCrash(namespace, 3);
+      const node = ["node", "--input-type=module", "--eval", FILL_SCRIPT];
+      await namespace.kubectl("exec", "gramme-0", "--container=gramme", "--", ...node);
+    });
+    const runningPods = async (): Promise<readonly string[]> => {
+      const pods = (await namespace.pods()).map(({ metadata }) => metadata);
+      return pods.filter((pod) => pod.deletionTimestamp === undefined).map(({ uid }) => uid);
+    };
+    const untouched = (await runningPods()).slice(0, 2);
+    await withLoad(namespace, image, false, async (load) => {
+      await load.scenario("lower the memory limit too far", async () => {
+        await upgrade(namespace, "--set=resources.limits.memory=384Mi");
+        await poll("gramme-2 runs with too little memory", async () => {
+          const { memory } = await namespace.nodeStatus("gramme-2");
+          assert.ok(memory.rowBytes > memory.rowBytesMax, JSON.stringify(memory));
+        });
+        await sleep(STALLED_ROLLOUT_MS);
+        assert.deepEqual((await runningPods()).slice(0, 2), untouched, "the rollout has gone on");
+        const containers = (await namespace.pods()).map(({ status }) => {
+          const { ready, restartCount } = status.containerStatuses![0]!;
+          return `${ready ? "ready" : "not ready"} after ${restartCount} restarts`;
+        });
+        const ready = "ready after 0 restarts";
+        assert.deepEqual(containers, [ready, ready, `not ${ready}`]);
+      });
+      await load.scenario("raise it again", async () => {
+        await upgrade(namespace, "--set=resources.limits.memory=1Gi");
+        await namespace.kubectl("delete", "pod/gramme-2", "--ignore-not-found");
+        await untilSettledWithoutCrash(namespace, 3);
+        assert.deepEqual((await runningPods()).slice(0, 2), untouched);
+      });
     });
   });
 }

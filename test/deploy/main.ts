@@ -6,10 +6,10 @@ import { randomBytes } from "node:crypto";
 import { parseArgs } from "node:util";
 import { printOutput, run, step } from "./command.ts";
 import { testCompose, testDocker } from "./containers.ts";
-import { testChart, testManifests, testTls } from "./kubernetes.ts";
+import { testChart, testManifests, testMemoryLimit, testTls } from "./kubernetes.ts";
 
 const DOCKER_PARTS = ["docker", "compose"];
-const PARTS = [...DOCKER_PARTS, "chart", "tls", "manifests"];
+const PARTS = [...DOCKER_PARTS, "chart", "tls", "memory", "manifests"];
 
 const { values, positionals } = parseArgs({
   options: {
@@ -45,6 +45,7 @@ const TESTS: Readonly<Record<string, () => Promise<void>>> = {
   chart: () =>
     testChart(`${name}-chart`, { repository, tag }, nextTag, values["allow-uncached-dns"]),
   tls: () => testTls(`${name}-tls`, { repository, tag }),
+  memory: () => testMemoryLimit(`${name}-memory`, { repository, tag }),
   manifests: () => testManifests(`${name}-manifests`, { repository, tag }),
 };
 

@@ -6,7 +6,11 @@ import { eventually } from "../support/eventually.ts";
 import { printOutput, run } from "./command.ts";
 
 export interface Pod {
-  readonly metadata: { readonly name: string; readonly deletionTimestamp?: string };
+  readonly metadata: {
+    readonly name: string;
+    readonly uid: string;
+    readonly deletionTimestamp?: string;
+  };
   readonly spec: { readonly containers: readonly { readonly image: string }[] };
   readonly status: {
     readonly containerStatuses?: readonly {
