@@ -17,6 +17,7 @@ import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
+import { listenErrorCause } from "./net/tcp/listen-error.ts";
 import { throwLater } from "./net/tcp/throw-later.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
 import type { OverlayEvent } from "./overlay/overlay-host.ts";
@@ -344,9 +345,10 @@ function toOpenError(error: unknown): unknown {
     const hint = "Install it, or set engine to log, which needs no package";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
-  if (error instanceof Error && "syscall" in error) {
+  const cause = listenErrorCause(error);
+  if (cause !== undefined) {
     const hint = "Choose another address or port for listen";
-    const problem = `the node cannot listen: ${error.message}`;
+    const problem = `the node cannot listen: ${cause}`;
     return new GrammeError("OPEN_FAILED", problem, { hint, cause: error });
   }
   return error;

@@ -107,12 +107,13 @@ test("overlay: flags of start take effect", async (context) => {
     assert.equal(code, 2, stderr);
     assert.match(stderr, problem);
   }
-  const overlayId = async (...flags: readonly string[]): Promise<string> => {
+  const idAndAddress = async (...flags: readonly string[]): Promise<string> => {
     const node = await RunningProcess.start(["overlay", "start", "--data-dir", dir, ...flags]);
     await node.stop();
-    return node.entries.find(({ kind }) => kind === "ready")!["overlayId"] as string;
+    const { overlayId, address } = node.entries.find(({ kind }) => kind === "ready")!;
+    return `${overlayId as string} at ${address as string}`;
   };
-  const first = await overlayId(...exposed, "--allow-insecure", "--ttl", "1m");
-  assert.ok(first.includes(` at ${at(port)},`), first);
-  assert.equal(await overlayId(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
+  const first = await idAndAddress(...exposed, "--allow-insecure", "--ttl", "1m");
+  assert.ok(first.endsWith(` at ${at(port)}`), first);
+  assert.equal(await idAndAddress(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
 });

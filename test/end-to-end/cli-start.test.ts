@@ -167,6 +167,6 @@ test("cli: settings passed with --set take effect", async () => {
   ]);
   const large = await gramme(["put", "key", "eleven bytes", "--node", at(port)]);
   assert.equal(large.code, 2);
-  assert.match(large.stderr, /VALUE_TOO_LARGE.*needed 10, got 12/);
+  assert.match(large.stderr, /VALUE_TOO_LARGE: put failed, the value has 12 bytes, but \S+ is 10/);
   assert.equal(await node.stop(), 0);
 });

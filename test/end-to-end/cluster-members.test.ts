@@ -119,7 +119,7 @@ test("members: an in-memory member learns the current members after a restart", 
     await putAndGet(cluster.addresses.slice(0, 3), 50);
     assert.equal(await cluster.running(1).stop(), 0);
     await cluster.startMember(1);
-    await output(cluster.running(1), /It adds n3/);
+    await output(cluster.running(1), /The cluster has 4 nodes/);
     assert.equal(await cluster.running(3).stop(), 0);
     await output(cluster.join(3), /^ready n3/m);
     await putAndGet([cluster.addresses[1]!], 50);

@@ -282,3 +282,32 @@ test(
     assert.deepEqual(readdirSync(closed), []);
   },
 );
+
+test("durable: an unreadable part of the directory is named", { skip: skipReason() }, async () => {
+  chmodSync(root, 0o755);
+  const [port = 0] = await freePorts(1);
+  const dir = join(root, "unreadable");
+  const args = ["start", "--listen", at(port), "--data-dir", dir, ...SMALL_RESERVE];
+  await (await RunningProcess.start(args)).stop();
+  const isRoot = process.getuid?.() === 0;
+  const { uid, gid } = UNPRIVILEGED_USER;
+  for (const name of isRoot ? ["", ...readdirSync(dir, { recursive: true })] : []) {
+    chownSync(join(dir, String(name)), uid, gid);
+  }
+  for (const part of ["", "log", "log/segment-0000000001.log", "identity-0", "layout"]) {
+    const path = join(dir, part);
+    chmodSync(path, 0);
+    const options = {
+      ...(isRoot && UNPRIVILEGED_USER),
+      encoding: "utf8",
+      timeout: 30_000,
+    } as const;
+    const { status, stderr } = spawnSync(process.execPath, [CLI, ...args], options);
+    chmodSync(path, 0o700);
+    assert.equal(status, 5, stderr);
+    const { message } = entriesOf(stderr).at(-1)!;
+    assert.ok(message.includes(`'${path}'`), message);
+    assert.match(message, /EACCES.*give the user of this process \(ID \d+\) read and write/);
+    assert.doesNotMatch(message, /listen|create|written/);
+  }
+});

@@ -8,6 +8,7 @@ import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { ROUTES } from "#src/gateway/http/routes.ts";
+import { connect as connectStore } from "gramme";
 import { gramme, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -92,6 +93,13 @@ test("http: a stopping node fails /readyz first, keeps serving, and exits with 0
   let ready = 200;
   while (ready === 200) ready = (await fetch(`http://${http}/readyz`)).status;
   assert.equal(ready, 503);
+  const repair = await fetch(`http://${http}/v1/repair`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: '{"partition":16}',
+  });
+  assert.match(await repair.text(), /there is no partition 16; the partitions are 0 to 15/);
+  await assert.rejects(connectStore([http]), /this is an HTTP or gRPC port/);
   const url = `http://${http}/v1/kv/default/last`;
   assert.equal((await fetch(url, { method: "PUT", body: "word" })).status, 204);
   const socket = connect(redis, "127.0.0.1");

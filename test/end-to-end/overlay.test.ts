@@ -83,13 +83,17 @@ test("overlay: unsupported or unsatisfiable requests are rejected with a reason"
   const rejected: readonly [string, () => Promise<unknown>, RegExp][] = [
     ["QUORUM_NOT_MET", () => only.put("k", 1), /needed 2, got 1/],
     ["QUORUM_NOT_MET", () => only.get("k"), /needed 2, got 1/],
-    ["INVALID_REQUEST", () => only.get("k", { r: 4 }), /needed 3, got 4/],
+    ["INVALID_REQUEST", () => only.get("k", { r: 4 }), /requested 4 replicas, .* has only 3/],
     ["INVALID_REQUEST", () => only.get("k", { session: true }), /session requires a cluster/],
     ["INVALID_REQUEST", () => only.put("k", 1, { ttlMs: 5 }), /ttlMs requires a cluster/],
     ["INVALID_REQUEST", () => only.put("k", 1, { pw: 1 }), /pw require a cluster/],
     ["INVALID_REQUEST", () => only.set("k").members(), /sets and maps require a cluster/],
     ["INVALID_REQUEST", () => only.counter("k").add(), /counters, sets and maps require/],
-    ["VALUE_TOO_LARGE", () => only.put("k", "x".repeat(65_536), { w: 1 }), /needed 65536, got 655/],
+    [
+      "VALUE_TOO_LARGE",
+      () => only.put("k", "x".repeat(65_536), { w: 1 }),
+      /has 655.* the limit is 65536/,
+    ],
   ];
   for (const [code, call, message] of rejected) {
     await assert.rejects(call(), (error) => {

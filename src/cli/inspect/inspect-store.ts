@@ -16,7 +16,11 @@ import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import { type SegmentCheck, checkSegment } from "../../core/storage/log/scrub.ts";
 import { LOG_STORE_ID_BYTES } from "../../core/storage/log/segment.ts";
 import { type DataDirectory, openDataDirectory } from "../../server/disk/data-directory.ts";
-import { DirectoryError, DirectoryLockedError } from "../../server/disk/directory-error.ts";
+import {
+  DirectoryError,
+  DirectoryLockedError,
+  systemErrorCode,
+} from "../../server/disk/directory-error.ts";
 import { FileDisk } from "../../server/disk/file-disk.ts";
 import { BootMarker } from "../../server/disk/boot-marker.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
@@ -77,9 +81,10 @@ export async function withDirectory<Result>(
 function findEngine(path: string): EngineKind | undefined {
   try {
     return storedEngines(path)[0] ?? readdirSync(path).find(isEngineKind);
-  } catch {
-    // The caller reports a path that is missing or is not a readable directory.
-    return undefined;
+  } catch (error) {
+    // The caller reports a path that is missing or is not a directory.
+    if (["ENOENT", "ENOTDIR"].includes(systemErrorCode(error) ?? "")) return undefined;
+    throw DirectoryError.of(path, "list it", error);
   }
 }
 

@@ -22,6 +22,7 @@ import { HTTP_LIMITS } from "../../gateway/http/http-limits.ts";
 import type { RespServer } from "../../gateway/redis/resp-server.ts";
 import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-settings.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
+import { listenErrorCause } from "../../net/tcp/listen-error.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
@@ -316,22 +317,17 @@ export function reportUnencryptedTokens(
 
 /** Converts a failure to bind a port to a usage error. Returns other errors unchanged. */
 export function listenFailure(error: unknown, flag: string, listen: string): unknown {
-  const { code } = error as NodeJS.ErrnoException;
-  if (code === "EADDRINUSE") {
+  const cause = listenErrorCause(error);
+  if (cause === undefined) return error;
+  if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") {
     const port = listen.slice(listen.lastIndexOf(":") + 1);
-    const message = `port ${port} is in use: another process is listening at ${listen}`;
+    const message = `port ${port} is in use: another process or another listener of this node has ${listen}`;
     return new CommandError(
       EXIT.usage,
       message,
       `stop that process, or choose another port with ${flag}`,
     );
   }
-  if (code === "EADDRNOTAVAIL" || code === "EACCES" || code === "ENOTFOUND") {
-    return new CommandError(
-      EXIT.usage,
-      `${flag}: cannot listen at ${listen}: ${code}`,
-      "use an address of this machine, and a port that this user may open",
-    );
-  }
-  return error;
+  const hint = `choose another address or port with ${flag}`;
+  return new CommandError(EXIT.usage, `cannot listen at ${listen}: ${cause}`, hint);
 }

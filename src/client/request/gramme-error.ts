@@ -166,12 +166,15 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
 /** Converts a backend failure to the error that the API caller receives. */
 export function toGrammeError(failure: CallFailure, request: ClientRequest): GrammeError {
   const { code, detail, needed, got, retryAfterMs, throttled: throttleReason } = failure;
-  const numbers = needed === 0 && got === 0 ? "" : `needed ${needed}, got ${got}: `;
+  const hasNumbers = needed !== 0 || got !== 0;
+  // For other codes the numbers are a limit and an amount, and the detail explains them.
+  const isQuorum = code === "QUORUM_NOT_MET" || code === "OUTCOME_UNKNOWN";
+  const numbers = hasNumbers && isQuorum ? `needed ${needed}, got ${got}: ` : "";
   const repetition =
     throttleReason === "retry-budget" ? "; not retried because the retry budget is empty" : "";
   return new GrammeError(code, `${request.operation} failed, ${numbers}${detail}${repetition}`, {
     retryable: isRetryable(code, request),
-    ...(numbers === "" ? {} : { needed, got }),
+    ...(hasNumbers ? { needed, got } : {}),
     ...(retryAfterMs === 0 ? {} : { retryAfterMs }),
     ...(throttleReason === undefined ? {} : { throttleReason }),
     key: request.key,

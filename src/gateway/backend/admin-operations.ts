@@ -55,16 +55,19 @@ export async function callAdmin<Method extends AdminMethod>(
           : "Use gramme hints or gramme repair, or set allNodes in an HTTP command",
     });
   }
-  return admin[method](validParams(method, params));
+  const valid = validParams(method, params);
+  assertPartition(host.layout(), valid);
+  return admin[method](valid);
 }
 
 /** Validates the parameters and runs an admin method on every member. */
 export async function callAllNodes(
-  monitor: ClusterMonitor,
+  { node: own, monitor }: { readonly node: ServedNode; readonly monitor: ClusterMonitor },
   method: "repair.compare" | "hints.deliver" | "hints.drop",
   params: object,
 ): Promise<ClusterCommandResult> {
   const valid = validParams(method, params);
+  assertPartition(own.layout(), valid);
   const target = "target" in valid ? valid.target : undefined;
   let remaining = 0;
   const unreachable = new Set<string>();
@@ -74,6 +77,14 @@ export async function callAllNodes(
     else remaining += countHints(report, target);
   }
   return { remaining, unreachable: [...unreachable] };
+}
+
+/** A node would report that a partition which does not exist needs no repair. */
+function assertPartition({ partitionCount }: Layout, params: object): void {
+  const { partition = 0 } = params as { readonly partition?: number | undefined };
+  if (partition < partitionCount) return;
+  const problem = `there is no partition ${partition}; the partitions are 0 to ${partitionCount - 1}`;
+  throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 
 function countHints({ targets }: HintReport, target: string | undefined): number {

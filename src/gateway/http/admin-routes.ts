@@ -77,7 +77,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     responses: "The number of comparisons that remain",
     execute: ({ node, monitor }, { partition, allNodes }) =>
       allNodes
-        ? callAllNodes(monitor, "repair.compare", { partition })
+        ? callAllNodes({ node, monitor }, "repair.compare", { partition })
         : startRepair(node, partition),
   }),
   route({
@@ -89,7 +89,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     execute: ({ node, monitor }, { target, allNodes }) => {
       const params = { target: target || undefined };
       return allNodes
-        ? callAllNodes(monitor, "hints.deliver", params)
+        ? callAllNodes({ node, monitor }, "hints.deliver", params)
         : callAdmin(node, "hints.deliver", params);
     },
   }),
@@ -101,7 +101,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     responses: HINTS_DESCRIPTION,
     execute: ({ node, monitor }, { target, allNodes }) =>
       allNodes
-        ? callAllNodes(monitor, "hints.drop", { target })
+        ? callAllNodes({ node, monitor }, "hints.drop", { target })
         : callAdmin(node, "hints.drop", { target }),
   }),
 ];

@@ -14,6 +14,8 @@ export type { SocketEnv } from "./batching-socket.ts";
 
 /** The first two bytes (type and major version) of a TLS handshake record and of a TLS alert. */
 const TLS_RECORDS = [0x16_03, 0x15_03];
+/** The first four bytes of an HTTP response, read as the length of a frame. */
+const HTTP_RESPONSE = 0x48_54_54_50;
 
 export interface FrameHandler extends SocketHandler {
   /** Receives one frame, whose body is the view bytes[start, end). Return false to stop reading. */
@@ -53,6 +55,9 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
     const isFirst = this.receivedBytes === chunk.length;
     if (isFirst && TLS_RECORDS.includes(chunk[0]! * 256 + (chunk[1] ?? 0))) {
       return this.destroy("the other side uses TLS, and this side does not");
+    }
+    if (isFirst && problem.length === HTTP_RESPONSE) {
+      return this.destroy("this is an HTTP or gRPC port; use the node's native port, --listen");
     }
     this.destroy(
       `${problem.kind}: the frame length is ${problem.length}, and the limit is ` +

@@ -69,7 +69,7 @@ export async function openDataDirectory(
 
 /**
  * Waits for a disk operation that the boot depends on. Rejects with a DirectoryError that names the
- * directory and `description` if the operation fails.
+ * directory and the cause if the operation fails.
  */
 export async function awaitDiskWrite(
   path: string,
@@ -78,11 +78,13 @@ export async function awaitDiskWrite(
 ): Promise<void> {
   const result = await new Promise<AppendResult>(start);
   if (result === "done") return;
-  const [problem, hint] =
-    result === "full"
-      ? ["the disk is full", "free some disk space"]
-      : [result.problem, "check the disk, the file system and the permissions of the directory"];
-  throw new DirectoryError(path, `${description} cannot be written: ${problem}`, hint);
+  if (result === "full") {
+    const problem = `${description} cannot be written: the disk is full`;
+    throw new DirectoryError(path, problem, "free some disk space");
+  }
+  // The disk reports its first failure, which may be that of another file.
+  const hint = "check the disk, the file system and the permissions of the directory";
+  throw new DirectoryError(path, result.problem, hint);
 }
 
 /** Longer than the timestamp granularity of the file system. */

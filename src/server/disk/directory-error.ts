@@ -56,11 +56,13 @@ export class DirectoryLockedError extends DirectoryError {
   }
 }
 
-/** Remedies for the operator, by system error code. */
+const USER = process.getuid === undefined ? "" : ` (ID ${process.getuid()})`;
+const PERMISSION_HINT = `give the user of this process${USER} read and write permission`;
 
+/** Remedies for the operator, by system error code. */
 const HINTS: ReadonlyMap<string, string> = new Map([
-  ["EACCES", "give the user of this process read and write permission"],
-  ["EPERM", "give the user of this process read and write permission"],
+  ["EACCES", PERMISSION_HINT],
+  ["EPERM", PERMISSION_HINT],
   ["EROFS", "the file system is read-only: check the system log, then remount it read-write"],
   ["EMFILE", "raise the open file limit of this process (ulimit -n)"],
   ["ENFILE", "the system is out of file descriptors: raise the system-wide limit"],

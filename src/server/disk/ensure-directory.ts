@@ -21,7 +21,7 @@ export function ensureDirectory(path: string): string {
   } catch (error) {
     // A directory on a read-only file system can still be inspected. Writes fail later.
     if (systemErrorCode(error) === "EROFS" && fs.existsSync(absolute)) return absolute;
-    throw DirectoryError.of(absolute, "create it", error);
+    throw DirectoryError.of(absolute, fs.existsSync(absolute) ? "access it" : "create it", error);
   }
   return absolute;
 }

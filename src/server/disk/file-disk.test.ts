@@ -602,5 +602,5 @@ test("file disk: rejects a directory without permission, naming the path and a r
     try { new FileDisk(${JSON.stringify(path)}) } catch (error) { console.log(error.message) }`;
   const output = execFileSync(process.execPath, ["--input-type=module", "-e", program]).toString();
   assert.ok(output.includes(path));
-  assert.match(output, /EACCES.*give the user of this process read and write permission/);
+  assert.match(output, /EACCES.*give the user of this process .*read and write permission/);
 });

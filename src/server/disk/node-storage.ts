@@ -225,7 +225,7 @@ export class NodeStorage {
       }
     } catch (error) {
       await closed((done) => directory.close(() => done()));
-      throw error;
+      throw DirectoryError.of(directory.path, "read it", error);
     }
   }
 

@@ -86,7 +86,7 @@ export class OverlayStorage implements RecordDisk {
       return new OverlayStorage(settings, node, directory, opened);
     } catch (error) {
       await new Promise((resolve) => directory.close(resolve));
-      throw error;
+      throw DirectoryError.of(directory.path, "read it", error);
     }
   }
 
