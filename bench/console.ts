@@ -48,7 +48,7 @@ export async function benchConsole(nodes: number): Promise<ConsoleResult> {
     const [openPercent, idlePercent] = [await cpuPercent(true), await cpuPercent(false)];
     const document = await get("cluster");
     const { verdict } = JSON.parse(document) as ClusterView;
-    if (verdict.level !== "healthy") throw new Error(verdict.reasons.join(" "));
+    if (verdict.level !== "healthy") throw new Error(verdict.headline);
     return { nodes, idlePercent, openPercent, documentBytes: document.length };
   } finally {
     await Promise.all([serving.stop(), ...others.map((node) => node.stop())]);

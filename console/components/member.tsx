@@ -3,7 +3,7 @@
  * state unless it is up.
  */
 import { Fragment } from "preact";
-import type { MemberCondition } from "#src/core/node/cluster-view.ts";
+import type { MemberPresence } from "#src/core/node/cluster-view.ts";
 import { useCluster, useGrants } from "../api/session.ts";
 import { hrefOf } from "../route.ts";
 import { Badge, type Tone } from "./badge.tsx";
@@ -13,7 +13,7 @@ interface MemberProps {
   readonly id: string;
 }
 
-const TONES: Readonly<Record<MemberCondition, Tone>> = {
+const TONES: Readonly<Record<MemberPresence, Tone>> = {
   up: "good",
   refilling: "info",
   waiting: "warning",
@@ -59,7 +59,7 @@ export function MemberMark({ id }: MemberProps) {
 }
 
 /** While the console cannot load the cluster's state, it does not claim that a node is up. */
-export function NodeState({ state }: { readonly state: MemberCondition }) {
+export function NodeState({ state }: { readonly state: MemberPresence }) {
   const { error } = useCluster();
   return error ? <Badge>was {state}</Badge> : <Badge tone={TONES[state]}>{state}</Badge>;
 }

@@ -58,16 +58,16 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: gramme_partitions_without_quorum{job="gramme", instance="db0"}
+      - series: gramme_problems{job="gramme", instance="db0", code="quorum-lost"}
         values: 77x30
-      - series: gramme_partitions_without_quorum{job="gramme", instance="db1"}
+      - series: gramme_problems{job="gramme", instance="db1", code="quorum-lost"}
         values: 0x30
     alert_rule_test:
       - { alertname: GrammeQuorumLost, eval_time: 1m, exp_alerts: [] }
       - alertname: GrammeQuorumLost
         eval_time: 2m
         exp_alerts:
-          - exp_labels: { severity: critical, job: gramme, instance: db0 }
+          - exp_labels: { severity: critical, job: gramme, instance: db0, code: quorum-lost }
             exp_annotations:
               summary: db0 cannot reach a quorum for some partitions.
               runbook: docs/reference/alerts.md#grammequorumlost
@@ -190,22 +190,6 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: gramme_requests_total{job="gramme", instance="db0", outcome="OUT_OF_MEMORY"}
-        values: 0x9 1x20
-      - series: gramme_requests_total{job="gramme", instance="db1", outcome="OUT_OF_MEMORY"}
-        values: 0x30
-    alert_rule_test:
-      - { alertname: GrammeOutOfMemory, eval_time: 9m, exp_alerts: [] }
-      - alertname: GrammeOutOfMemory
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: { severity: critical, job: gramme, instance: db0 }
-            exp_annotations:
-              summary: db0 rejects writes because its memory is full.
-              runbook: docs/reference/alerts.md#grammeoutofmemory
-
-  - interval: 1m
-    input_series:
       - series: gramme_disk_free_bytes{job="gramme", instance="db0"}
         values: 10x30
       - series: gramme_disk_free_bytes{job="gramme", instance="db1"}
@@ -223,22 +207,6 @@ tests:
             exp_annotations:
               summary: Less than 15% of the disk of db0 is free.
               runbook: docs/reference/alerts.md#grammediskspacelow
-
-  - interval: 1m
-    input_series:
-      - series: gramme_log_writes_rejected_total{job="gramme", instance="db0"}
-        values: 0x9 1x20
-      - series: gramme_log_writes_rejected_total{job="gramme", instance="db1"}
-        values: 7x30
-    alert_rule_test:
-      - { alertname: GrammeDiskFull, eval_time: 9m, exp_alerts: [] }
-      - alertname: GrammeDiskFull
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: { severity: critical, job: gramme, instance: db0 }
-            exp_annotations:
-              summary: db0 rejects writes because its disk is full.
-              runbook: docs/reference/alerts.md#grammediskfull
 
   - interval: 1m
     input_series:
@@ -421,3 +389,131 @@ tests:
             exp_annotations:
               summary: A layout change has been in progress for 6 hours.
               runbook: docs/reference/alerts.md#grammelayoutchangeunfinished
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="writes-blocked"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="writes-blocked"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeWritesBlocked, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeWritesBlocked
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Writes fail, because too few replicas have space.
+              runbook: docs/reference/alerts.md#grammewritesblocked
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="votes-lost"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="votes-lost"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeVotesLost, eval_time: 1m, exp_alerts: [] }
+      - alertname: GrammeVotesLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Linearizable requests fail, because too few replicas can vote.
+              runbook: docs/reference/alerts.md#grammevoteslost
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="logs-lost"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="logs-lost"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeLogsLost, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeLogsLost
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Linearizable keys wait for an operator.
+              runbook: docs/reference/alerts.md#grammelogslost
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="logs-recovering"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="logs-recovering"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeLogsRecovering, eval_time: 14m, exp_alerts: [] }
+      - alertname: GrammeLogsRecovering
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A node cannot vote on the logs of linearizable buckets.
+              runbook: docs/reference/alerts.md#grammelogsrecovering
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="memory-full"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="memory-full"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeOutOfMemory, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeOutOfMemory
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: A node is out of memory, and stores no more data.
+              runbook: docs/reference/alerts.md#grammeoutofmemory
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="disk-full"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="disk-full"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeDiskFull, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeDiskFull
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: A node has a full disk, and stores no more data.
+              runbook: docs/reference/alerts.md#grammediskfull
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="keys-damaged"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="keys-damaged"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeKeysDamaged, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeKeysDamaged
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Some keys are unreadable, because their copies are damaged.
+              runbook: docs/reference/alerts.md#grammekeysdamaged
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="rows-damaged"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="rows-damaged"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeRowsDamaged, eval_time: 14m, exp_alerts: [] }
+      - alertname: GrammeRowsDamaged
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A node has damaged rows that are not repaired.
+              runbook: docs/reference/alerts.md#grammerowsdamaged

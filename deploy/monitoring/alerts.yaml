@@ -30,12 +30,44 @@ groups:
           runbook: docs/reference/alerts.md#grammepeerunreachable
 
       - alert: GrammeQuorumLost
-        expr: gramme_partitions_without_quorum > 0
+        expr: gramme_problems{code="quorum-lost"} > 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot reach a quorum for some partitions."
           runbook: docs/reference/alerts.md#grammequorumlost
+
+      - alert: GrammeWritesBlocked
+        expr: max by (namespace, job) (gramme_problems{code="writes-blocked"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Writes fail, because too few replicas have space."
+          runbook: docs/reference/alerts.md#grammewritesblocked
+
+      - alert: GrammeVotesLost
+        expr: max by (namespace, job) (gramme_problems{code="votes-lost"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Linearizable requests fail, because too few replicas can vote."
+          runbook: docs/reference/alerts.md#grammevoteslost
+
+      - alert: GrammeLogsLost
+        expr: max by (namespace, job) (gramme_problems{code="logs-lost"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Linearizable keys wait for an operator."
+          runbook: docs/reference/alerts.md#grammelogslost
+
+      - alert: GrammeLogsRecovering
+        expr: max by (namespace, job) (gramme_problems{code="logs-recovering"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node cannot vote on the logs of linearizable buckets."
+          runbook: docs/reference/alerts.md#grammelogsrecovering
 
       - alert: GrammeRefillBlocked
         expr: gramme_refill_blocking_members > 0
@@ -100,12 +132,11 @@ groups:
           runbook: docs/reference/alerts.md#grammememorynearlimit
 
       - alert: GrammeOutOfMemory
-        expr: |-
-          sum by (namespace, job, instance) (rate(gramme_requests_total{outcome="OUT_OF_MEMORY"}[5m]))
-            > 0
+        expr: max by (namespace, job) (gramme_problems{code="memory-full"}) > 0
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} rejects writes because its memory is full."
+          summary: "A node is out of memory, and stores no more data."
           runbook: docs/reference/alerts.md#grammeoutofmemory
 
       - alert: GrammeDiskSpaceLow
@@ -117,10 +148,11 @@ groups:
           runbook: docs/reference/alerts.md#grammediskspacelow
 
       - alert: GrammeDiskFull
-        expr: rate(gramme_log_writes_rejected_total[5m]) > 0
+        expr: max by (namespace, job) (gramme_problems{code="disk-full"}) > 0
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} rejects writes because its disk is full."
+          summary: "A node has a full disk, and stores no more data."
           runbook: docs/reference/alerts.md#grammediskfull
 
       - alert: GrammeDiskSlow
@@ -147,6 +179,22 @@ groups:
 
   - name: gramme-data
     rules:
+      - alert: GrammeKeysDamaged
+        expr: max by (namespace, job) (gramme_problems{code="keys-damaged"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Some keys are unreadable, because their copies are damaged."
+          runbook: docs/reference/alerts.md#grammekeysdamaged
+
+      - alert: GrammeRowsDamaged
+        expr: max by (namespace, job) (gramme_problems{code="rows-damaged"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node has damaged rows that are not repaired."
+          runbook: docs/reference/alerts.md#grammerowsdamaged
+
       - alert: GrammeDamagedRowsRead
         expr: increase(gramme_rows_damaged_total[1h]) > 0
         labels: { severity: warning }

@@ -87,6 +87,10 @@ interface AdminApi {
   "repair.status": (params: PartitionFilter) => RepairReport;
   "repair.compare": (params: PartitionFilter) => RepairReport;
   "repair.list": (params: PartitionFilter & { readonly from: number }) => RepairReport;
+  /** Removes a row that is listed in the node's `condition.damaged`. */
+  "repair.discard": (params: { readonly partition: number; readonly keyHash: number }) => {
+    readonly isDiscarded: boolean;
+  };
   "log-recovery.list": (params: NoParams) => LogRecoveryReport;
   "log-recovery.force": (params: NoParams) => LogRecoveryReport;
   "layout.status": (params: NoParams) => LayoutReport | LayoutRejection;
@@ -352,6 +356,11 @@ const METHODS: {
     permission: "admin",
     params: v.strictObject({ ...PARTITION_FILTER.entries, from: COUNT }),
     result: REPAIR_REPORT,
+  },
+  "repair.discard": {
+    permission: "admin",
+    params: v.strictObject({ partition: COUNT, keyHash: COUNT }),
+    result: v.object({ isDiscarded: v.boolean() }),
   },
   "log-recovery.list": { permission: "admin", params: NO_PARAMS, result: LOG_RECOVERY_REPORT },
   "log-recovery.force": { permission: "admin", params: NO_PARAMS, result: LOG_RECOVERY_REPORT },

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
 import { gramme, helpPages } from "../support/cli.ts";
@@ -138,10 +138,10 @@ test("coverage: every status field is accurate and has a test", async () => {
       0,
     );
     assert.ok(growth(({ requests }) => requests.writeLatency.totalMs) > 0);
-    const { summary } = after;
-    assert.deepEqual([summary.availability, summary.partitionsWithoutQuorum], [1, 0]);
-    assert.ok(summary.requests - before.summary.requests >= 20);
-    assert.equal(summary.failedRequests, before.summary.failedRequests);
+    const summary = after.cluster.totals;
+    assert.deepEqual([summary.availability, after.cluster.unavailablePartitions], [1, []]);
+    assert.ok(summary.requests - before.cluster.totals.requests >= 20);
+    assert.equal(summary.failedRequests, before.cluster.totals.failedRequests);
     assert.ok(summary.meanReadMs! > 0 && summary.meanWriteMs! > 0);
     assert.equal(
       summary.storedBytes,
@@ -150,11 +150,11 @@ test("coverage: every status field is accurate and has a test", async () => {
 
     await cluster.kill(2);
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "y", { w: 2 });
-    const { nodes: left, summary: degraded } = await fetchStatus();
-    assert.deepEqual([degraded.availability, degraded.partitionsWithoutQuorum], [2 / 3, 0]);
-    assert.ok(degraded.cacheHitRate! > 0, "an overwrite reads a recent row");
-    const { isUp, lastSeenMs } = degraded.members[2]!;
-    assert.ok(!isUp && lastSeenMs! > 0 && lastSeenMs! < left[0]!.uptimeMs);
+    const { nodes: left, cluster: degraded } = await fetchStatus();
+    assert.deepEqual([degraded.totals.availability, degraded.unavailablePartitions], [2 / 3, []]);
+    assert.ok(degraded.totals.cacheHitRate! > 0, "an overwrite reads a recent row");
+    const { state, lastSeenMs } = degraded.nodes[2]!;
+    assert.ok(state === "down" && lastSeenMs! > 0 && lastSeenMs! < left[0]!.uptimeMs);
     const { stdout } = await gramme(["status", "--node", cluster.addresses[0]!]);
     assert.match(stdout, /^n2 +\S+ +down +- +- +\d+ m?s ago +- +- +-$/m);
     const { reason, ...down } = left[2] as object as { readonly reason: string };
@@ -188,12 +188,12 @@ interface StatusDocument {
   readonly virtualNodes: number;
   readonly replicas: number;
   readonly partitions: number;
-  readonly summary: ClusterSummary;
+  readonly cluster: ClusterView;
   readonly nodes: readonly NodeStatus[];
 }
 
 /** Fields that can be null or empty. Each counts as a single leaf. */
-const WHOLE = /\.(?:scrub|queuedBytes|degraded|log|reasons|buckets|unsharded|refillingPartitions)$/;
+const WHOLE = /^cluster$|\.(?:scrub|queuedBytes|degraded|log|buckets|unsharded|condition)$/;
 
 /**
  * Returns the paths of all leaves, such as `nodes[].storage.dir`. Empty and null values are leaves.

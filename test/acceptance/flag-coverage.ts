@@ -304,6 +304,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli", "cli: a value from stdin may be any bytes", ["get --raw"]],
   ["test/end-to-end/cli", "cli: status lists every node", ["status --json"]],
   [
+    "test/end-to-end/health",
+    "health: a key that is damaged on all replicas",
+    ["status --check", "repair --discard-damaged"],
+  ],
+  [
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
     ["safe-to-stop --wait --json"],

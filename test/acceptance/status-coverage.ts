@@ -2,16 +2,10 @@
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
-  ["core/node/cluster-summary", "cluster summary: each region has", ["summary.regions"]],
   [
-    "core/node/cluster-summary",
-    "cluster summary: a refilling node is usable for the partitions that it has",
-    [
-      "summary.verdict.level",
-      "summary.verdict.headline",
-      "summary.verdict.reasons",
-      "nodes[].refillingPartitions",
-    ],
+    "test/end-to-end/health",
+    "health: a key that is damaged on all replicas",
+    ["nodes[].damagedKeys"],
   ],
   [
     "test/acceptance/coverage",
@@ -23,17 +17,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
       "virtualNodes",
       "replicas",
       "partitions",
-      "summary.availability",
-      "summary.partitionsWithoutQuorum",
-      "summary.requests",
-      "summary.failedRequests",
-      "summary.meanReadMs",
-      "summary.meanWriteMs",
-      "summary.storedBytes",
-      "summary.cacheHitRate",
-      "summary.members[].id",
-      "summary.members[].isUp",
-      "summary.members[].lastSeenMs",
+      "cluster",
       "nodes[].id",
       "nodes[].address",
       "nodes[].state",
@@ -85,11 +69,6 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/tls",
     "tls: a renewed certificate is used for new connections",
     ["nodes[].certificateExpiresAt"],
-  ],
-  [
-    "test/end-to-end/cluster-members",
-    "members: a change can be reverted, and invalid changes are rejected with a reason",
-    ["change"],
   ],
   [
     "test/end-to-end/cluster-members",
@@ -146,17 +125,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].formatVersion", "nodes[].formatMax", "nodes[].peers[].protocol"],
   ],
   [
-    "test/end-to-end/cluster-statefulset",
-    "statefulset: a restart waits while the cluster needs the pod",
-    ["nodes[].isWaitingToStop"],
-  ],
-  [
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
     [
       "nodes[].notReady",
-      "nodes[].hasVote",
-      "nodes[].quorum",
+      "nodes[].condition",
       "nodes[].refill.remaining",
       "nodes[].refill.completed",
       "nodes[].refill.rows",
@@ -165,16 +138,6 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
       "nodes[].refill.damagedAt",
       "nodes[].refill.damagedKeys",
     ],
-  ],
-  [
-    "test/end-to-end/linearizable",
-    "linearizable: a node that lost its disk votes again after recovery",
-    ["nodes[].isRecoveringLogs"],
-  ],
-  [
-    "test/end-to-end/cluster-view",
-    "cluster view: reports a paused node, its hints, and the recovery",
-    ["nodes[].blockedHints"],
   ],
   [
     "test/end-to-end/cluster-regions",

@@ -48,7 +48,7 @@ test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", a
     assert.equal(statSync(join(certs, "node-n0.key")).mode & 0o777, 0o600);
     await gramme(["certs", "node", certs, "--id", "n0", "--replace", "--ttl", "3d"]);
     const status = await gramme(["status"], { env });
-    assert.match(status.stderr, /n0 has a certificate that expires at 20.*: renew it/);
+    assert.match(status.stdout, /n0 has a certificate that expires at 20[^]*Renew the/);
     const plain = await gramme(["get", "greeting", "--node", at(port)]);
     assert.equal(plain.code, 3);
     assert.match(plain.stderr, /NOT_SECURE.*--tls-ca/s);

@@ -90,8 +90,8 @@ test("tombstones: stay while a member is down, and status names that member", as
       );
     }
     assert.ok(reports.some(({ tombstones }) => tombstones > 0));
-    const { stderr } = await dev.run(["status"]);
-    assert.match(stderr, /n[01] keeps \d+ tombstones until it can reach n2/);
+    const { stdout } = await dev.run(["status"]);
+    assert.match(stdout, /n[01] keeps \d+ tombstones until it can reach n2/);
     await store.close();
   } finally {
     await dev.stop();

@@ -270,7 +270,7 @@ test("statefulset: a restart waits while the cluster needs the pod", async (cont
     await using store = await set.connect();
     await store.bucket("load", text).put("k", "v");
     const status = JSON.parse((await set.get(2, "/v1/status")).body) as NodeStatus;
-    assert.equal(status.isWaitingToStop, true);
+    assert.equal(status.condition.isWaitingToStop, true);
     set.start(0);
     assert.equal(await set.pod(2).ended(), 0);
     assert.equal((await set.get(0, "/readyz")).status, 200);

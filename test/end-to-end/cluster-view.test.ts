@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
 import type {
   ClusterCommandResult,
   ClusterView,
@@ -120,18 +119,17 @@ test("cluster view: reports a paused node, its hints, and the recovery", async (
   nodes[2]!.kill("SIGSTOP");
   await viewWhen((view) => view.nodes[2]!.state === "down");
   await cli("put", "secret-key", "w");
-  const { verdict, hints } = await viewWhen((view) => view.hints.length > 0);
-  assert.deepEqual(verdict.reasons, [
-    "n2 is down or cut off.",
-    "Hinted handoff has yet to deliver 1 hint.",
-  ]);
+  const { problems, hints, repair } = await viewWhen((view) => view.hints.length > 0);
+  assert.deepEqual(
+    problems.map(({ message }) => message),
+    ["n2 is down or cut off.", "n2 has yet to receive 1 hint."],
+  );
+  assert.deepEqual([repair.verified, repair.pairs], [32, 96]);
   assert.match(hints[0]!.reason, /^Delivery waits until n[01] can reach n2\.$/);
   const status = JSON.parse(await cli("status", "--json", "--timeout", "1500")) as {
-    summary: ClusterSummary;
-    nodes: readonly { blockedHints?: number }[];
+    cluster: ClusterView;
   };
-  assert.ok(status.nodes.some(({ blockedHints }) => blockedHints === 1));
-  assert.deepEqual(status.summary.verdict, verdict);
+  assert.deepEqual(status.cluster.problems, problems);
   assert.deepEqual(await call("hints/deliver", { allNodes: true }), {
     remaining: 1,
     unreachable: ["n2"],
@@ -154,7 +152,7 @@ test("cluster view: reports a paused node, its hints, and the recovery", async (
 test("cluster view: the last node reports every partition as unavailable", async () => {
   await Promise.all(nodes.slice(1).map((node) => node.stop("SIGKILL")));
   const view = await viewWhen(
-    (each) => each.verdict.reasons[0] === "n1 and n2 are down or cut off.",
+    (each) => each.nodes.filter(({ state }) => state === "down").length === 2,
   );
   assert.deepEqual([view.verdict.level, view.unavailablePartitions.length], ["unavailable", 16]);
 });

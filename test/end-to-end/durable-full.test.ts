@@ -5,9 +5,6 @@
  * The disk is a tmpfs, which only root can mount.
  */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,51 +12,13 @@ import { GrammeError, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
 import { withRetries } from "../support/durable-load.ts";
+import { DISK_BYTES, skipReason, SMALL_LOG, SmallDisks } from "../support/small-disks.ts";
 
-const MIB = 1024 * 1024;
-const DISK_BYTES = 5 * MIB;
-const SIZES = [
-  ...["--set", `storage.segmentBytes=${MIB / 2}`],
-  ...["--set", `storage.reserveBytes=${MIB}`],
-];
 const VALUE = "x".repeat(20_000);
 const DELETED_OF_TEN = 8;
 const FREE_SPACE_WITHIN_MS = 100_000;
 const REJECTIONS = 10;
 const AGAIN = 50;
-
-/** Small disks that are mounted for the duration of a test. */
-class SmallDisks {
-  readonly root: string = mkdtempSync(join(tmpdir(), "gramme-full-"));
-  readonly #mounted: string[] = [];
-
-  mount(name: string): string {
-    const path = join(this.root, name);
-    mkdirSync(path);
-    execFileSync("mount", ["-t", "tmpfs", "-o", `size=${DISK_BYTES}`, "tmpfs", path], {
-      stdio: "pipe",
-    });
-    this.#mounted.push(path);
-    return path;
-  }
-
-  release(): void {
-    for (const path of this.#mounted) execFileSync("umount", [path]);
-    rmSync(this.root, { recursive: true, force: true });
-  }
-}
-
-function skipReason(): string | false {
-  const disks = new SmallDisks();
-  try {
-    disks.mount("probe");
-    return false;
-  } catch (error) {
-    return `a tmpfs cannot be mounted: ${(error as Error).message.split("\n")[0]!}`;
-  } finally {
-    disks.release();
-  }
-}
 
 const skip = skipReason();
 
@@ -80,7 +39,7 @@ for (const { isKilled, count } of CASES) {
       try {
         const mounts = Array.from({ length: count }, (_, index) => disks.mount(`n${index}`));
         const dirOf = (index: number): string => join(mounts[index]!, "data");
-        const cluster = await DurableCluster.start({ count, args: SIZES, dirOf });
+        const cluster = await DurableCluster.start({ count, args: SMALL_LOG, dirOf });
         try {
           await verifyFull(cluster, isKilled, t);
         } finally {
@@ -97,7 +56,7 @@ test("durable: a burst larger than the disk and reserve is partly rejected", { s
   const disks = new SmallDisks();
   try {
     const dir = join(disks.mount("n0"), "data");
-    const cluster = await DurableCluster.start({ count: 1, args: SIZES, dirOf: () => dir });
+    const cluster = await DurableCluster.start({ count: 1, args: SMALL_LOG, dirOf: () => dir });
     try {
       await using store = await cluster.connect();
       const bucket = store.bucket("full", text);
@@ -169,7 +128,8 @@ async function fill(cluster: DurableCluster, t: TestContext): Promise<Rows> {
   t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${rejections[0]!.message}`);
   const args = ["put", "key", VALUE, "--node", cluster.addresses[0]!];
   const { code, stderr } = await gramme(args);
-  assert.ok(code === 3 || code === 4, `exit code ${code}: ${stderr}`);
+  assert.equal(code, 3, stderr);
+  assert.match(stderr, /DISK_FULL/);
   t.diagnostic(`exit code ${code}: ${stderr.trim()}`);
   return rows;
 }

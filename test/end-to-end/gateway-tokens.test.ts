@@ -112,7 +112,7 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
     const forOperators = [
       "/v1/status",
-      "/v1/summary",
+      "/v1/cluster",
       "/v1/cluster",
       "/v1/events",
       "/v1/history",

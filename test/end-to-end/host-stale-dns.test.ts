@@ -69,7 +69,7 @@ test("stale dns: a rolling restart to new IP addresses keeps all nodes connected
   const rows = new MemberRows(nodes[1]!);
   t.after(() => rows.close());
   for (const id of ["n1", "n3"]) assert.ok("pid" in (await rows.status(nodeId(id), 5_000)), id);
-  assert.doesNotMatch((await nodes[1]!.safeToStop()).reasons.join(), /down|respond/);
+  assert.doesNotMatch((await nodes[1]!.host.safeToStop()).reasons.join(), /down|respond/);
 });
 
 test("stale dns: nodes without a disk learn each other's IP address from a peer", async (t) => {

@@ -162,7 +162,7 @@ test("linearizable: a node that lost its disk votes again after recovery", async
   await using again = await open({ node: { id: "n3", listen, peers }, connectTimeoutMs: 10_000 });
   const hasLearned = async (): Promise<boolean> => {
     const [status] = await again.status();
-    return !status!.isRecoveringLogs;
+    return status!.condition.recoveringLogs.length === 0;
   };
   while (!(await hasLearned())) await setTimeout(20);
   // Only two of three nodes remain, so the recovered node must vote.

@@ -1,7 +1,7 @@
 /** Rolling restarts that lose each node's data, and the tools that make them safe. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { StopVerdict } from "#src/core/node/safe-to-stop.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { benchRefill } from "../../bench/refill.ts";
@@ -36,15 +36,15 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
     assert.equal(unsafe.code, 3);
     assert.ok((JSON.parse(unsafe.stdout) as StopVerdict).reasons.includes("n2 is unreachable"));
     assert.equal((await fetch(endpoint)).status, 503);
-    const summary = (await (await fetch(`http://${at(http)}/v1/summary`)).json()) as ClusterSummary;
-    assert.deepEqual([summary.availability, summary.partitionsWithoutQuorum], [2 / 3, 0]);
-    assert.ok(summary.members[2]!.lastSeenMs! > 0 && summary.storedBytes > 0);
+    const view = (await (await fetch(`http://${at(http)}/v1/cluster`)).json()) as ClusterView;
+    assert.deepEqual([view.totals.availability, view.unavailablePartitions], [2 / 3, []]);
+    assert.ok(view.nodes[2]!.lastSeenMs! > 0 && view.totals.storedBytes > 0);
 
     const waiting = gramme(["safe-to-stop", "n0", "--wait", "60000", ...cluster]);
     nodes[2] = await start(2);
     assert.equal((await waiting).stdout.trim(), "n0 is safe to stop");
     const { stdout } = await gramme(["status", "--json", ...cluster]);
-    const { refill, notReady, quorum, hasVote } = (JSON.parse(stdout) as { nodes: NodeStatus[] })
+    const { refill, notReady, condition } = (JSON.parse(stdout) as { nodes: NodeStatus[] })
       .nodes[2]!;
     assert.deepEqual(refill, {
       remaining: 0,
@@ -55,7 +55,7 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
       damagedAt: [],
       damagedKeys: [],
     });
-    assert.deepEqual([notReady, quorum, hasVote], [[], 2, true]);
+    assert.deepEqual([notReady, condition.quorum, condition.hasVote], [[], 2, true]);
   } finally {
     await Promise.all(nodes.map((node) => node.stop()));
   }

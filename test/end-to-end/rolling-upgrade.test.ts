@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, type Store, text } from "#src/client/index.ts";
-import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { FORMAT_MAX } from "#src/core/wire/format-version.ts";
 import { PROTOCOL_MAX } from "#src/core/wire/handshake.ts";
@@ -154,8 +154,8 @@ async function checkMixedCluster(cluster: Cluster, next: string): Promise<void> 
   const supported = await cluster.statuses(({ formatMax }) => formatMax);
   assert.deepEqual(supported, [NEXT_FORMAT, NEXT_FORMAT, FORMAT_MAX]);
   for (const index of NODES) {
-    const { availability } = await cluster.get<ClusterSummary>(index, "summary");
-    assert.equal(availability, 1, `the summary of n${index}`);
+    const { totals } = await cluster.get<ClusterView>(index, "cluster");
+    assert.equal(totals.availability, 1, `the view of n${index}`);
   }
   for (const cli of [CLI, next]) {
     const { stdout, stderr } = await cluster.run(cli, "status");

@@ -223,9 +223,7 @@ test("output must match exactly, except for wildcards and spacing", () => {
 
 function assertOutput(command: string, expected: string, actual: string): void {
   const message = `$ ${command}\nThe page shows:\n${expected}\nThe command printed:\n${actual}`;
-  // `gramme status` prints these warnings only if the machine that runs the test is loaded.
-  const stable = actual.replace(/^n\d+ has (slowed its background work|a slow disk).*\n?/gm, "");
-  assert.ok(matchesOutput(expected, stable), message);
+  assert.ok(matchesOutput(expected, actual), message);
 }
 
 function startScriptWithoutBuild(): string {

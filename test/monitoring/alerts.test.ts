@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { parse } from "yaml";
 import { debianProgram } from "../support/programs.ts";
 import { RULES, RULES_FILE } from "./alert-rules.ts";
+import { PROBLEM_KINDS } from "#src/core/node/problems.ts";
 
 interface RuleTests {
   readonly tests: readonly {
@@ -45,4 +46,15 @@ test("alerts: every rule links to its own runbook entry, which states its severi
       return [name, `${RUNBOOK}#${name.toLowerCase()}`, severity.toLowerCase()];
     }),
   );
+});
+
+test("alerts: every problem has a rule, and is documented with it", () => {
+  const page = readFileSync("docs/reference/health.md", "utf8");
+  for (const [code, { level, alert }] of Object.entries(PROBLEM_KINDS)) {
+    assert.ok(
+      RULES.some((rule) => rule.alert === alert),
+      alert,
+    );
+    assert.match(page, new RegExp(`^\\| \`${code}\` \\| ${level} \\| .* \\[${alert}\\]`, "m"));
+  }
 });

@@ -37,7 +37,7 @@ for (const [name, bug] of INJECTED_BUGS) {
 
 test("every checker has an injected bug to find", () => {
   const sim = new Simulation({ seed: 1 });
-  const others = ["S19", "L1", "L2", "L5", "L6", "S56", "S57"];
+  const others = ["S19", "L1", "L2", "L5", "L6", "S56", "S57", "S60"];
   const factories = new Set([
     ...ALL_CHECKERS,
     ...BLOCKING_CHECKERS,

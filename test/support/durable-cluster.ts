@@ -94,6 +94,11 @@ export class DurableCluster {
     this.#running[index] = await RunningProcess.start([...this.argsOf(index), ...args]);
   }
 
+  /** Starts a node without waiting for it. */
+  launch(index: number): void {
+    this.#running[index] = RunningProcess.watch(this.argsOf(index));
+  }
+
   async startAll(): Promise<void> {
     const down = this.indices.filter((index) => this.#running[index] === undefined);
     const started = await Promise.allSettled(down.map((index) => this.start(index)));

@@ -30,14 +30,16 @@ const MANY_NODES = 9;
 export function NodesCard({ cluster, loads }: NodesCardProps) {
   const [filter, setFilter] = useState("");
   const isLarge = cluster.nodes.length >= MANY_NODES;
+  const warningsOf = ({ id }: MemberOverview) =>
+    cluster.problems.flatMap(({ nodes, message }) => (nodes.join() === id ? [message] : []));
   const rank = (node: MemberOverview) =>
-    !isLarge || node.state !== "up" ? 0 : node.warnings.length > 0 ? 1 : 2;
+    !isLarge || node.state !== "up" ? 0 : warningsOf(node).length > 0 ? 1 : 2;
   const matches = ({ id, region, zone, state, address, stats }: MemberOverview) =>
     [id, region, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
   const rows = cluster.nodes
     .filter((node) => !isLarge || matches(node))
     .toSorted((one, other) => rank(one) - rank(other) || compareValues(one.id, other.id));
-  const warnings = rows.flatMap((node) => node.warnings);
+  const warnings = rows.flatMap(warningsOf);
   const search = (
     <input
       type="search"
@@ -85,7 +87,7 @@ function numeric(
 }
 
 function columnsOf(
-  { regions }: ClusterView,
+  { problems, regions }: ClusterView,
   loads: HistoryView["nodes"],
 ): Column<MemberOverview>[] {
   const byId = new Map(loads.map((load) => [load.id, load]));
@@ -104,7 +106,11 @@ function columnsOf(
         </span>
       ),
     },
-    { header: "State", sortBy: ({ state }) => state, cell: (node) => <State node={node} /> },
+    {
+      header: "State",
+      sortBy: ({ state }) => state,
+      cell: (node) => <State node={node} problems={problems} />,
+    },
     {
       header: regions.length > 0 ? "Region" : "Zone",
       sortBy: locationOf,
@@ -130,8 +136,12 @@ function columnsOf(
   ];
 }
 
-function State({ node }: { readonly node: MemberOverview }) {
-  const { state, stats, lastSeenMs, warnings } = node;
+function State({
+  node,
+  problems,
+}: { readonly node: MemberOverview } & Pick<ClusterView, "problems">) {
+  const { state, stats, lastSeenMs } = node;
+  const warnings = problems.filter(({ nodes }) => nodes.join() === node.id);
   return (
     <>
       <NodeState state={state} />{" "}

@@ -22,7 +22,8 @@ interface VerdictProps {
 }
 
 export function Verdict({ cluster, isStale }: VerdictProps) {
-  const { level, headline, reasons } = cluster.verdict;
+  const { level, headline } = cluster.verdict;
+  const reasons = cluster.problems.map(({ message }) => message);
   const { tone, icon } = LEVELS[isStale ? "unknown" : level];
   const title = isStale ? `Last known state: ${level}` : LEVELS[level].label;
   return (

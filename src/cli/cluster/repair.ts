@@ -23,10 +23,13 @@ import { formatCount, print, printJson, printStderr, formatDuration } from "../s
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { damagedKeys } from "../../core/node/cluster-health.ts";
 
 interface RepairFlags extends AdminFlags {
   readonly partition?: number;
   readonly replica?: string;
+  readonly discardDamaged?: true;
   /** False to return immediately, true to wait without a limit, or a limit in milliseconds. */
   readonly wait: boolean | number;
 }
@@ -46,6 +49,7 @@ export function defineRepair(command: Command): void {
   adminFlags(command)
     .option("-p, --partition <number>", "repair only this partition", integerIn(0, 16_383))
     .option("--replica <id>", "repair only the replica pairs that include this node")
+    .option("--discard-damaged", "first remove the keys of which no replica has a readable copy")
     .addOption(durationOption("--wait", "maximum time to wait (default: no limit)", WAIT_RANGE))
     .option("--no-wait", "start the repair and return")
     .addHelpText("after", EXTRA_HELP);
@@ -65,6 +69,7 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
   const { partition, wait } = flags;
   const layout = client.layout();
   const nodes = nodesOf(layout, flags);
+  if (flags.discardDamaged) await discardDamaged(client, partition, timeoutMs);
   let isStopped = false;
   void waitForStopSignal().then(() => (isStopped = true));
   const isLate = (): boolean => typeof wait === "number" && performance.now() - startedAt >= wait;
@@ -86,6 +91,27 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
       `${run.isStalled ? "no recent progress; " : ""}the repair continues in the background`,
     );
   }
+}
+
+/** A replica that does not respond may have a readable copy, so its keys stay. */
+async function discardDamaged(
+  client: RemoteClient,
+  only: number | undefined,
+  timeoutMs: number,
+): Promise<void> {
+  const layout = client.layout();
+  const replies = await queryAllNodes(layout.nodes, (id) => client.status(id));
+  const conditions = replies.flatMap(({ report }) => report?.condition ?? []);
+  let count = 0;
+  for (const { partition, keyHash, ids } of damagedKeys(layout, conditions)) {
+    const { all } = layout.holders(partition);
+    if ((only ?? partition) !== partition || !all.every((id) => ids.includes(id))) continue;
+    const results = await Promise.all(
+      all.map((id) => client.admin(id, "repair.discard", { partition, keyHash }, timeoutMs)),
+    );
+    if (results.some((result) => "isDiscarded" in result && result.isDiscarded)) count++;
+  }
+  printStderr(`discarded ${formatCount(count, "key")} without a readable copy`);
 }
 
 function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly LayoutNode[] {

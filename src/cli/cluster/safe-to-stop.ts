@@ -24,7 +24,8 @@ const POLL_INTERVAL_MS = 250;
 
 const EXTRA_HELP = `
 A node is safe to stop if all its partitions and the layout voters keep their quorums without it,
-no replica is being refilled from it, and no layout change is in progress.
+no replica is being refilled from it, and no layout change is in progress. A replica that is full,
+damaged or cut off does not count.
 
 Exit codes: 0 safe, 2 usage error or unknown node, 3 not safe or the cluster is unreachable.`;
 
@@ -64,6 +65,6 @@ async function check(client: RemoteClient, name: string): Promise<StopVerdict> {
   return checkSafeToStop(
     layout,
     id,
-    replies.flatMap(({ report }) => report ?? []),
+    replies.flatMap(({ report }) => report?.condition ?? []),
   );
 }

@@ -3,7 +3,8 @@ import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { allUnsharded } from "../../core/model/ring/unsharded.ts";
-import { type ClusterSummary, sumActivity } from "../../core/node/cluster-summary.ts";
+import type { ClusterView } from "../../core/node/cluster-view.ts";
+import { sumActivity } from "../../core/node/describe-cluster.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import {
   colorize,
@@ -27,6 +28,8 @@ export type NodeEntry = NodeStatus | DownNode;
 const COLUMNS_MAX = 100;
 const NAMES_MAX = 3;
 const VERDICT_COLORS = { healthy: "green", degraded: "yellow", unavailable: "red" } as const;
+const PROBLEM_COLORS = { critical: "red", warning: "yellow", notice: "bold" } as const;
+const CODE_COLUMNS = 22;
 const LEGEND = [
   "FORMAT is the format version in use, and the highest that the node supports.",
   "Counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
@@ -37,42 +40,63 @@ const LEGEND = [
 export function formatStatus(
   layout: Layout,
   nodes: readonly NodeEntry[],
-  summary: ClusterSummary,
+  cluster: ClusterView,
 ): string {
   const responding = nodes.filter((node) => node.state !== "down");
-  const tables = [memberTable(nodes, summary), requestTable(responding), storageTable(responding)];
-  if (summary.regions.length > 0) tables.unshift(regionTable(layout, summary));
+  const tables = [memberTable(nodes, cluster), requestTable(responding), storageTable(responding)];
+  if (cluster.regions.length > 0) tables.unshift(regionTable(layout, cluster));
   return [
-    formatSummary(layout, summary),
+    formatSummary(layout, cluster),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
     ...formatUnsharded(layout, responding),
     LEGEND,
   ].join("\n\n");
 }
 
-function formatSummary(layout: Layout, summary: ClusterSummary): string {
+function formatSummary(layout: Layout, cluster: ClusterView): string {
   const { clusterId, epoch, strategy, partitionCount } = layout;
-  const { members, availability, partitionsWithoutQuorum, requests, failedRequests } = summary;
-  const { level, reasons } = summary.verdict;
-  const up = members.filter(({ isUp }) => isUp).length;
-  const withQuorum = `${partitionCount - partitionsWithoutQuorum} of ${partitionCount} partitions`;
+  const { verdict, totals, nodes, unavailablePartitions } = cluster;
+  const up = Math.round(totals.availability * nodes.length);
+  const available = partitionCount - unavailablePartitions.length;
+  const withQuorum = `${available} of ${partitionCount} partitions`;
   return [
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${up} of ${members.length} nodes up, ${describeReplicas(layout)}, ` +
+      `${up} of ${nodes.length} nodes up, ${describeReplicas(layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,
-    `availability  ${formatPercent(availability)} of nodes, ` +
-      `${partitionsWithoutQuorum === 0 ? withQuorum : colorize("red", withQuorum)} have a quorum`,
-    `requests      ${requests} (${failedRequests} failed), ` +
-      `mean read ${formatLatency(summary.meanReadMs)}, ` +
-      `mean write ${formatLatency(summary.meanWriteMs)}`,
-    `storage       ${formatBytes(summary.storedBytes)} in all replicas, ` +
-      `cache hit rate ${formatPercent(summary.cacheHitRate)}`,
-    `health        ${colorize(VERDICT_COLORS[level], level)}`,
-    ...reasons.map((reason) => `              ${reason}`),
+    `availability  ${formatPercent(totals.availability)} of nodes, ` +
+      `${available === partitionCount ? withQuorum : colorize("red", withQuorum)} have a quorum`,
+    `requests      ${totals.requests} (${totals.failedRequests} failed), ` +
+      `mean read ${formatLatency(totals.meanReadMs)}, ` +
+      `mean write ${formatLatency(totals.meanWriteMs)}`,
+    `storage       ${formatBytes(totals.storedBytes)} in all replicas, ` +
+      `cache hit rate ${formatPercent(totals.cacheHitRate)}`,
+    ...formatChange(cluster),
+    `health        ${colorize(VERDICT_COLORS[verdict.level], verdict.level)}`,
+    ...formatProblems(cluster),
   ].join("\n");
 }
 
-function regionTable({ partitionCount }: Layout, { regions }: ClusterSummary): TextTable {
+function formatChange({ change, partitionCount }: ClusterView): string[] {
+  if (change === null) return [];
+  const progress = `${change.stages.moved} of ${partitionCount} partitions have moved.`;
+  return [`change        ${progress} See gramme layout.`, `              ${change.reason}`];
+}
+
+/** Problems with the same code share their next step. */
+function formatProblems({ problems }: ClusterView): string[] {
+  return problems.flatMap(({ code, level, message, share, nextStep }, at) => {
+    const label = problems[at - 1]?.code === code ? "" : code;
+    const line = `  ${colorize(PROBLEM_COLORS[level], label.padEnd(CODE_COLUMNS))}${message}`;
+    const indent = " ".repeat(2 + CODE_COLUMNS);
+    const details = [
+      ...(share === 0 ? [] : [`Affects ${formatPercent(share)} of the keys.`]),
+      ...(problems[at + 1]?.code === code ? [] : [nextStep]),
+    ].join(" ");
+    return details === "" ? [line] : [line, indent + details];
+  });
+}
+
+function regionTable({ partitionCount }: Layout, { regions }: ClusterView): TextTable {
   const rows = regions.map(({ name, replicas, nodes, nodesUp, partitionsWithoutQuorum, lagMs }) => [
     name,
     String(replicas),
@@ -87,7 +111,7 @@ function regionTable({ partitionCount }: Layout, { regions }: ClusterSummary): T
   };
 }
 
-function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): TextTable {
+function memberTable(nodes: readonly NodeEntry[], { nodes: members }: ClusterView): TextTable {
   const lastSeen = new Map(members.map(({ id, lastSeenMs }) => [id, lastSeenMs]));
   const rows = nodes.map((node) => {
     const { id, address } = node;
@@ -154,7 +178,7 @@ function storageTable(nodes: readonly NodeStatus[]): TextTable {
       String(keys),
       formatBytes(bytes),
       disk === null ? "-" : `${formatBytes(disk.freeBytes)} of ${formatBytes(disk.sizeBytes)}`,
-      memory.rowBytes >= memory.rowBytesMax ? colorize("red", memoryUse) : memoryUse,
+      node.condition.full === "memory" ? colorize("red", memoryUse) : memoryUse,
       formatPercent(sumActivity([node]).cacheHitRate),
     ];
   });

@@ -6,64 +6,56 @@
  */
 import type { Command } from "commander";
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
-import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { pollCluster } from "../../client/remote/poll-cluster.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
-import { summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import { nodeWarnings } from "../../server/admin/node-warnings.ts";
+import { EXIT } from "../shared/exit-codes.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatDuration, formatTable } from "../shared/output.ts";
-import { ClusterLayoutView, printChangeProgress } from "./layout-view.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { formatStatus, type NodeEntry } from "./status-view.ts";
 
 interface StatusFlags extends AdminFlags {
   readonly partitions?: true;
+  readonly check?: true;
 }
 
+const EXIT_CODES = { healthy: EXIT.ok, degraded: EXIT.degraded, unavailable: EXIT.unavailable };
 /** The maximum number of missing connections to print. */
 const MISSING_SHOWN = 20;
 
 export function defineStatus(command: Command): void {
-  adminFlags(command).option("--partitions", "show when each replica pair was last verified");
+  adminFlags(command)
+    .option("--check", "exit with 3 if the cluster is unavailable, and with 8 if it is degraded")
+    .option("--partitions", "show when each replica pair was last verified");
   addExamples(command, [
     ["gramme status", ""],
+    ["gramme status --check", "fail unless the cluster is healthy"],
     ["gramme status --json", "print the full status of every node"],
     ["gramme status --partitions", "include anti-entropy results per partition"],
   ]);
   command.action(async (flags: StatusFlags) => {
     await withCluster(flags, async (client) => {
-      const first = client.layout();
-      const isChanging = first.change !== undefined;
-      const view = isChanging ? await ClusterLayoutView.fetch(client, flags.timeout) : undefined;
-      const layout = view?.layout ?? first;
-      const nodes = await fetchEntries(client, layout);
+      const layout = client.layout();
+      const { view: cluster, nodes: replies } = await pollCluster(layout, "", {
+        status: (id) => client.status(id),
+        work: (id) => client.admin(id, "work.status", {}, flags.timeout),
+      });
+      const nodes = replies.map(({ node: { id, address }, report, reason }): NodeEntry => {
+        return report ?? { id, address, state: "down", reason };
+      });
       const pairs = flags.partitions
         ? await listPairs(client, layout.nodes, undefined, flags.timeout)
         : undefined;
-      const change = view?.changeDocument ?? null;
-      const responses = nodes.filter((node) => node.state !== "down");
-      const summary = summarizeCluster(nodeLayoutOf(layout), responses, new Date().toISOString());
-      if (flags.json) {
-        return printJson({ ...clusterDocument(layout, nodes, pairs), summary, change });
-      }
-      print(formatStatus(layout, nodes, summary));
-      printWarnings(nodes);
-      if (view !== undefined && change !== null) printChangeProgress(view);
+      if (flags.check) process.exitCode = EXIT_CODES[cluster.verdict.level];
+      if (flags.json) return printJson({ ...clusterDocument(layout, nodes, pairs), cluster });
+      print(formatStatus(layout, nodes, cluster));
+      printDetails(nodes);
       if (pairs !== undefined) printPairs(pairs);
     });
   });
-}
-
-async function fetchEntries(client: RemoteClient, layout: Layout): Promise<readonly NodeEntry[]> {
-  const replies = await queryStatuses(layout, (id) => client.status(id));
-  return replies.map(
-    ({ node: { id, address }, report, reason }) => report ?? { id, address, state: "down", reason },
-  );
 }
 
 function clusterDocument(
@@ -77,10 +69,10 @@ function clusterDocument(
   return pairs === undefined ? document : { ...document, pairs: pairs.map(pairDocument) };
 }
 
-function printWarnings(nodes: readonly NodeEntry[]): void {
+function printDetails(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
     if (node.state === "down") printStderr(`${nodeName(node.id)} is unreachable: ${node.reason}`);
-    else for (const warning of nodeWarnings(node, Date.now())) printStderr(warning);
+    else printDamagedKeys(node);
   }
   if (canFinalize(nodes)) {
     printStderr("the upgrade can still be rolled back; gramme finalize-upgrade completes it");
@@ -89,6 +81,14 @@ function printWarnings(nodes: readonly NodeEntry[]): void {
   for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
   const hidden = missing.length - MISSING_SHOWN;
   if (hidden > 0) printStderr(`… and ${hidden} more: see --json`);
+}
+
+/** Only a caller with the `admin` grant gets the keys. */
+function printDamagedKeys({ id, damagedKeys, refill }: NodeStatus): void {
+  const name = (verb: string, key: string): void =>
+    printStderr(`${nodeName(id)} ${verb} the damaged key ${JSON.stringify(key)}`);
+  for (const key of damagedKeys) name("has", key);
+  for (const key of refill.damagedKeys) name("waits for", key);
 }
 
 function canFinalize(nodes: readonly NodeEntry[]): boolean {

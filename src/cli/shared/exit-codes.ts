@@ -9,6 +9,7 @@
  *     5  a directory is unusable, or its disk failed
  *     6  inspect, backup, verify, restore, repair: corruption found
  *     7  version conflict
+ *     8  status --check: the cluster is degraded
  *
  * Not found, unavailable and unknown outcome have separate codes because scripts must treat them
  * differently. The first is a definite result, the second can be retried immediately, and the third
@@ -25,6 +26,7 @@ export const EXIT = {
   storage: 5,
   damaged: 6,
   conflict: 7,
+  degraded: 8,
   simCrash: 10,
   simSafety: 11,
   simLiveness: 12,
@@ -67,6 +69,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "CONFLICT":
       return EXIT.conflict;
     case "OUT_OF_MEMORY":
+    case "DISK_FULL":
     case "BUCKET_FULL":
     case "QUORUM_NOT_MET":
     case "OVERLOADED":

@@ -33,7 +33,13 @@ export async function queryStatuses(
   layout: Layout,
   query: (node: NodeId) => Promise<NodeStatus | CallFailure>,
 ): Promise<readonly NodeReply<NodeStatus>[]> {
-  const replies = await queryAllNodes(layout.nodes, query);
+  return repliesByNode(layout, await queryAllNodes(layout.nodes, query));
+}
+
+export function repliesByNode(
+  layout: Layout,
+  replies: readonly NodeReply<NodeStatus>[],
+): readonly NodeReply<NodeStatus>[] {
   if (layout.workers.size === layout.nodes.length) return replies;
   const statuses = nodeStatuses(
     layout,

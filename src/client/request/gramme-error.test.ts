@@ -16,7 +16,7 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
   assert.equal(
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
-      "Retry or restart the unavailable replicas. " +
+      "Retry, and run gramme status for the cause. " +
       "Outside linearizable buckets, you can also lower the consistency level.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");

@@ -133,7 +133,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update and its merge option, or with getSiblings and put",
   QUORUM_NOT_MET:
-    "Retry or restart the unavailable replicas. " +
+    "Retry, and run gramme status for the cause. " +
     "Outside linearizable buckets, you can also lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
@@ -141,10 +141,13 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   NOT_OWNER: "The layout has just changed, so retry the request",
   STALE_EPOCH: "The layout has just changed, so retry the request",
   CONFLICT: "Read the key again and retry with its current version, or use transaction or update",
-  DAMAGED: "Read the key to repair it from the other replicas, then retry",
+  DAMAGED:
+    "Read the key to repair it from the other replicas, then retry. If gramme locate shows no " +
+    "readable copy, run gramme repair --discard-damaged, and write the key again",
   UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
   OUT_OF_MEMORY: "Delete keys, raise --max-memory, or add nodes",
+  DISK_FULL: "Delete keys, enlarge the volumes, or add nodes",
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:

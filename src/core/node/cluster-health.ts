@@ -1,119 +1,325 @@
 /**
- * Judges the health of a cluster from the status of its members. `gramme status`, the summary and
- * the console all use this function.
+ * Judges the health of a cluster from the conditions of its members. Healthy means that reads and
+ * writes succeed, so a replica counts only for what it can really do. Everything that reports
+ * health renders the result of `assessCluster`.
  */
 import { formatCount } from "../base/format-count.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { type NodeId, nodeName } from "../model/ring/node-id.ts";
-import { ownReplicas } from "../model/ring/regions.ts";
-import type { ClusterVerdict, MemberCondition, RegionOverview } from "./cluster-view.ts";
-import type { NodeStatus, PeerStatus } from "./status.ts";
-
-/** The part of a member's status that the verdict depends on. */
-export type MemberSignals = Pick<
-  NodeStatus,
-  | "id"
-  | "state"
-  | "quorum"
-  | "hints"
-  | "blockedHints"
-  | "regionLag"
-  | "refillingPartitions"
-  | "isRecoveringLogs"
-  | "certificateExpiresAt"
-> & {
-  readonly peers: readonly Pick<PeerStatus, "id" | "state" | "lastSeenMs">[];
-  readonly memory: Pick<NodeStatus["memory"], "rowBytes" | "rowBytesMax">;
-  readonly load: {
-    readonly disk: Pick<NodeStatus["load"]["disk"], "isDegraded">;
-    readonly shares: readonly { readonly writeStall: number }[];
-  };
-};
-
-type Link = readonly [string, string];
+import { formatNames, type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
+import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
+import type { NodeCondition } from "./condition.ts";
+import { type Problem, PROBLEM_CODES, PROBLEM_KINDS, type ProblemCode } from "./problems.ts";
+import { lacksQuorum, partitionsWhere, type QuorumRule, Replicas } from "./quorums.ts";
 
 export interface ClusterHealth {
   readonly verdict: ClusterVerdict;
+  /** The most severe first. */
+  readonly problems: readonly Problem[];
   readonly quorum: number;
+  /** The partitions in which some requests fail, in ascending order. */
   readonly unavailablePartitions: readonly number[];
-  readonly regions: readonly RegionOverview[];
-  /** In the order of the layout's nodes. */
-  readonly members: readonly {
-    readonly id: string;
-    readonly state: MemberCondition;
-    readonly lastSeenMs: number | null;
-  }[];
-  /** Pairs of running nodes in which at least one reports no connection to the other. */
-  readonly linksDown: readonly Link[];
+  /** By region, the number of partitions in which a request with `local-quorum` fails. */
+  readonly withoutLocalQuorum: ReadonlyMap<string, number>;
+  /** By node. A node with several workers has the state of the one that is worst off. */
+  readonly states: ReadonlyMap<string, MemberPresence>;
+  readonly linksDown: readonly (readonly [string, string])[];
 }
 
-const NAMES_MAX = 5;
-/** A slow replica causes hints in normal operation, so a node may be delivering this many. */
-const ROUTINE_HINTS_MAX = 100;
+/** From the best to the worst. */
+const STATES = ["up", "refilling", "waiting", "stopping", "unreachable", "down"] as const;
+const ABSENCES: Partial<Record<MemberPresence, string>> = {
+  stopping: "is shutting down",
+  unreachable: "is connected, but not responding",
+  down: "is down or cut off",
+};
+const LINK_PROBLEMS_MAX = 10;
 
-/**
- * `responses` holds the members that responded. No other member counts as usable. `isoTime` is the
- * current time in ISO 8601 format.
- */
-export function assessCluster(
+/** `conditions` holds the members that responded. No other member counts as usable. */
+export function assessCluster(layout: Layout, conditions: readonly NodeCondition[]): ClusterHealth {
+  const members = new Set<string>(layout.nodes.map(({ id }) => id));
+  const known = conditions.filter(({ id }) => members.has(id));
+  return new Assessment(layout, new Replicas(known)).result();
+}
+
+export interface DamagedKey {
+  readonly partition: number;
+  readonly keyHash: number;
+  /** The members whose copy is damaged. */
+  readonly ids: readonly string[];
+}
+
+/** Groups the damaged rows that the members have reported by their key. */
+export function damagedKeys(
   layout: Layout,
-  responses: readonly MemberSignals[],
-  isoTime: string,
-): ClusterHealth {
-  const byId = new Map(responses.map((member) => [member.id, member]));
-  const lastSeen = new Map<string, number>();
-  const connected = new Set<string>();
-  for (const { peers } of responses) {
-    for (const { id, state, lastSeenMs } of peers) {
-      if (byId.has(id)) continue;
-      if (state === "connected") connected.add(id);
-      if (lastSeenMs !== null) lastSeen.set(id, Math.min(lastSeenMs, lastSeen.get(id) ?? Infinity));
+  conditions: readonly NodeCondition[],
+): readonly DamagedKey[] {
+  const keys = new Map<string, DamagedKey>();
+  for (const { id, damaged } of conditions) {
+    for (const [partition, keyHash] of damaged.filter(([each]) => each < layout.partitionCount)) {
+      const name = `${partition} ${keyHash}`;
+      keys.set(name, { partition, keyHash, ids: [...(keys.get(name)?.ids ?? []), id] });
     }
   }
-  const members = layout.nodes.map(({ id }): ClusterHealth["members"][number] => {
-    const member = byId.get(id);
-    if (member !== undefined) return { id, state: conditionOf(member), lastSeenMs: 0 };
-    const state = connected.has(id) ? "unreachable" : "down";
-    return { id, state, lastSeenMs: lastSeen.get(id) ?? null };
-  });
-  const running = responses.filter(({ state }) => state === "running");
-  const missing = missingLinks(running);
-  const linksDown = [...missing].flatMap(([id, peers]) =>
-    [...peers].filter((peer) => id < peer).map((peer): Link => [id, peer]),
-  );
-  const quorum = Math.max(1, ...responses.map((member) => member.quorum));
-  const unavailablePartitions = findUnavailable(layout, quorum, running, missing);
-  const regions = layout.regions.map((name) => describeRegion(layout, name, running, missing));
-  const established = regions.length < 2 ? [] : regions.filter(({ name }) => stays(layout, name));
-  const reasons = [
-    ...regionReasons(established, unavailablePartitions.length > 0),
-    ...memberReasons(members),
-    ...linkReasons(layout, missing, linksDown),
-    ...faultReasons(running, isoTime),
-    ...hintReasons(running),
-  ];
-  // Clients leave a region that is down as a whole, so only a partial failure affects requests.
-  const local = established.map((each) => (each.nodesUp > 0 ? each.partitionsWithoutQuorum : 0));
-  const unavailable = Math.max(unavailablePartitions.length, ...local);
-  const verdict = verdictOf(layout, unavailable, reasons);
-  return { verdict, quorum, unavailablePartitions, regions, members, linksDown };
+  return [...keys.values()];
 }
 
-function describeRegion(
-  layout: Layout,
-  name: string,
-  running: readonly MemberSignals[],
-  missing: ReadonlyMap<string, ReadonlySet<string>>,
-): RegionOverview {
-  const lags = running.flatMap((each) => each.regionLag.filter(({ region }) => region === name));
-  return {
-    name,
-    replicas: ownReplicas(layout, name) ?? layout.replicas,
-    nodes: layout.nodes.filter(({ region }) => region === name).length,
-    nodesUp: running.filter(({ id }) => layout.regionOf(id as NodeId) === name).length,
-    partitionsWithoutQuorum: findUnavailable(layout, name, running, missing).length,
-    lagMs: lags.length === 0 ? null : Math.max(...lags.map(({ lagMs }) => lagMs)),
-  };
+class Assessment {
+  readonly #layout: Layout;
+  readonly #replicas: Replicas;
+  readonly #states: Map<string, MemberPresence> = new Map();
+  readonly #problems: Map<string, Problem> = new Map();
+  readonly #unavailable: Set<number> = new Set();
+  readonly #withoutLocalQuorum: Map<string, number> = new Map();
+
+  constructor(layout: Layout, replicas: Replicas) {
+    this.#layout = layout;
+    this.#replicas = replicas;
+    for (const { id } of layout.nodes) {
+      const ranks = [this.#stateOf(id), this.#states.get(nodeOf(id)) ?? "up"];
+      this.#states.set(
+        nodeOf(id),
+        STATES.findLast((state) => ranks.includes(state))!,
+      );
+    }
+  }
+
+  result(): ClusterHealth {
+    this.#checkQuorums();
+    this.#checkRegions();
+    this.#checkDamage();
+    this.#checkLinks();
+    this.#checkHints();
+    for (const { id } of this.#layout.nodes) this.#checkMember(id);
+    const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
+    const problems = [...this.#problems.values()].sort((one, other) => rank(one) - rank(other));
+    return {
+      verdict: this.#verdict(problems[0]),
+      problems,
+      quorum: this.#replicas.quorum,
+      unavailablePartitions: [...this.#unavailable].sort((one, other) => one - other),
+      withoutLocalQuorum: this.#withoutLocalQuorum,
+      states: this.#states,
+      linksDown: this.#replicas.links.down,
+    };
+  }
+
+  #stateOf(id: string): MemberPresence {
+    const member = this.#replicas.get(id);
+    if (member === undefined) {
+      const isConnected = this.#replicas.running.some((each) => !each.disconnected.includes(id));
+      return isConnected ? "unreachable" : "down";
+    }
+    if (member.state === "running") return member.refilling.length > 0 ? "refilling" : "up";
+    return member.state === "waiting" ? "waiting" : "stopping";
+  }
+
+  /** Each partition is reported with the first rule that it fails. */
+  #checkQuorums(): void {
+    const { quorum, reads, writes, votes, running } = this.#replicas;
+    const report = (code: ProblemCode, rule: QuorumRule, text: (where: string) => string): void => {
+      const partitions = this.#lacking(rule).filter((each) => !this.#unavailable.has(each));
+      for (const partition of partitions) this.#unavailable.add(partition);
+      this.#addShortage(code, "", rule, partitions, text);
+    };
+    report("quorum-lost", { needed: quorum, counts: reads }, (where) => {
+      return `Requests fail in ${where}, because too few replicas are usable.`;
+    });
+    const usesLogs =
+      running.some((each) => each.usesLogs) ||
+      this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
+    if (usesLogs) {
+      const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
+      report(
+        isLost ? "logs-lost" : "votes-lost",
+        { needed: "majority", counts: votes },
+        (where) => {
+          const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
+          return `Requests to linearizable buckets fail in ${where}, because ${cause}.`;
+        },
+      );
+    }
+    const needed = usesLogs && 2 * quorum <= this.#layout.ownersEach ? "majority" : quorum;
+    report("writes-blocked", { needed, counts: writes }, (where) => {
+      return `Writes fail in ${where}, because too few replicas have space.`;
+    });
+  }
+
+  #checkRegions(): void {
+    const layout = this.#layout;
+    const { reads, writes, running } = this.#replicas;
+    const counts: QuorumRule["counts"] = (id, partition) => reads(id, partition) && writes(id);
+    for (const region of layout.regions) {
+      const rule = { needed: "majority", region, counts } as const;
+      const partitions = this.#lacking(rule);
+      this.#withoutLocalQuorum.set(region, partitions.length);
+      if (layout.regions.length < 2 || !stays(layout, region)) continue;
+      // Clients leave a region that is down as a whole, so only a partial failure affects requests.
+      if (running.some(({ id }) => layout.regionOf(id as NodeId) === region)) {
+        this.#addShortage("quorum-lost", region, rule, partitions, (where) => {
+          return `Region ${region} has no local quorum in ${where}.`;
+        });
+      } else {
+        const nodes = layout.nodes.filter((node) => node.region === region).map(({ id }) => id);
+        this.#add("region-down", region, nodes, `Region ${region} is down or cut off.`, 1);
+      }
+    }
+  }
+
+  /** A key is unreadable if its partition has no quorum without the damaged copies. */
+  #checkDamage(): void {
+    const { quorum, reads, running, links } = this.#replicas;
+    const unreadable = damagedKeys(this.#layout, running).filter(({ partition, ids }) => {
+      const counts = (id: string): boolean => reads(id, partition) && !ids.includes(id);
+      const lacks = (rule: QuorumRule["counts"]): boolean =>
+        lacksQuorum(this.#layout, partition, { needed: quorum, counts: rule, links });
+      return lacks(counts) && !lacks(reads);
+    });
+    if (unreadable.length === 0) return;
+    const nodes = unreadable.flatMap(({ ids }) => ids);
+    const message =
+      `Reads of ${formatCount(unreadable.length, "key")} fail, because the copies on ` +
+      `${formatNames(nodes)} are damaged.`;
+    this.#add("keys-damaged", "", nodes, message, 0);
+  }
+
+  #checkLinks(): void {
+    const { links, running } = this.#replicas;
+    for (const id of links.isolated) {
+      const message = `${nodeName(id)} is running, but cut off from all other nodes.`;
+      this.#add("link-down", id, [id], message);
+    }
+    const regionsOf = (ids: readonly string[]): string =>
+      ids
+        .map((id) => this.#layout.regionOf(id as NodeId))
+        .sort()
+        .join(" and ");
+    const down = links.down.filter((link) => !link.some((id) => links.isolated.has(id)));
+    const connected = new Set<string>();
+    for (const { id } of this.#layout.regions.length > 1 && down.length > 0 ? running : []) {
+      for (const peer of running) {
+        if (links.connects(id, peer.id)) connected.add(regionsOf([id, peer.id]));
+      }
+    }
+    // If all links between two regions are down, they are listed as one.
+    const groups = new Map<string, string[]>();
+    for (const link of down) {
+      const isCut = connected.size > 0 && !connected.has(regionsOf(link));
+      const name = isCut ? `the regions ${regionsOf(link)}` : formatNames(link);
+      groups.set(name, [...(groups.get(name) ?? []), ...link]);
+    }
+    if (groups.size > LINK_PROBLEMS_MAX) {
+      const message = `${formatCount(down.length, "link")} between running nodes are down.`;
+      return this.#add("link-down", "", down.flat(), message);
+    }
+    for (const [name, nodes] of groups) {
+      this.#add("link-down", name, nodes, `The link between ${name} is down.`);
+    }
+  }
+
+  #checkHints(): void {
+    const counts = new Map<string, number>();
+    for (const [target, count] of this.#replicas.running.flatMap((each) => each.hintBacklogs)) {
+      counts.set(nodeOf(target), (counts.get(nodeOf(target)) ?? 0) + count);
+    }
+    for (const target of [...counts.keys()].sort()) {
+      const count = counts.get(target)!;
+      const message = `${nodeName(target)} has yet to receive ${formatCount(count, "hint")}.`;
+      this.#add("hints-waiting", target, [target], message);
+    }
+  }
+
+  #checkMember(id: string): void {
+    const node = nodeOf(id);
+    const add = (code: ProblemCode, predicate: string, share?: number): void =>
+      this.#add(code, node, [node], `${nodeName(node)} ${predicate}.`, share);
+    const absence = ABSENCES[this.#stateOf(id)];
+    if (absence !== undefined) return add("node-down", absence);
+    const member = this.#replicas.get(id)!;
+    const { full, refillBlockers, damaged, stalledBy, certificate, gcDelay } = member;
+    const waits = member.waitsFor.join("; ");
+    if (member.state === "waiting") return add("restore-check", `is waiting: ${waits}`);
+    if (full === "disk") add("disk-full", "has a full disk, and stores no more data");
+    if (full === "memory") add("memory-full", "is out of memory, and stores no more data");
+    if (refillBlockers.length > 0) {
+      add("refill-blocked", `cannot complete its refill from ${formatNames(refillBlockers)}`);
+    }
+    const progress = `is not ready: ${waits || "refilling"}`;
+    if (member.refilling.length > 0) add("refilling", progress);
+    else if (waits !== "") add("node-starting", progress);
+    if (member.usesLogs && member.recoveringLogs.length > 0) {
+      add("logs-recovering", "cannot vote on the logs of linearizable buckets yet");
+    }
+    if (damaged.length > 0) {
+      add("rows-damaged", `has ${formatCount(damaged.length, "damaged row")}`, 0);
+    }
+    if (member.isDiskSlow) add("disk-slow", "has a slow disk");
+    if (stalledBy.length > 0) {
+      add("write-stall", `slows down writes, because its ${stalledBy[0]} backlog keeps growing`);
+    }
+    if (certificate?.hasExpired === true) add("certificate-expired", "has an expired certificate");
+    else if (certificate !== null) {
+      add("certificate-expiring", `has a certificate that expires at ${certificate.expiresAt}`);
+    }
+    if (gcDelay !== "") add("tombstones-waiting", gcDelay);
+  }
+
+  #lacking(rule: QuorumRule): number[] {
+    const linked = { ...rule, links: this.#replicas.links };
+    return partitionsWhere(this.#layout, (each) => lacksQuorum(this.#layout, each, linked));
+  }
+
+  /** Adds a problem of these partitions, and blames their holders that do not count. */
+  #addShortage(
+    code: ProblemCode,
+    subject: string,
+    { counts }: QuorumRule,
+    partitions: readonly number[],
+    text: (where: string) => string,
+  ): void {
+    if (partitions.length === 0) return;
+    const { partitionCount } = this.#layout;
+    const nodes = partitions.flatMap((partition) =>
+      this.#layout.holders(partition).all.filter((id) => !counts(id, partition)),
+    );
+    const message = text(`${partitions.length} of ${partitionCount} partitions`);
+    this.#add(code, subject, nodes, message, partitions.length / partitionCount);
+  }
+
+  /** The default `share` is that of the partitions which have a replica on one of the members. */
+  #add(
+    code: ProblemCode,
+    subject: string,
+    members: readonly string[],
+    message: string,
+    share?: number,
+  ): void {
+    const id = subject === "" ? code : `${code} ${subject}`;
+    if (this.#problems.has(id)) return;
+    const layout = this.#layout;
+    const nodes = new Set<string>([...new Set(members)].map(nodeOf));
+    const affected = new Set(
+      layout.nodes.map((each) => each.id).filter((each) => nodes.has(nodeOf(each))),
+    );
+    share ??=
+      partitionsWhere(layout, (each) => layout.owners(each).some((owner) => affected.has(owner)))
+        .length / layout.partitionCount;
+    const { level, nextStep, alert } = PROBLEM_KINDS[code];
+    const problem = { id, code, level, message, nodes: [...nodes].sort(), share, nextStep, alert };
+    this.#problems.set(id, problem);
+  }
+
+  #verdict(worst: Problem | undefined): ClusterVerdict {
+    if (worst?.level === "critical") return { level: "unavailable", headline: worst.message };
+    if (worst?.level === "warning") {
+      const { isolated } = this.#replicas.links;
+      const except = isolated.size === 0 ? "" : `, except through ${formatNames([...isolated])}`;
+      return { level: "degraded", headline: `Every key can be read and written${except}.` };
+    }
+    const { size } = this.#states;
+    const up = size === 1 ? "The only node is up" : `All ${size} nodes are up and connected`;
+    const change = this.#layout.change === undefined ? "" : ", and a layout change is in progress";
+    return { level: "healthy", headline: `${up}${change}.` };
+  }
 }
 
 /** A region that is joining or leaving lacks some partitions, which is not a failure. */
@@ -121,166 +327,4 @@ function stays({ nodes, change }: Layout, name: string): boolean {
   const members = nodes.filter(({ region }) => region === name);
   const sides = [change?.joining ?? [], change?.leaving ?? []];
   return sides.every((side) => members.some(({ id }) => !side.includes(id)));
-}
-
-/** Lists the first few nodes by name, as in "n0, n1 and n2". */
-export function formatNames(ids: readonly string[]): string {
-  const all = [...new Set(ids.map(nodeName))];
-  const names = all.slice(0, NAMES_MAX);
-  const last = all.length > NAMES_MAX ? `${all.length - NAMES_MAX} more` : (names.pop() ?? "");
-  return names.length === 0 ? last : `${names.join(", ")} and ${last}`;
-}
-
-function conditionOf({ state, refillingPartitions }: MemberSignals): MemberCondition {
-  if (state === "running") return refillingPartitions.length > 0 ? "refilling" : "up";
-  return state === "waiting" ? "waiting" : "stopping";
-}
-
-/** Maps each running node to the running nodes that it has no connection with. */
-function missingLinks(running: readonly MemberSignals[]): ReadonlyMap<string, ReadonlySet<string>> {
-  const missing = new Map(running.map(({ id }) => [id, new Set<string>()]));
-  for (const { id, peers } of running) {
-    for (const peer of peers) {
-      if (peer.state === "connected" || !missing.has(peer.id)) continue;
-      missing.get(id)!.add(peer.id);
-      missing.get(peer.id)!.add(id);
-    }
-  }
-  return missing;
-}
-
-function isFull({ memory }: MemberSignals): boolean {
-  return memory.rowBytes >= memory.rowBytesMax;
-}
-
-/**
- * A partition is available if one of its replicas reaches a quorum of replicas that have it, and a
- * quorum that accepts writes. While it moves, writes also need a quorum of its co-owners.
- * `needed` is the size of a quorum, or the name of a region to require a majority in it.
- */
-function findUnavailable(
-  layout: Layout,
-  needed: number | string,
-  running: readonly MemberSignals[],
-  missing: ReadonlyMap<string, ReadonlySet<string>>,
-): readonly number[] {
-  const lacks = new Map(running.map((each) => [each.id, new Set(each.refillingPartitions)]));
-  const writable = new Set(running.filter((each) => !isFull(each)).map(({ id }) => id));
-  const acceptsWrites = (id: string): boolean => writable.has(id);
-  const unavailable: number[] = [];
-  for (let partition = 0; partition < layout.partitionCount; partition++) {
-    const holders = layout.holders(partition);
-    const isLocal = typeof needed === "string";
-    const counts = (id: NodeId): boolean => !isLocal || layout.regionOf(id) === needed;
-    const [owners, coOwners] = [holders.owners.filter(counts), holders.coOwners.filter(counts)];
-    const quorum = isLocal ? (owners.length >> 1) + 1 : needed;
-    const readers = owners.filter((id) => lacks.get(id)?.has(partition) === false);
-    const writers = owners.filter(acceptsWrites);
-    const hasQuorum = writers.some((coordinator) => {
-      const reached = (ids: readonly string[]): number =>
-        ids.filter((id) => !missing.get(coordinator)!.has(id)).length;
-      return (
-        reached(readers) >= quorum &&
-        reached(writers) >= quorum &&
-        reached(coOwners.filter(acceptsWrites)) >= Math.min(quorum, coOwners.length)
-      );
-    });
-    if (!hasQuorum) unavailable.push(partition);
-  }
-  return unavailable;
-}
-
-/** Returns one sentence about these nodes, or none if there are no nodes. */
-function sentence(nodes: readonly { readonly id: string }[], predicate: string): string[] {
-  if (nodes.length === 0) return [];
-  const names = formatNames(nodes.map(({ id }) => id));
-  return [`${names} ${nodes.length === 1 ? "is" : "are"} ${predicate}.`];
-}
-
-function memberReasons(members: ClusterHealth["members"]): readonly string[] {
-  const predicates = [
-    ["down", "down or cut off"],
-    ["unreachable", "connected, but not responding"],
-    ["waiting", "waiting for a check of restored data"],
-    ["stopping", "shutting down"],
-    ["refilling", "refilling from the other replicas"],
-  ] as const;
-  return predicates.flatMap(([state, predicate]) => {
-    const nodes = members.filter((member) => member.state === state);
-    return sentence(nodes, predicate);
-  });
-}
-
-function regionReasons(regions: readonly RegionOverview[], lacksQuorum: boolean): string[] {
-  return regions.flatMap(({ name, nodesUp, partitionsWithoutQuorum: count }) => {
-    if (count === 0) return lacksQuorum ? [`Region ${name} still serves local requests.`] : [];
-    if (nodesUp === 0) return [`Region ${name} is down or cut off.`];
-    return [`Region ${name} has no local quorum for ${formatCount(count, "partition")}.`];
-  });
-}
-
-function linkReasons(
-  layout: Layout,
-  missing: ReadonlyMap<string, ReadonlySet<string>>,
-  linksDown: readonly Link[],
-): readonly string[] {
-  const isIsolated = (id: string): boolean =>
-    missing.size > 2 && missing.get(id)!.size === missing.size - 1;
-  const isolated = [...missing.keys()].filter(isIsolated).map((id) => ({ id }));
-  const regionOf = (id: string): string => layout.regionOf(id as NodeId);
-  const pairOf = (link: Link): string => link.map(regionOf).sort().join(" and ");
-  const connected = new Set<string>();
-  for (const [id, peers] of layout.regions.length > 1 ? missing : []) {
-    for (const peer of missing.keys()) if (!peers.has(peer)) connected.add(pairOf([id, peer]));
-  }
-  // If all links between two regions are down, they are listed as one.
-  const names = linksDown
-    .filter((link) => !link.some(isIsolated))
-    .map((link) => {
-      const isCut = connected.size > 0 && !connected.has(pairOf(link));
-      return isCut ? `the regions ${pairOf(link)}` : formatNames(link);
-    });
-  const others = [...new Set(names)];
-  const hidden = others.length - NAMES_MAX;
-  return [
-    ...sentence(isolated, "running, but cut off from all other nodes"),
-    ...others.slice(0, NAMES_MAX).map((link) => `The link between ${link} is down.`),
-    ...(hidden > 0 ? [`The list omits ${formatCount(hidden, "more link")}.`] : []),
-  ];
-}
-
-function faultReasons(running: readonly MemberSignals[], isoTime: string): readonly string[] {
-  const full = running.filter(isFull);
-  const stalling = running.filter(({ load }) => load.shares.some((each) => each.writeStall > 0));
-  const expired = running.filter(({ certificateExpiresAt: at }) => at !== null && at < isoTime);
-  const slow = running.filter(({ load }) => load.disk.isDegraded);
-  const recovering = running.filter(({ isRecoveringLogs }) => isRecoveringLogs);
-  return [
-    ...sentence(full, "out of memory and rejecting writes"),
-    ...sentence(stalling, "slowing down writes because of a growing backlog"),
-    ...sentence(expired, "using an expired certificate"),
-    ...sentence(slow, "writing to a slow disk"),
-    ...sentence(recovering, "recovering the logs of linearizable buckets"),
-  ];
-}
-
-function hintReasons(running: readonly MemberSignals[]): readonly string[] {
-  if (!running.some((each) => each.blockedHints > 0 || each.hints > ROUTINE_HINTS_MAX)) return [];
-  const hints = running.reduce((sum, member) => sum + member.hints, 0);
-  return [`Hinted handoff has yet to deliver ${formatCount(hints, "hint")}.`];
-}
-
-function verdictOf(layout: Layout, unavailable: number, reasons: string[]): ClusterVerdict {
-  if (unavailable > 0) {
-    const share = `${unavailable} of ${layout.partitionCount} partitions`;
-    const headline = `Requests for keys in ${share} can fail, as too few replicas are usable.`;
-    return { level: "unavailable", headline, reasons };
-  }
-  if (reasons.length > 0) {
-    return { level: "degraded", headline: "Every key still has a quorum of replicas.", reasons };
-  }
-  const { length } = layout.nodes;
-  const up = length === 1 ? "The only node is up" : `All ${length} nodes are up and connected`;
-  const change = layout.change === undefined ? "" : ", and a layout change is in progress";
-  return { level: "healthy", headline: `${up}${change}.`, reasons };
 }

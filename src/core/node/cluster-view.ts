@@ -4,11 +4,12 @@
  */
 import type { PlanReport } from "../model/ring/plan-report.ts";
 import type { RequestsStatus } from "./status.ts";
+import type { Problem } from "./problems.ts";
 
 /** The response of `GET /v1/cluster`. The replicas of each partition are in `GET /v1/layout`. */
 export interface ClusterView {
   readonly clusterId: string;
-  /** The node that queried the members. */
+  /** The node that queried the members. Empty if `gramme status` did. */
   readonly servedBy: string;
   /** When the members were queried, in Unix milliseconds. A cached document repeats this time. */
   readonly time: number;
@@ -22,7 +23,10 @@ export interface ClusterView {
   readonly quorum: number;
   readonly partitionCount: number;
   readonly verdict: ClusterVerdict;
-  /** The partitions in which no quorum of usable replicas is connected, in ascending order. */
+  /** The most severe first. */
+  readonly problems: readonly Problem[];
+  readonly totals: ClusterTotals;
+  /** The partitions in which some requests fail, in ascending order. */
   readonly unavailablePartitions: readonly number[];
   /** All members, sorted by ID. */
   readonly nodes: readonly MemberOverview[];
@@ -47,12 +51,30 @@ export interface RegionOverview {
 }
 
 export interface ClusterVerdict {
-  /** `unavailable` means that some partitions have no quorum. */
+  /** `unavailable` means that some reads or writes fail. */
   readonly level: "healthy" | "degraded" | "unavailable";
   /** One sentence. */
   readonly headline: string;
-  /** One sentence per cause, the most severe first. Empty if the cluster is healthy. */
-  readonly reasons: readonly string[];
+}
+
+/** The totals of the nodes that responded. Each node counts from its own start. */
+export interface ActivityTotals {
+  /** Reads and writes, including the failed ones. */
+  readonly requests: number;
+  readonly failedRequests: number;
+  /** Null if there were no reads. */
+  readonly meanReadMs: number | null;
+  /** Null if there were no writes. */
+  readonly meanWriteMs: number | null;
+  /** Size of the stored keys and rows. Every replica counts. */
+  readonly storedBytes: number;
+  /** The share of row reads that the `log` engine served from memory. Null if it had none. */
+  readonly cacheHitRate: number | null;
+}
+
+export interface ClusterTotals extends ActivityTotals {
+  /** The share of the nodes that serve requests, from 0 to 1. */
+  readonly availability: number;
 }
 
 /** Explains work that is not finished. */
@@ -71,7 +93,7 @@ export interface PendingWork {
  *     unreachable   did not respond to this query, but other members are connected to it
  *     down          did not respond, and no responding member is connected to it
  */
-export type MemberCondition = "up" | "refilling" | "waiting" | "stopping" | "unreachable" | "down";
+export type MemberPresence = "up" | "refilling" | "waiting" | "stopping" | "unreachable" | "down";
 
 export interface MemberOverview {
   readonly id: string;
@@ -79,11 +101,9 @@ export interface MemberOverview {
   readonly region: string;
   readonly zone: string;
   readonly weight: number;
-  readonly state: MemberCondition;
+  readonly state: MemberPresence;
   /** 0 if the node responded. Null if no responding member has received data from it. */
   readonly lastSeenMs: number | null;
-  /** Sentences about conditions of this node that an operator should know. */
-  readonly warnings: readonly string[];
   /** Null if the node did not respond. */
   readonly stats: MemberStats | null;
 }

@@ -13,6 +13,16 @@ import type { CollectionEnvelope } from "../replication/collections/messages.ts"
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 
+/** A member's `NodeCondition` as JSON. The host exchanges these, and the core ignores them. */
+export interface ConditionMessage {
+  readonly kind: "condition";
+  /** A response repeats the ID of its request. It is 0 if nothing waits for the response. */
+  readonly id: number;
+  /** Asks for the receiver's condition in return. */
+  readonly isRequest: boolean;
+  readonly json: Uint8Array;
+}
+
 export type Message =
   | ReplicationMessage
   | MembershipEnvelope
@@ -24,7 +34,8 @@ export type Message =
   | RebalanceEnvelope
   | LogEnvelope
   | LayoutRequest
-  | LayoutResponse;
+  | LayoutResponse
+  | ConditionMessage;
 
 /** Returns the messages that a batch stands for, or any other message alone. */
 export function unbatched(message: Message): readonly Message[] {

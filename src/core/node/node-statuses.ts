@@ -31,10 +31,9 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     workers.reduce((one, other) => (Number(badness(other)) > Number(badness(one)) ? other : one));
   const total = addUp(workers);
   const peers = groupByNode(workers.flatMap((worker) => worker.peers));
-  const isFull = workers.some(({ memory }) => memory.rowBytes >= memory.rowBytesMax);
   const { keys, bytes, openRequests, requests, cpuMs, residentBytes, memory, clients, log } = total;
-  const { hints, blockedHints, isRecoveringLogs } = total;
-  const amounts = { keys, bytes, openRequests, cpuMs, residentBytes, clients, hints, blockedHints };
+  const { hints, damagedKeys } = total;
+  const amounts = { keys, bytes, openRequests, cpuMs, residentBytes, clients, hints, damagedKeys };
   const { tombstones, blocked, collected, collectedPerSecond } = total.tombstones;
   const oldest = worst(({ repair }) => repair.oldestVerifiedMs).repair;
   return {
@@ -48,7 +47,6 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     },
     log,
     unsharded: total.unsharded,
-    isRecoveringLogs,
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);
       return { region, lagMs: Math.max(...lags.map(({ lagMs }) => lagMs)) };
@@ -57,12 +55,8 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     restoreCheck: worst(({ restoreCheck }) => restoreCheck !== null).restoreCheck,
     notReady: [...new Set(total.notReady)],
     refill: { ...total.refill, etaMs: worst(({ refill }) => refill.etaMs).refill.etaMs },
-    refillingPartitions: total.refillingPartitions.toSorted((one, other) => one - other),
     peers: [...peers].flatMap(([id, links]) => (id === first.id ? [] : [worstLink(id, links)])),
-    // The node rejects writes as soon as one worker is full.
-    memory: isFull
-      ? { ...memory, rowBytesMax: Math.min(memory.rowBytes, memory.rowBytesMax) }
-      : memory,
+    memory,
     repair: { ...total.repair, oldestVerifiedMs: oldest.oldestVerifiedMs },
     load: worst(({ load }) => load.pressure + Number(load.disk.isDegraded)).load,
     tombstones: {

@@ -89,6 +89,15 @@ import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 import { LOG_TOKENS_MIN } from "../consensus/commit-log/log-store.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
+import { checkSpace } from "./check-space.ts";
+import {
+  type CoreCondition,
+  describeGcDelay,
+  isBacklog,
+  keyHashOf,
+  type Shortage,
+} from "./condition.ts";
+import { defaultQuorum, partitionsWhere } from "./quorums.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -108,6 +117,7 @@ export class Node {
   readonly #collections: Collections;
   readonly #keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
+  readonly #deps: Pick<NodeDeps, "config" | "rows">;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** Orders the commits of linearizable buckets. */
@@ -176,6 +186,7 @@ export class Node {
     );
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
+    this.#deps = deps;
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(
@@ -422,6 +433,8 @@ export class Node {
         return this.#keyWatches.receive(now, from, message.payload);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
+      case "condition":
+        return undefined;
       case "commit-log":
         return this.#onLogEnvelope(now, from, message);
       case "layout-request":
@@ -481,6 +494,59 @@ export class Node {
     this.#tombstoneGc.advance(now);
     this.#sizeLimits.advance(now);
     this.#layouts.advance(now);
+  }
+
+  /** Returns what this node can do right now. */
+  condition(now: Instant): CoreCondition {
+    const { id, layout } = this;
+    const { recovery } = this.logs;
+    const { disk, shares } = this.load(now);
+    const { remaining, waitsFor, damagedAt } = this.refillReport(now);
+    const backlogs = this.#handoff.execute(now, { kind: "list" }).targets.filter(isBacklog);
+    return {
+      id,
+      quorum: defaultQuorum(layout, this.#deps.config, id),
+      disconnected: layout.nodes.flatMap((peer) =>
+        peer.id === id || this.isConnected(peer.id) ? [] : [peer.id],
+      ),
+      full: this.#deps.rows.isFull === true ? "disk" : null,
+      isDiskSlow: disk.isDegraded,
+      stalledBy: shares.flatMap(({ kind, writeStall }) => (writeStall > 0 ? [kind] : [])),
+      refilling: remaining === 0 ? [] : partitionsWhere(layout, (each) => this.isRefilling(each)),
+      refillBlockers: [...new Set([...waitsFor, ...damagedAt])],
+      damaged: this.damagedRows().map(({ partition, key }) => [partition, keyHashOf(key)]),
+      hasVote: this.layoutReport().hasVote,
+      usesLogs: recovery.usesLogs,
+      recoveringLogs: recovery.lost(),
+      hasLostLogs: recovery.needsForce,
+      hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
+      gcDelay: describeGcDelay(this.#tombstoneGc.report(now)),
+    };
+  }
+
+  /** Returns some of the unreadable rows that this node has found and not yet repaired. */
+  damagedRows(): readonly RowAddress[] {
+    const { layout, id } = this;
+    return this.#replica.damagedRows.list(
+      (partition) => partition < layout.partitionCount && layout.isHolder(id, partition),
+    );
+  }
+
+  /** Removes a damaged row, so that its key is absent. Returns whether there was such a row. */
+  discardDamaged(now: Instant, partition: number, keyHash: number): boolean {
+    this.#now = now;
+    const row = this.damagedRows().find((each) => {
+      return each.partition === partition && keyHashOf(each.key) === keyHash;
+    });
+    if (row !== undefined) this.#replica.erase(row);
+    this.#endInput(now);
+    return row !== undefined;
+  }
+
+  /** Returns a failure if too few replicas have space for a write. See `checkSpace`. */
+  checkSpace(request: ClientRequest, full: ReadonlyMap<NodeId, Shortage>): Failed | undefined {
+    const resolver = { config: this.#deps.config, self: this.id, liveness: this.#peers };
+    return checkSpace(this.layout, request, resolver, full);
   }
 
   /** Runs an admin command on the hints stored for other replicas. */

@@ -1,18 +1,10 @@
-/** Decides from the status of all members whether one of them can be stopped now. */
-import { type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
+/** Decides from the conditions of all members whether one node can be stopped now. */
 import { allVoters } from "../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeStatus } from "./status.ts";
-
-/** The part of a member's status that the decision depends on. */
-export type MemberHealth = Pick<
-  NodeStatus,
-  "id" | "state" | "notReady" | "hasVote" | "isRecoveringLogs" | "hints" | "quorum"
-> & {
-  readonly refill: Pick<NodeStatus["refill"], "remaining">;
-  /** Null for a node that stores its data in memory. */
-  readonly storage: object | null;
-};
+import { type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
+import type { NodeCondition } from "./condition.ts";
+import { lacksQuorum, partitionsWhere, type QuorumRule, Replicas } from "./quorums.ts";
+import { formatCount } from "../base/format-count.ts";
 
 export interface StopVerdict {
   readonly safe: boolean;
@@ -20,27 +12,25 @@ export interface StopVerdict {
   readonly reasons: readonly string[];
 }
 
-/** `members` holds the members that responded. All others count as down. */
+/** `conditions` holds the members that responded. All others count as down. */
 export function checkSafeToStop(
   layout: Layout,
   member: string,
-  members: readonly MemberHealth[],
+  conditions: readonly NodeCondition[],
 ): StopVerdict {
   // All workers of a node stop together.
-  const node: string = nodeOf(member);
-  const byId = new Map(members.map((each) => [each.id, each]));
-  const reasons = partitionReasons(layout, node, byId);
+  const node = nodeOf(member);
+  const remaining = new Replicas(conditions.filter(({ id }) => nodeOf(id) !== node));
+  const quorum = Math.max(1, ...conditions.map((each) => each.quorum));
+  const reasons = partitionReasons(layout, node, remaining, quorum);
   const voters: readonly string[] = allVoters(layout.voters);
-  const voting = voters.filter((id) => {
-    const voter = byId.get(id);
-    return id !== node && voter?.state === "running" && voter.hasVote;
-  });
+  const voting = remaining.running.filter(({ id, hasVote }) => hasVote && voters.includes(id));
   if (voters.includes(node) && 2 * voting.length <= voters.length) {
     reasons.push(`only ${voting.length} of ${voters.length} layout voters would remain`);
   }
   if (layout.change !== undefined) reasons.push("a layout change is in progress");
-  const volatile = members.filter(({ id, storage }) => nodeOf(id) === node && storage === null);
-  const hints = volatile.reduce((sum, each) => sum + each.hints, 0);
+  const own = conditions.filter(({ id }) => nodeOf(id) === node);
+  const hints = own.reduce((sum, { volatileHints }) => sum + volatileHints, 0);
   if (hints > 0) {
     reasons.push(
       `${nodeName(node)} would lose ${hints} undelivered hints, which are only in memory`,
@@ -51,45 +41,62 @@ export function checkSafeToStop(
 
 function partitionReasons(
   layout: Layout,
-  node: string,
-  members: ReadonlyMap<string, MemberHealth>,
+  node: NodeId,
+  remaining: Replicas,
+  quorum: number,
 ): string[] {
-  const quorum = Math.max(1, ...[...members.values()].map((member) => member.quorum));
-  const remains = (id: string): boolean =>
-    nodeOf(id) !== node && problemOf(members.get(id)) === undefined;
+  const { links } = remaining;
+  const counts: QuorumRule["counts"] = (id, partition) =>
+    defectOf(remaining, id, partition) === undefined;
+  // Linearizable buckets need a majority, however low R and W are.
+  const rules: QuorumRule[] = [
+    { needed: quorum, counts, links },
+    { needed: "majority", counts, links },
+  ];
+  if (layout.regions.length > 1) {
+    rules.push({ needed: "majority", region: layout.regionOf(node), counts, links });
+  }
   const causes = new Set<string>();
-  let withoutCopy = 0;
-  let withoutQuorum = 0;
-  for (let partition = 0; partition < layout.partitionCount; partition++) {
-    const owners: readonly string[] = layout.owners(partition);
-    const others = owners.filter((owner) => nodeOf(owner) !== node);
-    if (others.length === owners.length) continue;
-    const remaining = owners.filter(remains).length;
-    // Linearizable buckets need a majority, however low R and W are.
-    const isShort =
-      remaining < Math.max(quorum, (owners.length >> 1) + 1) ||
-      !layout.hasLocalQuorum(partition, layout.regionOf(node as NodeId), remains);
-    if (remaining === 0) withoutCopy++;
+  let [withoutCopy, withoutQuorum] = [0, 0];
+  const isOwned = (partition: number): boolean =>
+    layout.owners(partition).some((owner) => nodeOf(owner) === node);
+  for (const partition of partitionsWhere(layout, isOwned)) {
+    const others = layout.owners(partition).filter((owner) => nodeOf(owner) !== node);
+    const isShort = rules.some((rule) => lacksQuorum(layout, partition, rule));
+    if (!others.some((id) => remaining.reads(id, partition))) withoutCopy++;
     else if (isShort) withoutQuorum++;
     for (const id of others) {
-      const problem = problemOf(members.get(id));
+      const peer = others.find((each) => remaining.writes(each) && !links.connects(id, each));
+      const defect =
+        defectOf(remaining, id, partition) ??
+        (peer === undefined ? undefined : `is not connected to ${nodeName(peer)}`);
       // A refill skips a replica that stays down, and may then miss writes.
-      const needsNode = (members.get(id)?.refill.remaining ?? 0) > 0;
-      if (problem !== undefined && (isShort || needsNode)) causes.add(`${nodeName(id)} ${problem}`);
+      const needsNode = (remaining.get(id)?.refilling.length ?? 0) > 0;
+      if (defect !== undefined && (isShort || needsNode)) causes.add(`${nodeName(id)} ${defect}`);
     }
   }
   const reasons: string[] = [];
   if (withoutCopy > 0) {
-    reasons.push(`${nodeName(node)} has the only usable copy of ${withoutCopy} partitions`);
+    reasons.push(
+      `${nodeName(node)} has the only usable copy of ${formatCount(withoutCopy, "partition")}`,
+    );
   }
-  if (withoutQuorum > 0) reasons.push(`${withoutQuorum} partitions would lose their quorum`);
+  if (withoutQuorum > 0) {
+    reasons.push(`${formatCount(withoutQuorum, "partition")} would have no quorum`);
+  }
   return [...reasons, ...causes];
 }
 
-/** Returns undefined for a member that can serve as a replica. */
-function problemOf(member: MemberHealth | undefined): string | undefined {
+/** Returns undefined for a member that can do all that a replica of the partition must do. */
+function defectOf(replicas: Replicas, id: string, partition: number): string | undefined {
+  const member = replicas.get(id);
   if (member === undefined) return "is unreachable";
   if (member.state !== "running") return `is ${member.state}`;
-  if (member.notReady.length > 0) return `is not ready (${member.notReady.join("; ")})`;
-  return member.isRecoveringLogs ? "is recovering the logs of linearizable buckets" : undefined;
+  if (member.waitsFor.length > 0) return `is not ready (${member.waitsFor.join("; ")})`;
+  if (!replicas.reads(id, partition)) return "is refilling";
+  if (!replicas.writes(id)) return member.full === "disk" ? "has a full disk" : "is out of memory";
+  if (member.usesLogs && !replicas.votes(id, partition)) {
+    return "is recovering the logs of linearizable buckets";
+  }
+  return member.damaged.some(([each]) => each === partition) ? "has damaged rows" : undefined;
 }

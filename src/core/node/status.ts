@@ -15,6 +15,7 @@ import type { ScrubResult } from "../storage/log/scrub.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import type { LogActivity } from "../storage/log/log-activity.ts";
 import type { RegionLag } from "./region-lag.ts";
+import type { NodeCondition } from "./condition.ts";
 
 /** The latencies of the requests that were admitted, summed. */
 export interface LatencyTotal {
@@ -78,7 +79,7 @@ export interface PeerStatus {
 
 export interface DiskSpace {
   readonly sizeBytes: number;
-  /** The space that this process may still use. */
+  /** The space that new data may still use. It is 0 once the node rejects writes. */
   readonly freeBytes: number;
 }
 
@@ -130,16 +131,12 @@ export interface NodeStatus {
   readonly restoreCheck: string | null;
   /** The reasons that a running node is not ready yet. Empty when it is ready. */
   readonly notReady: readonly string[];
-  /** True for a terminated pod that delays its restart, because the cluster needs it. */
-  readonly isWaitingToStop: boolean;
+  /** What the node can do right now. With several workers, this is the condition of the first. */
+  readonly condition: NodeCondition;
+  /** The first keys whose rows are unreadable on this node, as `bucket/key`. */
+  readonly damagedKeys: readonly string[];
   /** The progress of the refill after a start with an empty or restored disk. */
   readonly refill: RefillReport;
-  /** The partitions that the node has yet to refill, in ascending order. */
-  readonly refillingPartitions: readonly number[];
-  /** False for a layout voter that cannot vote yet. */
-  readonly hasVote: boolean;
-  /** The number of replicas that a request with the default R or W needs. */
-  readonly quorum: number;
   /** Identifies this boot of the node. A later boot has a higher generation. */
   readonly generation: number;
   /** The epoch of the node's current layout. */
@@ -162,8 +159,6 @@ export interface NodeStatus {
   readonly memory: MemoryStatus;
   /** Number of hints stored for unavailable replicas, one per key and target. */
   readonly hints: number;
-  /** The part of `hints` whose target is unreachable, or did not accept the last delivery. */
-  readonly blockedHints: number;
   /** The replication lag to each other region. Empty in a cluster with at most one region. */
   readonly regionLag: readonly RegionLag[];
   /** Anti-entropy progress. */
@@ -176,8 +171,6 @@ export interface NodeStatus {
   readonly buckets: readonly BucketUsageReport[];
   /** The size of the rows that the node stores of each unsharded bucket that has any. */
   readonly unsharded: readonly { readonly bucket: string; readonly bytes: number }[];
-  /** True while the node recovers lost commit logs, so that it cannot vote on some partitions. */
-  readonly isRecoveringLogs: boolean;
   /** The most recent partition transfers that this node received, or null if there were none. */
   readonly lastTransfer: TransferStatus | null;
   /** Expiry of the node's certificate in ISO 8601 format, or null without TLS. */
@@ -209,7 +202,7 @@ export interface MemoryStatus {
   readonly limitBytes: number;
   /** Memory for stored rows and indexes. */
   readonly rowBytes: number;
-  /** The value of `rowBytes` at which writes fail with OUT_OF_MEMORY. */
+  /** The value of `rowBytes` at which the node counts as out of memory. */
   readonly rowBytesMax: number;
   /** Memory for the requests and replies of clients on all ports. */
   readonly bufferBytes: number;
@@ -221,5 +214,5 @@ export interface MemoryStatus {
 
 /** Removes the names of keys, which may be secrets, for a caller without the `admin` grant. */
 export function withoutKeys(status: NodeStatus): NodeStatus {
-  return { ...status, refill: { ...status.refill, damagedKeys: [] } };
+  return { ...status, damagedKeys: [], refill: { ...status.refill, damagedKeys: [] } };
 }

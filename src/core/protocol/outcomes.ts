@@ -113,6 +113,7 @@ export const FAILURE_CODES = [
   "MODE_MISMATCH",
   "BUCKET_FULL",
   "CROSS_PARTITION",
+  "DISK_FULL",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

@@ -145,8 +145,15 @@ export interface RangeReader {
   ): readonly RangeRow[];
 }
 
+/** The most damaged rows that a node keeps track of. */
+export const DAMAGED_ROWS_MAX = 256;
+
 /** The read operations of an engine. */
 export interface EngineReader extends RowReader, RowScanner, RangeReader {
+  /** Whether the disk is so full that writes which add data are rejected. */
+  readonly isFull?: boolean;
+  /** Returns the damaged rows that the engine has found by itself since the last call. */
+  takeDamaged?(): readonly RowAddress[];
   /**
    * Returns the totals of each keyspace that has rows in a partition, without reading any. The
    * result may change with the next write.

@@ -63,6 +63,7 @@ export const FRAME_KIND = {
   gcEnvelope: 42,
   diskHealth: 43,
   rebalanceEnvelope: 44,
+  condition: 45,
   overlayMessage: 46,
   sizeLimitEnvelope: 47,
 

@@ -114,6 +114,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
     if (version !== undefined) encodeFormatVersion(writer, version);
     return version !== undefined;
   },
+  condition: messageReencoder(FRAME_KIND.condition),
   write: messageReencoder(FRAME_KIND.write),
   writeAck: messageReencoder(FRAME_KIND.writeAck),
   writeConflict: messageReencoder(FRAME_KIND.writeConflict),

@@ -178,6 +178,10 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
     .map((args) => messages.forwardRequest(...args)),
   clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
   diskHealth: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
+  condition: fc.record(
+    { kind: fc.constant("condition"), id: integer, isRequest: fc.boolean(), json: fc.uint8Array() },
+    { noNullPrototype: true },
+  ),
   layoutRequest: fc.constant(LAYOUT_REQUEST),
   layoutResponse: layout.map(layoutResponse),
 };

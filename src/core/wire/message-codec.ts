@@ -42,7 +42,7 @@ import {
 } from "../cluster/rebalance/messages.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import type { Message } from "../node/messages.ts";
+import type { ConditionMessage, Message } from "../node/messages.ts";
 import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
@@ -147,6 +147,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeSizeLimitEnvelope(writer, message);
     case "disk-health":
       return encodeDiskHealth(writer, message);
+    case "condition":
+      return encodeCondition(writer, message);
     case "rebalance":
       return encodeRebalanceEnvelope(writer, message);
     case "commit-log":
@@ -227,6 +229,8 @@ export function decodeMessage(
       return decodeSizeLimitEnvelope(reader);
     case FRAME_KIND.diskHealth:
       return decodeDiskHealth(reader);
+    case FRAME_KIND.condition:
+      return decodeCondition(reader);
     case FRAME_KIND.rebalanceEnvelope:
       return decodeRebalanceEnvelope(reader);
     case FRAME_KIND.logEnvelope:
@@ -597,6 +601,21 @@ function encodeKeyWatchEnvelope(writer: ByteWriter, { payload }: KeyWatchEnvelop
 function decodeKeyWatchEnvelope(reader: ByteReader): KeyWatchEnvelope | undefined {
   const payload = KEY_WATCH_MESSAGES.read(reader);
   return payload !== undefined && reader.finished ? { kind: "key-watch", payload } : undefined;
+}
+
+function encodeCondition(writer: ByteWriter, { id, isRequest, json }: ConditionMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.condition);
+  writer.varint(id);
+  writer.u8(isRequest ? 1 : 0);
+  writer.raw(json);
+  endFrame(writer, frame);
+}
+
+function decodeCondition(reader: ByteReader): ConditionMessage | undefined {
+  const [id, flag] = [reader.varint(), reader.u8()];
+  const json = reader.raw(reader.remaining);
+  if (!reader.finished || flag > 1) return undefined;
+  return { kind: "condition", id, isRequest: flag === 1, json };
 }
 
 function encodeDiskHealth(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {

@@ -9,10 +9,7 @@
 import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
-import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type {
   ClusterView,
   EventEntry,
@@ -20,7 +17,7 @@ import type {
   EventsView,
 } from "../../core/node/cluster-view.ts";
 import type { HistorySpan, HistoryView } from "../../core/node/history.ts";
-import { nodeStatuses } from "../../core/node/node-statuses.ts";
+import { type PolledCluster, pollCluster } from "../../client/remote/poll-cluster.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import {
   type AdminMethod,
@@ -29,18 +26,12 @@ import {
   EVENTS_MAX,
 } from "../../net/admin-methods.ts";
 import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
-import { describeCluster } from "../../server/admin/describe-cluster.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import { mergeHistory } from "./merge-history.ts";
 
 export interface MonitoredNode extends LocalNodeRows {
   readonly host: Host;
   status(): NodeStatus;
-}
-
-interface MemberResponses extends Pick<ClusterView, "time"> {
-  readonly layout: Layout;
-  readonly statuses: readonly NodeStatus[];
 }
 
 const TIMEOUT_MS = 1_000;
@@ -72,7 +63,7 @@ export class ClusterMonitor {
   }
 
   async statuses(): Promise<readonly NodeStatus[]> {
-    return (await this.#poll()).statuses;
+    return (await this.#poll()).nodes.flatMap(({ report }) => report ?? []);
   }
 
   /** Returns the status of this node. With several workers, it comes from a recent poll. */
@@ -84,11 +75,6 @@ export class ClusterMonitor {
     throw new GrammeError("UNAVAILABLE", "a worker of this node did not respond", {
       retryable: true,
     });
-  }
-
-  async summary(): Promise<ClusterSummary> {
-    const { layout, statuses, time } = await this.#poll();
-    return summarizeCluster(nodeLayoutOf(layout), statuses, new Date(time).toISOString());
   }
 
   async view(): Promise<ClusterView> {
@@ -137,27 +123,16 @@ export class ClusterMonitor {
     return isConnected ? TIMEOUT_MS : DISCONNECTED_TIMEOUT_MS;
   }
 
-  async #fetchPoll(): Promise<MemberResponses & { readonly view: ClusterView }> {
-    const node = this.#node;
-    const [layout, time] = [node.layout(), Date.now()];
-    const [replies, reports] = await Promise.all([
-      queryAllNodes<NodeStatus>(layout.nodes, async (id) =>
-        id === node.host.id ? node.status() : this.#members.status(id, this.#timeoutFor(id)),
-      ),
-      this.#callAll("work.status", {}),
-    ]);
-    const statuses = replies.flatMap(({ report }) => report ?? []);
-    const connected = new Set<string>();
-    for (const { peers } of statuses) {
-      for (const { id, state } of peers) if (state === "connected") connected.add(id);
-    }
-    this.#connected = connected;
-    const work = new Map(
-      reports.flatMap(({ node: { id }, report }) => (report ? [[id, report] as const] : [])),
-    );
-    const responses = { layout, time, statuses: nodeStatuses(layout, statuses) };
-    const servedBy = nodeOf(node.host.id);
-    return { ...responses, view: describeCluster({ ...responses, servedBy, work }) };
+  async #fetchPoll(): Promise<PolledCluster> {
+    const [node, members] = [this.#node, this.#members];
+    const polled = await pollCluster(node.layout(), nodeOf(node.host.id), {
+      status: async (id) =>
+        id === node.host.id ? node.status() : members.status(id, this.#timeoutFor(id)),
+      work: (id) => members.admin(id, "work.status", {}, this.#timeoutFor(id)),
+    });
+    const peers = polled.members.flatMap((status) => status.peers);
+    this.#connected = new Set(peers.flatMap(({ id, state }) => (state === "connected" ? id : [])));
+    return polled;
   }
 
   async #fetchEvents(filter: EventFilter): Promise<EventsView> {

@@ -16,7 +16,6 @@ import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
-import type { StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
@@ -31,7 +30,6 @@ import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
 export interface ServedNode extends LocalNodeRows {
   readonly host: Host;
   status(): NodeStatus;
-  safeToStop(): Promise<StopVerdict>;
   /** Absent for a standalone node, which has no peers to wait for. */
   readonly readiness?: { readonly reasons: readonly string[] };
   readonly traffic?: TrafficStats;

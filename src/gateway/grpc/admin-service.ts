@@ -8,7 +8,6 @@ import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
-import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
   applyLayout,
@@ -18,11 +17,7 @@ import {
   startRepair,
 } from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
-import type {
-  Admin,
-  GetClusterResponseSchema,
-  GetSummaryResponseSchema,
-} from "./generated/gramme/v1/admin_pb.ts";
+import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
 
 export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
@@ -46,7 +41,14 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
         status: JSON.parse(JSON.stringify(status)) as JsonObject,
       };
     },
-    getSummary: async () => toSummaryResponse(await backend.monitor.summary()),
+    describeCluster: async () => {
+      const view = await backend.monitor.view();
+      return {
+        ...view.verdict,
+        problems: view.problems.map((problem) => ({ ...problem, nodes: [...problem.nodes] })),
+        cluster: JSON.parse(JSON.stringify(view)) as JsonObject,
+      };
+    },
     getCluster: () => {
       const overlay = backend.runningOverlay;
       return overlay === undefined ? toClusterResponse(backend.node) : toOverlayResponse(overlay);
@@ -65,25 +67,6 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       await callAdmin(backend.node, "hints.drop", { target });
       return {};
     },
-  };
-}
-
-function toSummaryResponse(
-  summary: ClusterSummary,
-): MessageInitShape<typeof GetSummaryResponseSchema> {
-  const { availability, partitionsWithoutQuorum, meanReadMs, meanWriteMs, cacheHitRate } = summary;
-  return {
-    availability,
-    partitionsWithoutQuorum,
-    requests: roundToBigInt(summary.requests),
-    failedRequests: roundToBigInt(summary.failedRequests),
-    ...(meanReadMs !== null && { meanReadMs }),
-    ...(meanWriteMs !== null && { meanWriteMs }),
-    storedBytes: roundToBigInt(summary.storedBytes),
-    ...(cacheHitRate !== null && { cacheHitRate }),
-    members: summary.members.map(({ id, isUp, lastSeenMs }) => {
-      return { id, isUp, ...(lastSeenMs !== null && { lastSeenMs: roundToBigInt(lastSeenMs) }) };
-    }),
   };
 }
 

@@ -22,6 +22,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   TOO_MANY_SIBLINGS: Code.FailedPrecondition,
   WRONG_TYPE: Code.FailedPrecondition,
   OUT_OF_MEMORY: Code.ResourceExhausted,
+  DISK_FULL: Code.ResourceExhausted,
   MODE_MISMATCH: Code.FailedPrecondition,
   BUCKET_FULL: Code.ResourceExhausted,
   NOT_A_NUMBER: Code.FailedPrecondition,

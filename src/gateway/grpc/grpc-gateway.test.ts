@@ -380,10 +380,8 @@ test("grpc: Replica returns local rows, and Admin reports status and plans layou
   const admin = createClient(Admin, grpc);
   assert.equal((await admin.getHealth({})).isReady, true);
   assert.equal((await admin.getStats({})).status?.["id"], "solo");
-  const summary = await admin.getSummary({});
-  assert.deepEqual([summary.availability, summary.cacheHitRate], [1, undefined]);
-  assert.ok(summary.requests > 0n && summary.meanWriteMs! > 0);
-  assert.deepEqual([summary.members[0]!.isUp, summary.members[0]!.lastSeenMs], [true, 0n]);
+  const { level, problems, cluster } = await admin.describeCluster({});
+  assert.deepEqual([level, problems, cluster?.["servedBy"]], ["healthy", [], "solo"]);
   const { epoch, members } = await admin.getCluster({});
   const present = members.map(({ id }) => ({ id }));
   const desired = { members: [...present, { id: "n2", address: "127.0.0.1:7999" }] };
@@ -515,7 +513,7 @@ test("grpc: an overlay node serves Kademlia and KV, and rejects cluster calls", 
       members.map(({ id }) => id),
       [far.status().id, near.status().id],
     );
-    assert.equal((await toFailure(overlayAdmin.getSummary({})))[0], Code.Unimplemented);
+    assert.equal((await toFailure(overlayAdmin.describeCluster({})))[0], Code.Unimplemented);
   } finally {
     await overlayGateway.close();
     await Promise.all([near.close(), far.close()]);

@@ -41,6 +41,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   NOT_A_NUMBER: 409,
   MODE_MISMATCH: 409,
   OUT_OF_MEMORY: 507,
+  DISK_FULL: 507,
   BUCKET_FULL: 507,
   CONFLICT: 412,
   VALUE_TOO_LARGE: 413,

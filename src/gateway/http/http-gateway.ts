@@ -148,7 +148,8 @@ export class HttpGateway {
     if (node === undefined) return this.#metrics.text(undefined);
     const hints = node.host.hints({ kind: "list" });
     const layout = node.host.layout();
-    return this.#metrics.text({ status: node.status(), layout, hints, traffic: node.traffic });
+    const [status, health] = [node.status(), node.host.health.assess()];
+    return this.#metrics.text({ status, layout, health, hints, traffic: node.traffic });
   }
 
   /** Starts sending requests to a running node. */

@@ -15,9 +15,9 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
-import { MEMBERS_MAX, pageContents, recordContents } from "./key-contents.ts";
-import type { BucketsDocument, InspectedKey } from "./key-documents.ts";
-import { compareCopies } from "./replica-copies.ts";
+import { MEMBERS_MAX, PREVIEW_BYTES, pageContents, recordContents } from "./key-contents.ts";
+import type { BucketsDocument, CopyDocument, InspectedKey } from "./key-documents.ts";
+import { compareCopies } from "../../client/scan/compare-copies.ts";
 import {
   bucketParam,
   keyParam,
@@ -69,7 +69,11 @@ export const INSPECT_ROUTES: readonly Route[] = [
       const { access, rows } = ctx;
       const key = fullKeyParam(request);
       if (access !== undefined) assertReadable(access, key);
-      return jsonResponse({ replicas: await compareCopies(rows, key) });
+      const replicas = (await compareCopies(rows, key)).map(({ record, ...copy }): CopyDocument => {
+        if (record === undefined) return copy;
+        return { ...copy, contents: recordContents(record, Date.now(), PREVIEW_BYTES) };
+      });
+      return jsonResponse({ replicas });
     },
   },
 ];

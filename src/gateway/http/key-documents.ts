@@ -1,4 +1,5 @@
 /** The responses of the routes that inspect data. The console imports these types. */
+import type { ReplicaCopy } from "../../client/scan/compare-copies.ts";
 
 /** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
 export type TextOrBytes = string | { readonly base64: string };
@@ -61,23 +62,7 @@ export interface InspectedKey extends KeyContents {
 }
 
 /** An element of `replicas` in the response of `GET /v1/replicas/{bucket}/{key}`. */
-export interface CopyDocument {
-  readonly node: string;
-  /** The node becomes a replica when the layout change in progress completes. */
-  readonly isPending: boolean;
-  readonly state: "live" | "tombstone" | "expired" | "absent" | "damaged" | "unavailable";
-  /** Whether the copy includes every write that the other responding replicas have. */
-  readonly isCurrent: boolean;
+export interface CopyDocument extends Omit<ReplicaCopy, "record"> {
   /** Set in the state `live`. */
   readonly contents?: KeyContents;
-  /** Set for a large collection. `isCurrent` includes the chunks that were compared. */
-  readonly chunks?: {
-    readonly compared: number;
-    /** The chunks that are damaged, or that lack a write which another replica has. */
-    readonly behind: number;
-    /** Whether the collection has further chunks. */
-    readonly isPartial: boolean;
-  };
-  /** Set in the state `unavailable`. */
-  readonly problem?: string;
 }

@@ -22,14 +22,6 @@ export const NODE_ROUTES: readonly Route[] = [
     handle: async (_request, ctx) => jsonResponse(await ctx.status()),
   }),
   getRoute({
-    path: "/v1/summary",
-    auth: "monitor",
-    name: "getSummary",
-    description: "Queries all members for the availability and the totals of the cluster",
-    responses: { 200: document("The summary, as in gramme status --json") },
-    handle: async (_request, { monitor }) => jsonResponse(await monitor.summary()),
-  }),
-  getRoute({
     path: "/v1/cluster",
     auth: "monitor",
     name: "getCluster",
@@ -120,7 +112,7 @@ export const NODE_ROUTES: readonly Route[] = [
       503: document("The node is not safe to stop; the body lists the reasons"),
     },
     handle: async (_request, { node }) => {
-      const verdict = await node.safeToStop();
+      const verdict = await node.host.safeToStop();
       return jsonResponse(verdict, verdict.safe ? 200 : 503);
     },
   }),

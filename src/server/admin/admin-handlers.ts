@@ -73,6 +73,8 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "repair.compare": ({ partition }) =>
       counted(host.repair({ kind: "compare", partition, from: 0 })),
     "repair.list": ({ partition, from }) => host.repair({ kind: "list", partition, from }),
+    "repair.discard": ({ partition, keyHash }) =>
+      counted({ isDiscarded: host.discardDamaged(partition, keyHash) }),
     "log-recovery.list": () => host.logRecovery("list"),
     "log-recovery.force": () => counted(host.logRecovery("force")),
     "layout.status": () => truncateLayoutReport(host.layoutReport()),
@@ -118,6 +120,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "repair.status": repair,
     "repair.compare": repair,
     "repair.list": repair,
+    "repair.discard": () => ({ isDiscarded: false }),
     "log-recovery.list": logRecovery,
     "log-recovery.force": logRecovery,
     "layout.status": layout,

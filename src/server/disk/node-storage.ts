@@ -69,6 +69,8 @@ import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 import { claimForWorkers } from "./worker-marker.ts";
 import type { LogActivity } from "../../core/storage/log/log-activity.ts";
+import type { DiskSpace } from "../../core/node/status.ts";
+import { measureDiskSpace } from "./disk-space.ts";
 
 export interface StorageOwner {
   /** If undefined, the stored cluster ID is used, or a random one for a new directory. */
@@ -274,6 +276,10 @@ export class NodeStorage {
   /** The paths of quarantined rows, including those from earlier boots. */
   get quarantined(): readonly string[] {
     return listQuarantined(this.#directory.path);
+  }
+
+  measureSpace(): DiskSpace | undefined {
+    return measureDiskSpace(this.settings.dir);
   }
 
   get lastScrub(): ScrubResult | undefined {

@@ -53,16 +53,16 @@ export async function runMembershipCheck(
 ): Promise<Layout> {
   const check = new MembershipCheck(context, host);
   if (check.isDone || context.settings.skipMembershipCheck) return check.layout;
-  host.suspend();
   let reason = "confirming that this node is still a member";
+  host.facts = () => ({ waitsFor: [reason] });
+  host.suspend();
   /** The addresses of members that have dialed this node. */
   const seen = new Map<string, string>();
   const status = (): string => {
-    const extras = { notReady: [reason], restoreCheck: storage.isVerified ? null : reason };
+    const extras = { restoreCheck: storage.isVerified ? null : reason };
     const { nodes } = check.layout.withAddresses((id) => seen.get(id) ?? "");
     const peers = disconnectedPeers(nodes, host.id);
-    const document = buildNodeStatus(host, context.address, peers, storage, extras);
-    return JSON.stringify({ ...document, state: "waiting" });
+    return JSON.stringify(buildNodeStatus(host, context.address, peers, storage, extras));
   };
   const listener = new StartupListener(context, {
     host,

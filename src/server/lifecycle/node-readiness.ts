@@ -11,13 +11,15 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import { isLocalLevel } from "../../core/model/ring/level.ts";
-import { regionsOf } from "../../core/model/ring/regions.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
-import { countPartitionsWithoutQuorum } from "../../core/node/cluster-summary.ts";
+import {
+  defaultQuorum,
+  lacksQuorum,
+  partitionsWhere,
+  type QuorumRule,
+} from "../../core/node/quorums.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import type { Host } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
@@ -44,22 +46,6 @@ export class NodeReadiness {
   constructor(deps: NodeReadinessDeps) {
     this.#deps = deps;
     this.#startedAt = deps.now();
-  }
-
-  /** The number of replicas that a request with the default R or W needs. */
-  get quorum(): number {
-    const { host, config } = this.#deps;
-    const layout = host.layout();
-    const regions = regionsOf(layout.nodes, layout);
-    const countOf = (level: NodeConfig["r"]): number => {
-      const own = regions.filter(({ name }) => name === layout.regionOf(host.id));
-      const parts = isLocalLevel(level) ? own : level === "each-quorum" ? regions : [layout];
-      return parts.reduce(
-        (sum, { ownersEach }) => sum + (levelCount(level, ownersEach) ?? ownersEach),
-        0,
-      );
-    };
-    return Math.max(countOf(config.r), countOf(config.w));
   }
 
   /** The reasons that the node is not ready. Empty when it is ready. */
@@ -121,13 +107,14 @@ export class NodeReadiness {
   }
 
   #hasQuorumWithout(missing: readonly string[]): boolean {
-    const { host } = this.#deps;
+    const { host, config } = this.#deps;
     const layout = host.layout();
-    if (layout.regions.length < 2) {
-      return new Set(missing.map(nodeName)).size <= layout.ownersEach - this.quorum;
-    }
-    const isConnected = (id: string): boolean => !missing.includes(id);
-    return countPartitionsWithoutQuorum(layout, { id: host.id, quorum: 1 }, isConnected) === 0;
+    const counts = (id: string): boolean => !missing.includes(id);
+    const rule: QuorumRule =
+      layout.regions.length < 2
+        ? { needed: defaultQuorum(layout, config, host.id), counts }
+        : { needed: "majority", region: layout.regionOf(host.id), counts };
+    return partitionsWhere(layout, (each) => lacksQuorum(layout, each, rule)).length === 0;
   }
 }
 

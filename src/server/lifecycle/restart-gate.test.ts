@@ -5,29 +5,19 @@ import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
-import type { MemberHealth } from "../../core/node/safe-to-stop.ts";
+import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { RestartGate } from "./restart-gate.ts";
 
 const STEP_MS = 100;
 const MINUTE_MS = 60_000;
-const REFILLING = { notReady: ["refilling"], refill: { remaining: 1 } };
-const HEALTHY = {
-  state: "running",
-  notReady: [],
-  hasVote: true,
-  isRecoveringLogs: false,
-  hints: 0,
-  quorum: 2,
-  refill: { remaining: 0 },
-  storage: {},
-} as const;
+const REFILLING = { waitsFor: ["refilling"], refilling: [0] };
 
 interface Pod {
   /** When the pod receives SIGTERM. */
   readonly signalAt?: number;
   /** When the pod becomes healthy. Until then it is down, or has the status `before`. */
   readonly healthyAt?: number;
-  readonly before?: Partial<MemberHealth>;
+  readonly before?: Partial<NodeCondition>;
 }
 
 /** Runs the gates in virtual time, and returns how long each terminated pod has waited. */
@@ -45,7 +35,7 @@ async function run(pods: readonly Pod[], replicas = 3): Promise<readonly number[
   const isHealthy = (ordinal: number): boolean => now >= (pods[ordinal]!.healthyAt ?? 0);
   const isUp = (ordinal: number): boolean =>
     !stopped.has(ordinal) && (isHealthy(ordinal) || pods[ordinal]!.before !== undefined);
-  const statusOf = (ordinal: number): MemberHealth & { isWaitingToStop: boolean } => ({
+  const statusOf = (ordinal: number): NodeCondition => ({
     ...HEALTHY,
     ...(isHealthy(ordinal) ? {} : pods[ordinal]!.before),
     id: ids[ordinal]!,
@@ -88,6 +78,12 @@ test("restart gate: a pod waits for a member that is down or refilling, up to th
     assert.deepEqual(await run(pods(MINUTE_MS)), [MINUTE_MS]);
   }
   assert.deepEqual(await run([{ healthyAt: Infinity }, {}, { signalAt: 0 }]), [30 * MINUTE_MS]);
+});
+
+test("restart gate: a pod waits for a full member, unless it is full itself", async () => {
+  const full = { healthyAt: MINUTE_MS, before: { full: "memory" } } as const;
+  assert.deepEqual(await run([full, {}, { signalAt: 0 }]), [MINUTE_MS]);
+  assert.deepEqual(await run([full, full, { ...full, signalAt: 0 }]), [0]);
 });
 
 test("restart gate: deleting the unhealthy pod does not end the wait of another", async () => {

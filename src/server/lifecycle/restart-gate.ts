@@ -12,15 +12,13 @@
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, nodeName } from "../../core/model/ring/node-id.ts";
-import { checkSafeToStop, type MemberHealth } from "../../core/node/safe-to-stop.ts";
-import type { MemberStatus } from "./member-health.ts";
-
-type Member = MemberHealth & Pick<MemberStatus, "isWaitingToStop">;
+import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
+import { checkSafeToStop } from "../../core/node/safe-to-stop.ts";
 
 export interface RestartGateDeps {
   readonly layout: () => Layout;
-  /** Returns the status of this node, followed by those of the other members that respond. */
-  readonly fetchMembers: () => Promise<readonly [Member, ...Member[]]>;
+  /** Returns the condition of this node, followed by those of the other members that respond. */
+  readonly fetchMembers: () => Promise<readonly [NodeCondition, ...NodeCondition[]]>;
   readonly now: () => number;
 }
 
@@ -46,7 +44,7 @@ export class RestartGate {
     this.#deps = deps;
   }
 
-  /** Other members read this from the status. After a joint stop, it stays set until the exit. */
+  /** The other members see this. After a joint stop, it stays set until the exit. */
   get isWaiting(): boolean {
     return this.#isWaiting;
   }
@@ -62,7 +60,7 @@ export class RestartGate {
       const reasons = isAlone ? [] : temporaryReasons(layout(), own, others);
       if (reasons.length === 0) break;
       const name = nodeName(own.id);
-      const waiting = others.find(({ isWaitingToStop }) => isWaitingToStop === true);
+      const waiting = others.find(({ isWaitingToStop }) => isWaitingToStop);
       if (waiting !== undefined) {
         this.#isWaiting = true;
         log(`${name} stops without waiting, because ${nodeName(waiting.id)} is terminating too`);
@@ -86,22 +84,20 @@ export class RestartGate {
 /**
  * Returns the reasons against a stop that end when the other members are healthy. Waiting does not
  * help a cluster that always needs every replica, and a layout change continues after a restart.
+ * Writes do not depend on a full node, so the rollout that gives all nodes more space can go on.
  */
 function temporaryReasons(
   layout: Layout,
-  own: MemberHealth,
-  others: readonly MemberHealth[],
+  own: NodeCondition,
+  others: readonly NodeCondition[],
 ): readonly string[] {
   const members = [own, ...others];
-  const healthy = layout.nodes.map(({ id }): MemberHealth => ({
-    ...(members.find((member) => member.id === id) ?? own),
-    id,
-    state: "running",
-    notReady: [],
-    hasVote: true,
-    isRecoveringLogs: false,
-  }));
+  const healthy = layout.nodes.map(({ id }): NodeCondition => {
+    const { quorum, volatileHints } = members.find((member) => member.id === id) ?? own;
+    return { ...HEALTHY, id, quorum, volatileHints };
+  });
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
-  const { reasons } = checkSafeToStop(layout, own.id, members);
+  const judged = own.full === null ? members : members.map((each) => ({ ...each, full: null }));
+  const { reasons } = checkSafeToStop(layout, own.id, judged);
   return reasons.filter((reason) => !lasting.includes(reason));
 }

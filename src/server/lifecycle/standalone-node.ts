@@ -10,7 +10,6 @@ import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
@@ -34,7 +33,6 @@ export interface StandaloneNode {
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   readonly admin: AdminHandlers;
   status(): NodeStatus;
-  safeToStop(): Promise<StopVerdict>;
 }
 
 export interface StandaloneSettings
@@ -77,7 +75,6 @@ export async function startStandaloneNode({
     handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
     admin: createAdminHandlers(host),
     status,
-    safeToStop: async () => checkSafeToStop(host.layout(), ID, [status()]),
   };
 }
 

@@ -6,7 +6,7 @@ import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
+import type { NodeCondition } from "../../core/node/condition.ts";
 import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
@@ -44,7 +44,6 @@ import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { watchHandover } from "./handover-watch.ts";
 import { isReturning, joinCluster, placeholderLayout } from "./join.ts";
-import { fetchMemberHealth, type MemberStatus } from "./member-health.ts";
 import { runMembershipCheck } from "./membership-check.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 import { reloadNode, watchAccessFiles } from "./reload-node.ts";
@@ -74,8 +73,6 @@ export interface RunningNode {
   layout(): Layout;
   readonly traffic: TrafficStats;
   readonly readiness: NodeReadiness;
-  /** Queries the other members to decide whether this node can be stopped now. */
-  safeToStop(): Promise<StopVerdict>;
   readonly restartGate: RestartGate;
   /**
    * Applies new settings, which may differ from `settings` only in reloadable values. It also
@@ -121,6 +118,7 @@ export class StartupAbortedError extends Error {
 }
 
 const ADOPT_RETRY_MS = 1_000;
+const RENEW_BEFORE_MS = 14 * 24 * 60 * 60 * 1_000;
 
 /**
  * Starts a node. Steps 4 to 6 wait for other nodes without a time limit. Rejects with a
@@ -312,14 +310,9 @@ async function serve(
     worker,
     now: () => performance.now(),
   });
-  const fetchMembers = async (): Promise<[NodeStatus, ...MemberStatus[]]> => {
-    const peers = transport.peerStatuses();
-    const others = await fetchMemberHealth(peers, memberPoll);
-    return [statusOf(peers), ...others];
-  };
   const restartGate: RestartGate = new RestartGate({
     layout: () => host.layout(),
-    fetchMembers,
+    fetchMembers: () => host.health.poll(),
     now: () => performance.now(),
   });
   const transferStats = new RecentTransfers();
@@ -327,9 +320,6 @@ async function serve(
   const listeners = new Map<string, string>();
   const statusOf = (peers: readonly PeerStatus[]): NodeStatus =>
     buildNodeStatus(host, address, peers, storage, {
-      notReady: readiness.reasons,
-      isWaitingToStop: restartGate.isWaiting,
-      quorum: readiness.quorum,
       lastTransfer: transferStats.status(),
       certificateExpiresAt: socketEnv.security?.expiresAt?.toISOString() ?? null,
       clients: transport.clientCount,
@@ -349,6 +339,11 @@ async function serve(
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
+  host.facts = () => ({
+    waitsFor: readiness.reasons,
+    isWaitingToStop: restartGate.isWaiting,
+    certificate: certificateCondition(socketEnv.security?.expiresAt),
+  });
   watchWorkerCount(host, settings);
   watchAccessFiles(host, socketEnv);
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
@@ -356,7 +351,6 @@ async function serve(
   if (joined !== undefined) await adoptLayout(host, joined);
   transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
-  const memberPoll = { ...context, resolver: transport.memberResolver };
   return {
     host,
     address,
@@ -371,11 +365,16 @@ async function serve(
     layout: () => transport.layout(),
     traffic: transport.traffic,
     readiness,
-    safeToStop: () => fetchMembers().then((all) => checkSafeToStop(host.layout(), host.id, all)),
     restartGate,
     reload: (next) => reloadNode({ host, settings, socketEnv }, next),
     stop: () => host.close(),
   };
+}
+
+function certificateCondition(expiresAt: Date | undefined): NodeCondition["certificate"] {
+  const leftMs = (expiresAt?.getTime() ?? Infinity) - Date.now();
+  if (leftMs >= RENEW_BEFORE_MS) return null;
+  return { expiresAt: expiresAt!.toISOString(), hasExpired: leftMs <= 0 };
 }
 
 function startHost(host: Host, storage: NodeStorage | undefined): void {

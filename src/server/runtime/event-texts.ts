@@ -10,8 +10,13 @@ import { formatCount } from "../../core/base/format-count.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, nodeName, type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
-import { formatNames } from "../../core/node/cluster-health.ts";
+import {
+  formatNames,
+  isOtherNode,
+  nodeName,
+  type NodeId,
+  workerOf,
+} from "../../core/model/ring/node-id.ts";
 import type { LogLevel } from "../config/log-level.ts";
 import type { NodeEvent } from "./events.ts";
 
@@ -67,6 +72,13 @@ const BOOTS: Readonly<Record<BootReason, string>> = {
 const STARTING_CODES: ReadonlySet<string> = new Set(["UNFOUNDED", "UNSETTLED"]);
 
 const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } = {
+  // Health
+  "problem-started": ({ problem, severity, nextStep, isDeliberate }) => {
+    if (severity === "critical") return error(`${problem} ${nextStep}`);
+    return severity === "notice" || isDeliberate ? info(problem) : warn(`${problem} ${nextStep}`);
+  },
+  "problem-ended": ({ problem }) => info(`This problem has ended: ${problem}`),
+
   // The process
   "default-directory-used": ({ path }, { self }) =>
     info(`${self} stores its data in ${path}. Choose another directory with --data-dir.`),
@@ -121,9 +133,6 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
       `The restored data of ${self} is too old: other nodes have collected tombstones since. It ` +
         `was moved to ${path}, and the other replicas will refill the node.`,
     ),
-  "disk-degraded": (_, { self }) =>
-    warn(`The disk of ${self} is much slower than those of its peers.`),
-  "disk-recovered": (_, { self }) => info(`The disk of ${self} has recovered.`),
   "row-damaged": ({ key }, { self }) =>
     counted("error", `${self} found`, "damaged row", `in bucket ${bucketOf(key)}`),
   "key-lost": ({ key }, { self }) =>

@@ -7,6 +7,25 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { ReloadEvent } from "../../net/fs/watched-files.ts";
+import type { ProblemCode, ProblemLevel } from "../../core/node/problems.ts";
+
+/** A problem of the cluster, as this node sees it. See `health-monitor.ts`. */
+export type ProblemEvent = {
+  readonly code: ProblemCode;
+  /** The message of the problem. */
+  readonly problem: string;
+  readonly nodes: readonly string[];
+} & (
+  | {
+      readonly kind: "problem-started";
+      readonly severity: ProblemLevel;
+      readonly share: number;
+      readonly nextStep: string;
+      /** Whether all of `nodes` were shut down on purpose. */
+      readonly isDeliberate: boolean;
+    }
+  | { readonly kind: "problem-ended"; readonly elapsedMs: number }
+);
 
 export type StorageEvent = {
   readonly kind: "storage-opened";
@@ -122,6 +141,7 @@ export type ProcessEvent =
 export type NodeEvent =
   | CoreEvent
   | StorageEvent
+  | ProblemEvent
   | StorageReadEvent
   | RestoreCheckEvent
   | ClusterEvent

@@ -64,6 +64,7 @@ import type { HintCommand, HintReport } from "../../core/replication/handoff/adm
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import {
+  type RowAddress,
   type DiskWriteResult,
   type Engine,
   type EngineEvents,
@@ -91,6 +92,11 @@ import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 import { TransactionWrites } from "./transaction-writes.ts";
+import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
+import type { DiskSpace } from "../../core/node/status.ts";
+import { HealthMonitor } from "./health-monitor.ts";
+import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
+import { addsData } from "../../core/protocol/adds-data.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -126,6 +132,8 @@ interface IdentityStore {
   readonly formatVersion: number;
   /** Blocks until the version is durable, and throws if it cannot be stored. */
   storeFormatVersion(version: number): void;
+  /** Returns undefined if the file system does not report its size. */
+  measureSpace(): DiskSpace | undefined;
   /** Reserves more actor epochs on disk if few remain. Called at the end of every tick. */
   renewLease(): void;
   /** Stores the address of a member for the next start. */
@@ -137,6 +145,10 @@ interface IdentityStore {
   close(isClean: boolean, trees: Uint8Array | undefined): Promise<void>;
 }
 
+type ProcessFacts = Pick<NodeCondition, "waitsFor" | "isWaitingToStop" | "certificate">;
+
+/** With less free space than this, the next few writes would fill the disk. */
+const DEVICE_FULL_BYTES = 64 * 1024;
 /** A longer batch would leave the CPU's cache before it starts. Its frames still share a write. */
 const BATCH_REQUESTS_MAX = 64;
 /** More requests in flight would only add latency. */
@@ -194,6 +206,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
+  readonly health: HealthMonitor;
+  /** Returns the parts of the condition that only the code around the host knows. */
+  facts: () => Partial<ProcessFacts> = () => ({});
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
   /** Runs `CLIENT` commands on the standalone Redis listener, if there is one. */
   redisClients: AdminHandlers["clients.command"] | undefined = undefined;
@@ -234,6 +249,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #transport: Transport | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
   #isSuspended = false;
+  /** Whether the file system had no space at the last check. The engine learns that by a write. */
+  #isDeviceFull = false;
+  #lastShortage: Shortage | null = null;
   #localReadsEndAt: number | undefined = undefined;
   #stopped: { readonly reason: string } | undefined = undefined;
   #layout: Layout;
@@ -269,6 +287,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       },
     });
     this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
+    this.health = new HealthMonitor({
+      self: this.id,
+      layout: () => this.layout(),
+      condition: () => this.condition(),
+      isConnected: (peer) => this.isConnected(peer),
+      send: (to, message) => this.send(to, message),
+      emit: (event) => this.emit(event),
+    });
   }
 
   /** Call this once, before the first input. Without a transport, outgoing messages are dropped. */
@@ -295,6 +321,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#isSuspended = false;
     this.#node.start(performance.now());
     this.history.start();
+    this.health.start();
     this.#tick.schedule();
   }
 
@@ -358,6 +385,46 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
   }
 
+  /** The resource that this node lacks for writes that add data, if any. */
+  get shortage(): Shortage | null {
+    if (this.#stopped !== undefined) return null;
+    if (this.#isDeviceFull || this.#engine.isFull === true) return "disk";
+    return this.memory.isFull ? "memory" : null;
+  }
+
+  condition(): NodeCondition {
+    const { id, state } = this;
+    const space = this.#identityStore?.measureSpace();
+    this.#isDeviceFull = space !== undefined && space.freeBytes < DEVICE_FULL_BYTES;
+    const core = this.#callNode((now) => this.#node.condition(now)) ?? { id };
+    const isVolatile = this.#identityStore === undefined;
+    const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
+    return {
+      ...HEALTHY,
+      ...core,
+      full: this.shortage,
+      state: this.#isSuspended ? "waiting" : state,
+      volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
+      ...this.facts(),
+    };
+  }
+
+  /** Asks the other members for their conditions, and decides whether this node can stop now. */
+  async safeToStop(): Promise<StopVerdict> {
+    const conditions = await this.health.poll();
+    return checkSafeToStop(this.layout(), this.id, conditions);
+  }
+
+  /** See `Node.discardDamaged`. */
+  discardDamaged(partition: number, keyHash: number): boolean {
+    return this.#callNode((now) => this.#node.discardDamaged(now, partition, keyHash)) ?? false;
+  }
+
+  /** See `Node.damagedRows`. */
+  damagedRows(): readonly RowAddress[] {
+    return this.#callNode(() => this.#node.damagedRows()) ?? [];
+  }
+
   /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
   #rowLength(key: Key): number {
     if (this.#stopped !== undefined) return 0;
@@ -375,7 +442,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** The state of the commit logs of linearizable buckets. */
   get logs(): Pick<CommitLogs, "unmergedSequence" | "holdsBucket"> & {
-    readonly recovery: Pick<CommitLogs["recovery"], "isRecovering" | "hasAllVotes">;
+    readonly recovery: Pick<CommitLogs["recovery"], "hasAllVotes">;
   } {
     return this.#node.logs;
   }
@@ -506,6 +573,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   receive(from: NodeId, message: Message): void {
     if (this.#stopped !== undefined) return;
     if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
+    if (message.kind === "condition") return this.health.receive(from, message);
     try {
       this.#node.receive(performance.now(), from, message);
     } catch (error) {
@@ -635,6 +703,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       for (const listener of this.#requestListeners) listener(event);
       return;
     }
+    if (event.kind === "peer-connected") this.health.onPeerConnected(event.peer);
     if (event.kind === "peer-lost") this.subscribers.onPeerLost(event.peer);
     for (const listener of this.#eventListeners) listener(event);
   }
@@ -649,6 +718,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#drainCompletions();
     this.#engine.flush();
     this.#identityStore?.renewLease();
+    const { shortage } = this;
+    if (shortage !== this.#lastShortage) this.health.checkSoon();
+    this.#lastShortage = shortage;
     if (this.#stopped === undefined) {
       const layout = this.#node.layout;
       if (layout !== this.#layout) {
@@ -693,7 +765,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     };
     requester?.onHeld?.(request.value.length, rowBytes);
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
-    const rejection = isRunning ? this.memory.checkRequest(request) : this.#rejection();
+    const rejection = isRunning ? this.#checkSpace(request) : this.#rejection();
     if (rejection !== undefined) {
       this.#reject(open, rejection);
     } else {
@@ -702,6 +774,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     this.#tick.schedule();
     return id;
+  }
+
+  #checkSpace(request: ClientRequest): Failed | undefined {
+    const { shortage, health } = this;
+    if ((shortage === null && health.fullPeers.size === 0) || !addsData(request)) return undefined;
+    const full = new Map(health.fullPeers);
+    if (shortage !== null) full.set(this.id, shortage);
+    return this.#node.checkSpace(request, full);
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
@@ -775,7 +855,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (
-        this.memory.checkRequest(request) ??
+        this.#checkSpace(request) ??
         hold(bytes) ??
         this.#callNode((now) => this.#node.step(now, run, stamped)) ??
         this.#rejection()
@@ -898,6 +978,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   async #close(): Promise<void> {
     this.#transport?.stopAccepting();
+    this.health.stop();
     this.#startBatch();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.#isIdle) {
@@ -925,6 +1006,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     this.#stop(`the node has stopped: ${error instanceof Error ? error.message : String(error)}`);
     this.#transport?.abort();
+    this.health.stop();
     if (this.#closing === undefined) void this.#identityStore?.close(false, undefined);
     if (this.#fatalListeners.size === 0) throwLater(error);
     for (const listener of this.#fatalListeners) listener(error);

@@ -1,9 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -41,16 +39,6 @@ test("memory budget: rows survive the compaction that keeps slabs within their l
   assert.equal(rows.filter((row) => row.length === 1_000 && row[999] === 1).length, 2_000);
   const slabs = new Set(rows.map(({ buffer }) => buffer));
   assert.ok(slabs.size <= 11, `${slabs.size} slabs of 256 KiB hold 2 MB`);
-});
-
-test("memory budget: a full node rejects the write of an update", () => {
-  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
-  const budget = new MemoryBudget(2 * MIB, MIB, engine);
-  engine.write([writeOf("b/a", MIB)], 0);
-  const steps = [{ kind: "replace", value: new Uint8Array(10), ttlMs: undefined }] as const;
-  const value = encodeMutation({ dataType: "text", steps });
-  const request = clientRequest({ operation: "mutate", key: "b/b" as Key, value });
-  assert.equal(budget.checkRequest(request)?.code, "OUT_OF_MEMORY");
 });
 
 test("memory budget: a full replica accepts only the log entries that can use the reserve", () => {

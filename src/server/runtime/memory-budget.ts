@@ -5,7 +5,7 @@
  *     │ rows and indexes │ replicas │ buffers │ runtime, garbage │
  *                        ▲          ▲
  *                        │          writes from other nodes are rejected, as on a full disk
- *                        writes from clients fail with OUT_OF_MEMORY
+ *                        the node is full: it no longer counts toward a write quorum
  *
  * The gap between the two limits lets a node store the writes that other coordinators have already
  * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on.
@@ -14,9 +14,6 @@ import { getHeapStatistics } from "node:v8";
 import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
-import { addsData } from "../../core/protocol/adds-data.ts";
-import { type Failed, failed } from "../../core/protocol/outcomes.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { isDeadRow } from "../../core/replication/replica/row.ts";
 import { DAMAGED, type Engine, type RowWrite } from "../../core/storage/engine.ts";
 import { BufferBudget } from "./buffer-budget.ts";
@@ -66,16 +63,9 @@ export class MemoryBudget {
     this.buffers = new BufferBudget(Math.floor(bufferBytes));
   }
 
-  /** Returns a failure if the request adds data and the node has no memory for it. */
-  checkRequest(request: ClientRequest): Failed | undefined {
-    if (!this.#exceeds(CLIENT_WRITES_SHARE) || !addsData(request)) return undefined;
-    const { rowBytes, rowBytesMax } = this.status();
-    const detail =
-      rowBytes >= rowBytesMax
-        ? `rows and indexes take ${rowBytes} bytes of the node's memory, and --max-memory ` +
-          `${this.#limitBytes} allows ${rowBytesMax} for them`
-        : "the node's keys fill their share of the V8 heap; raise --max-old-space-size";
-    return failed("OUT_OF_MEMORY", detail, { needed: rowBytesMax, got: rowBytes });
+  /** Whether the node no longer counts as a replica with space. */
+  get isFull(): boolean {
+    return this.#exceeds(CLIENT_WRITES_SHARE);
   }
 
   /** Returns whether the engine may store the writes. */

@@ -3,7 +3,7 @@ import { bucketOf } from "../../core/model/ring/key.ts";
 import { allUnsharded } from "../../core/model/ring/unsharded.ts";
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import { measureDiskSpace } from "../disk/disk-space.ts";
+import type { Shortage } from "../../core/node/condition.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import { engineKindOf } from "../disk/storage-settings.ts";
 import type { Host } from "./host.ts";
@@ -13,17 +13,19 @@ import { VERSION } from "../version.ts";
 /** The fields that the caller supplies because the host does not know them. */
 type StatusExtras = Pick<
   NodeStatus,
-  | "restoreCheck"
-  | "notReady"
-  | "isWaitingToStop"
-  | "quorum"
-  | "lastTransfer"
-  | "certificateExpiresAt"
-  | "listeners"
-  | "clients"
+  "restoreCheck" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"
 >;
 
 const REPAIR_STATUS_COMMAND: RepairCommand = { kind: "status", partition: undefined, from: 0 };
+
+const DAMAGED_KEYS_MAX = 3;
+const KEY_LENGTH_MAX = 256;
+
+/** A node that cannot store writes is not ready, so that a rollout stops at it. */
+export function shortageReasons(full: Shortage | null): readonly string[] {
+  if (full === null) return [];
+  return [full === "disk" ? "the disk is full" : "the stored rows do not fit into --max-memory"];
+}
 
 export function buildNodeStatus(
   host: Host,
@@ -32,9 +34,6 @@ export function buildNodeStatus(
   storage: NodeStorage | undefined,
   {
     restoreCheck = null,
-    notReady = [],
-    isWaitingToStop = false,
-    quorum = 1,
     lastTransfer = null,
     certificateExpiresAt = null,
     listeners = {},
@@ -46,9 +45,7 @@ export function buildNodeStatus(
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
   const refill = host.refillReport();
   const { targets } = host.hints({ kind: "list" });
-  const blocked = targets.filter(
-    ({ state, downMs }) => state === "backing-off" || downMs !== undefined,
-  );
+  const condition = host.condition();
   const { user, system } = process.cpuUsage();
   return {
     id: host.id,
@@ -58,14 +55,15 @@ export function buildNodeStatus(
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
     pid: process.pid,
-    state: restoreCheck === null ? host.state : "waiting",
+    state: condition.state,
     restoreCheck,
-    notReady,
-    isWaitingToStop,
+    notReady: [...condition.waitsFor, ...shortageReasons(condition.full)],
+    condition,
+    damagedKeys: host
+      .damagedRows()
+      .slice(0, DAMAGED_KEYS_MAX)
+      .map(({ key }) => key.slice(0, KEY_LENGTH_MAX)),
     refill,
-    refillingPartitions: refill.remaining === 0 ? [] : refillingPartitions(host),
-    hasVote: host.hasVote,
-    quorum,
     generation: host.generation,
     layoutEpoch: layout.epoch,
     peers,
@@ -77,21 +75,19 @@ export function buildNodeStatus(
     residentBytes: process.memoryUsage.rss(),
     memory: host.memory.status(),
     hints: targets.reduce((sum, target) => sum + target.keys, 0),
-    blockedHints: blocked.reduce((sum, target) => sum + target.keys, 0),
     regionLag: host.regionLag(),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.load(),
     tombstones: host.tombstones(),
     buckets: host.bucketUsage(),
     unsharded: unshardedSizes(host),
-    isRecoveringLogs: host.logs.recovery.isRecovering,
     lastTransfer,
     certificateExpiresAt,
     listeners,
     clients,
     log: storage?.activity ?? null,
     uptimeMs: Math.round(performance.now() - host.startedAt),
-    storage: storage === undefined ? null : storageStatus(storage),
+    storage: storage === undefined ? null : storageStatus(storage, condition.full),
   };
 }
 
@@ -105,15 +101,12 @@ function unshardedSizes(host: Host): NodeStatus["unsharded"] {
   });
 }
 
-function refillingPartitions(host: Host): readonly number[] {
-  const all = Array.from({ length: host.layout().partitionCount }, (_, partition) => partition);
-  return all.filter((partition) => host.isRefilling(partition));
-}
-
-function storageStatus(storage: NodeStorage): StorageStatus {
+function storageStatus(storage: NodeStorage, full: Shortage | null): StorageStatus {
   const { settings, reason, findings, lastScrub, quarantined } = storage;
   const { dir, sync } = settings;
   const engine = engineKindOf(settings.engine);
-  const disk = measureDiskSpace(dir) ?? null;
+  const space = storage.measureSpace() ?? null;
+  // What is free on a full disk is the engine's reserve.
+  const disk = space !== null && full === "disk" ? { ...space, freeBytes: 0 } : space;
   return { dir, engine, sync, disk, boot: reason, findings, scrub: lastScrub ?? null, quarantined };
 }

@@ -30,7 +30,6 @@ const ALERTED_OUTCOMES: readonly FailureCode[] = [
   "OUTCOME_UNKNOWN",
   "DAMAGED",
   "OVERLOADED",
-  "OUT_OF_MEMORY",
 ];
 
 export class EventMetrics {

@@ -18,6 +18,7 @@ import type { MetricDescriptor } from "./metric-family.ts";
 import { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "./node-metrics.ts";
 import type { MetricsSnapshot } from "./status-metrics.ts";
+import type { ClusterHealth } from "../../core/node/cluster-health.ts";
 
 const KEY = keyOf("test", "a");
 const N2 = nodeId("n2");
@@ -145,11 +146,8 @@ function report(n: number): MetricsSnapshot {
     },
     unsharded: [],
     buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
-    isRecoveringLogs: isUp,
-    blockedHints: n,
+    condition: { usesLogs: isUp, recoveringLogs: [0] },
     regionLag: [{ region: "us", lagMs: n }],
-    isWaitingToStop: false,
-    quorum: 1,
     certificateExpiresAt: new Date(n * 1_000).toISOString(),
     refill: { remaining: n, completed: n, waitsFor: isUp ? [] : [N2], damagedAt: [] },
     notReady: isUp ? [] : ["refilling"],
@@ -186,14 +184,13 @@ function report(n: number): MetricsSnapshot {
     traffic.onSent("write", 10);
     traffic.onReceived("write-ack", 10);
   }
-  const layout = {
-    partitionCount: 1,
-    owners: () => [N2],
-    regionOf: () => "",
-    hasLocalQuorum: () => true,
-    change: isUp ? {} : undefined,
-  };
-  return { status, layout: layout as unknown as Layout, hints, traffic };
+  const layout = { change: isUp ? {} : undefined } as Layout;
+  const health = {
+    verdict: { level: isUp ? "healthy" : "degraded" },
+    unavailablePartitions: isUp ? [] : [0],
+    problems: isUp ? [] : [{ code: "node-down", share: 1 }],
+  } as unknown as ClusterHealth;
+  return { status, layout, health, hints, traffic };
 }
 
 /** Returns the sample lines of one metric. */

@@ -3,7 +3,8 @@
  * `gramme hints` display.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { countPartitionsWithoutQuorum } from "../../core/node/cluster-summary.ts";
+import type { ClusterHealth } from "../../core/node/cluster-health.ts";
+import { PROBLEM_CODES } from "../../core/node/problems.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
@@ -15,6 +16,7 @@ import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 export interface MetricsSnapshot {
   readonly status: NodeStatus;
   readonly layout: Layout;
+  readonly health: ClusterHealth;
   readonly hints: HintReport;
   /** Undefined for a standalone node. */
   readonly traffic: TrafficStats | undefined;
@@ -89,14 +91,31 @@ function cluster(registry: MetricRegistry): readonly Collector[] {
   );
   const withoutQuorum = registry.gauge(
     "gramme_partitions_without_quorum",
-    "Partitions with too few reachable replicas for the default R and W or a local quorum",
+    "Partitions in which some reads or writes fail",
+  );
+  const verdict = registry.gauge(
+    "gramme_health",
+    "1 for the level of the cluster's verdict, and 0 for the other two",
+    "level",
+  );
+  const problems = registry.gauge("gramme_problems", "Problems of the cluster", "code");
+  const affected = registry.gauge(
+    "gramme_problem_key_ratio",
+    "The largest share of the keys that a problem with this code affects",
+    "code",
   );
   return [
     ({ layout }) => changing.set(layout.change === undefined ? 0 : 1),
-    ({ layout, status }) => {
-      const connected = status.peers.filter(({ state }) => state === "connected");
-      const reached = new Set([status.id, ...connected.map(({ id }) => id)]);
-      withoutQuorum.set(countPartitionsWithoutQuorum(layout, status, (id) => reached.has(id)));
+    ({ health }) => {
+      withoutQuorum.set(health.unavailablePartitions.length);
+      for (const level of ["healthy", "degraded", "unavailable"]) {
+        verdict.set(Number(level === health.verdict.level), level);
+      }
+      for (const code of PROBLEM_CODES) {
+        const found = health.problems.filter((problem) => problem.code === code);
+        problems.set(found.length, code);
+        affected.set(Math.max(0, ...found.map(({ share }) => share)), code);
+      }
     },
   ];
 }
@@ -152,7 +171,7 @@ function node(registry: MetricRegistry): readonly Collector[] {
   );
   const ready = registry.gauge(
     "gramme_ready",
-    "1 once the node has finished starting and refilling",
+    "1 once the node has finished starting and refilling, unless it is full",
   );
   // There is no status while the node waits to join or for its restore check.
   state.set(0);
@@ -302,7 +321,9 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
       ({ repair: { oldestVerifiedMs } }) => oldestVerifiedMs && oldestVerifiedMs / 1_000,
     ),
     ...tombstoneGc(registry),
-    single(isRecoveringLogs, (status) => (status.isRecoveringLogs ? 1 : 0)),
+    single(isRecoveringLogs, ({ condition }) =>
+      Number(condition.usesLogs && condition.recoveringLogs.length > 0),
+    ),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
   ];
 }

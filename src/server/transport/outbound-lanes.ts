@@ -131,6 +131,7 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
   switch (message.kind) {
     case "membership":
     case "disk-health":
+    case "condition":
     case "layout-request":
     case "layout-response":
       return MEMBERSHIP;

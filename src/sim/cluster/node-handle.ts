@@ -27,6 +27,7 @@ import type {
 } from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
+import type { CoreCondition } from "../../core/node/condition.ts";
 
 export interface NodeHandleDeps {
   readonly host: SimulatedHost;
@@ -76,6 +77,11 @@ export class NodeHandle {
   /** How much the node slows down client writes, from 0 to 2. */
   get writeStall(): number {
     return this.#deps.host.writeStall;
+  }
+
+  /** What the node can do right now, or undefined while it is down. */
+  get condition(): CoreCondition | undefined {
+    return this.#deps.host.condition;
   }
 
   /** Undefined while the node is down. */

@@ -70,6 +70,7 @@ import {
 import { runScript, type ScriptRun } from "./script.ts";
 import type { WallClock } from "./wall-clock.ts";
 import { frameOf, messageOf, roundTripOutcome, roundTrip } from "./wire.ts";
+import type { CoreCondition } from "../../core/node/condition.ts";
 
 interface SimulatedHostDeps {
   readonly index: number;
@@ -209,6 +210,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get writeStall(): number {
     const shares = this.#node?.background.report(this.#scheduler.now + this.#originMs) ?? [];
     return Math.max(0, ...shares.map(({ writeStall }) => writeStall));
+  }
+
+  get condition(): CoreCondition | undefined {
+    return this.#node?.condition(this.#scheduler.now + this.#originMs);
   }
 
   get refillReport(): RefillReport | undefined {

@@ -121,6 +121,7 @@ export function messageDigest(message: Message): number {
       return mix(22, textDigest(message.payload.kind));
     case "commit-log":
       return message.messages.reduce((sum, { kind }) => mix(sum, textDigest(kind)), 24);
+    case "condition":
     case "layout-request":
       return 12;
     case "layout-response":

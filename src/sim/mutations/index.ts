@@ -27,6 +27,7 @@ import { REGION_BUGS } from "./region-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
 import { WRITE_PATH_BUGS } from "./write-path-bugs.ts";
+import { HEALTH_BUGS } from "./health-bugs.ts";
 
 export type { InjectedBug } from "./injected-bug.ts";
 
@@ -54,4 +55,5 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...RETRY_BUGS,
   ...LOAD_BUGS,
   ...REGION_BUGS,
+  ...HEALTH_BUGS,
 ]);

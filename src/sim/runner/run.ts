@@ -54,6 +54,7 @@ import { TransactionWorkload } from "./transaction-run.ts";
 import type { WorkloadKey } from "./workload.ts";
 import { RandomWorkload } from "./workload.ts";
 import { LinearizableWorkload } from "./linearizable-run.ts";
+import { checkVerdict } from "./verdict-check.ts";
 
 /** The result of a run: `ok`, or the kind of its most severe finding. */
 export type Verdict = "ok" | "crash" | "safety" | "liveness";
@@ -190,6 +191,9 @@ class Run {
     if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
     this.#runCheckers();
+    const { verdictFaults } = this.#options;
+    const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
+    for (const detail of wrong ?? []) this.#report("safety", "S60", detail);
     return this.#summary(workload, nemesis);
   }
 

@@ -18,6 +18,7 @@ import type { SequentialMode } from "../cluster/command-client.ts";
 import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
 import type { WorkloadOptions } from "./workload.ts";
+import type { VerdictFault } from "./verdict-check.ts";
 
 /** Everything that defines a run besides its seed. `drawRun` draws these options. */
 export interface RunOptions {
@@ -38,6 +39,8 @@ export interface RunOptions {
    * The number of nodes that stay unavailable after the fault phase while the others must serve.
    */
   readonly unavailableNodes?: number;
+  /** Faults to inject at the end of the run, to check the verdict on the cluster. */
+  readonly verdictFaults?: readonly VerdictFault[];
   /** Whether a client also adds to counters. Such a run has its own list of checkers. */
   readonly hasCounters?: boolean;
   /** Whether clients also change large collections. Such a run has its own list of checkers. */

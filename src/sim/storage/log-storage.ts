@@ -34,6 +34,7 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import {
+  type RowAddress,
   type DiskWriteResult,
   type EngineStats,
   type RangeRow,
@@ -240,6 +241,14 @@ export class LogStorage implements SimulatedStorage {
     return this.#current!.engine.range(partition, from, to, isReverse, limit).map(
       ({ key, row }) => ({ key, row: this.get(partition, key) ?? row }),
     );
+  }
+
+  get isFull(): boolean {
+    return this.#current!.engine.isFull;
+  }
+
+  takeDamaged(): readonly RowAddress[] {
+    return this.#current!.engine.takeDamaged();
   }
 
   get hasLostKeys(): boolean {

@@ -95,6 +95,10 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     this.#events.opened({ actor, generation, epochs, isVerified: this.#isVerified, restart });
   }
 
+  get isFull(): boolean {
+    return this.#engine.isFull;
+  }
+
   get(partition: number, key: Key): RowRead {
     return this.#engine.get(partition, key);
   }

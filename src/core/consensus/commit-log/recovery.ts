@@ -63,6 +63,7 @@ class Survey {
   readonly gcEpoch: number;
   readonly states: Map<NodeId, Omit<LogStateResponse, "tail">> = new Map();
   tail: LogTail | undefined = undefined;
+  needsForce = false;
 
   constructor(request: LogStateRequest, gcEpoch: number) {
     this.request = request;
@@ -96,14 +97,19 @@ export class LogRecovery implements DeadlineTarget {
     this.#lastId = env.random.integer(2 ** 48);
   }
 
-  /** Whether linearizable buckets are in use, and this node lacks its vote on some partition. */
-  get isRecovering(): boolean {
-    return (this.#peersHaveLogs || this.#env.store.hasLogs) && !this.hasAllVotes;
+  /** Whether this node or one that it has asked has a log. */
+  get usesLogs(): boolean {
+    return this.#peersHaveLogs || this.#env.store.hasLogs;
+  }
+
+  /** Whether some partition waits for an operator, because most owners have lost its log. */
+  get needsForce(): boolean {
+    return [...this.#surveys.values()].some((survey) => survey.needsForce);
   }
 
   /** Whether this node has recovered for good, so that the cluster can lose another disk. */
   get hasAllVotes(): boolean {
-    return this.#lost().length === 0 && !this.#env.store.isMarking;
+    return this.lost().length === 0 && !this.#env.store.isMarking;
   }
 
   /** Whether this node remembers all its votes on the partition. A sole owner has no recovery. */
@@ -115,7 +121,7 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   execute(now: Instant, command: LogRecoveryCommand): LogRecoveryReport {
-    const lost = this.isRecovering ? this.#lost() : [];
+    const lost = this.usesLogs ? this.lost() : [];
     if (command === "force") {
       for (const partition of lost) this.#forced.add(partition);
       this.schedule(now);
@@ -222,12 +228,12 @@ export class LogRecovery implements DeadlineTarget {
   /** Call this whenever recovery may be able to go on. */
   schedule(now: Instant): void {
     if (!this.#isStarted) return;
-    const isDue = this.#moves.size > 0 || this.#lost().some((each) => this.#isRefilled(each));
+    const isDue = this.#moves.size > 0 || this.lost().some((each) => this.#isRefilled(each));
     if (isDue) this.#env.deadlines.set(this.#deadline, now);
   }
 
   onDeadline(now: Instant): void {
-    const lost = this.#lost().filter((partition) => this.#isRefilled(partition));
+    const lost = this.lost().filter((partition) => this.#isRefilled(partition));
     for (const partition of this.#surveys.keys()) {
       if (!lost.includes(partition)) this.#surveys.delete(partition);
     }
@@ -240,7 +246,8 @@ export class LogRecovery implements DeadlineTarget {
     return !this.#refill.isRefilling(partition);
   }
 
-  #lost(): number[] {
+  /** Returns the partitions on which this node lacks its vote. */
+  lost(): number[] {
     const { layout, self } = this.#env;
     const lost: number[] = [];
     for (let partition = 0; partition < layout().partitionCount; partition++) {
@@ -304,7 +311,8 @@ export class LogRecovery implements DeadlineTarget {
       }
       const owners = layout().owners(partition);
       const intact = owners.filter((owner) => states.get(owner)?.isIntact).length;
-      if (2 * intact < owners.length && !this.#forced.has(partition)) return;
+      survey.needsForce = 2 * intact < owners.length && !this.#forced.has(partition);
+      if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous.rows, true)) return;
     }
     let { promised } = log;

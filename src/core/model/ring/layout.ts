@@ -207,13 +207,6 @@ export class Layout implements LayoutData {
     return local.length > 0 ? local : owners;
   }
 
-  /** Whether a majority of the owners in a region is usable. It is true without several regions. */
-  hasLocalQuorum(partition: number, region: string, isUsable: (id: NodeId) => boolean): boolean {
-    if (this.regions.length < 2) return true;
-    const owners = this.localOwners(partition, region);
-    return 2 * owners.filter(isUsable).length > owners.length;
-  }
-
   isOwner(node: NodeId, partition: number): boolean {
     return this.owners(partition).includes(node);
   }

@@ -85,3 +85,13 @@ function check(text: string, pattern: RegExp, lengthMax: number): string | undef
   if (pattern.test(text)) return undefined;
   return `a node id may contain only A-Z a-z 0-9 . _ -, got ${JSON.stringify(text)}`;
 }
+
+const NAMES_MAX = 5;
+
+/** Lists the first few nodes by name, as in "n0, n1 and n2". */
+export function formatNames(ids: readonly string[]): string {
+  const all = [...new Set(ids.map(nodeName))];
+  const names = all.slice(0, NAMES_MAX);
+  const last = all.length > NAMES_MAX ? `${all.length - NAMES_MAX} more` : (names.pop() ?? "");
+  return names.length === 0 ? last : `${names.join(", ")} and ${last}`;
+}

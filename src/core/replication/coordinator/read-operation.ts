@@ -14,10 +14,11 @@
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ReadResponse, RejectReason } from "../../protocol/messages.ts";
-import { failed } from "../../protocol/outcomes.ts";
+import { failed, type FailureCode } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { Mergeable, QuorumRead } from "./quorum-read.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
+import { formatNames } from "../../model/ring/node-id.ts";
 
 /** The minimum delay before a hedge, however fast the replicas normally are. */
 const HEDGE_DELAY_MS_MIN = 1;
@@ -128,11 +129,20 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
     const { tracker } = this.quorumRead;
     if (!this.hasResponded) {
       if (tracker.isMet) this.onQuorum(now);
-      else if (tracker.isImpossible) this.fail(now, tracker.formatImpossibleRead());
+      else if (tracker.isImpossible) this.#failImpossible(now);
     }
     if (!this.hasResponded) return;
     if (tracker.isImpossible && this.quorumRead.isComplete) this.quorumRead.repairWithoutQuorum();
     this.linger(now, this.isComplete);
+  }
+
+  #failImpossible(now: Instant): void {
+    const { tracker, damagedReplicas } = this.quorumRead;
+    if (damagedReplicas.length === 0) return this.fail(now, tracker.formatImpossibleRead());
+    const damage = `this key is damaged on the disk of ${formatNames(damagedReplicas.toSorted())}`;
+    const isCause = tracker.replicaCount - damagedReplicas.length < tracker.needed;
+    if (isCause) this.fail(now, damage, "DAMAGED");
+    else this.fail(now, `${tracker.formatImpossibleRead()}, and ${damage}`);
   }
 
   /** Called once the read quorum is met. */
@@ -147,8 +157,9 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   /** `stored` is a bitmask of the replicas that store exactly this result. */
   protected abstract succeed(now: Instant, merged: T, stored: number): void;
 
-  protected fail(now: Instant, detail: string): void {
-    this.respond(now, failed("QUORUM_NOT_MET", detail, this.quorumRead.tracker.readFailureCounts));
+  protected fail(now: Instant, detail: string, code: FailureCode = "QUORUM_NOT_MET"): void {
+    const counts = code === "DAMAGED" ? {} : this.quorumRead.tracker.readFailureCounts;
+    this.respond(now, failed(code, detail, counts));
   }
 
   /** Sets the time of the first hedge or speculative read for the queries sent at `sentAt`. */

@@ -74,6 +74,7 @@ import {
   wrapRecord,
 } from "./row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
+import { DamagedRows } from "./damaged-rows.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
@@ -144,6 +145,7 @@ interface MergedRow {
 }
 
 export class Replica {
+  readonly damagedRows: DamagedRows;
   readonly #identity: ActorId;
   readonly #epochs: EpochLease;
   readonly #rows: RowReader & RangeReader;
@@ -169,6 +171,7 @@ export class Replica {
     this.#unpersisted = new UnpersistedDots(deps.identity);
     this.#epochs = deps.epochs;
     this.#rows = deps.rows;
+    this.damagedRows = new DamagedRows(deps.rows);
     this.#effects = deps.effects;
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
@@ -214,14 +217,14 @@ export class Replica {
 
   /** Returns the encoded row, and reports it if it is damaged. */
   storedRow(partition: number, key: Key): RowRead {
-    const row = this.#rows.get(partition, key);
+    const row = this.#get(partition, key);
     if (row === DAMAGED && !this.#isNewChunk(partition, key)) this.reportDamage(partition, key);
     return row;
   }
 
   /** Returns the encoded record without decoding it, or undefined if there is no row. */
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED {
-    const bytes = this.#rows.get(partition, key);
+    const bytes = this.#get(partition, key);
     if (bytes === DAMAGED && this.#isNewChunk(partition, key)) return undefined;
     return bytes === undefined || bytes === DAMAGED ? bytes : recordBytesOf(bytes);
   }
@@ -236,7 +239,7 @@ export class Replica {
   }
 
   digest(partition: number, key: Key): RecordDigest | typeof DAMAGED {
-    const bytes = this.#rows.get(partition, key);
+    const bytes = this.#get(partition, key);
     if (bytes === DAMAGED) return DAMAGED;
     return bytes === undefined ? ABSENT_DIGEST : rowDigest(bytes);
   }
@@ -600,9 +603,15 @@ export class Replica {
     return this.#reserved.size > 0 && this.#reserved.has(key);
   }
 
+  #get(partition: number, key: Key): RowRead {
+    const row = this.#rows.get(partition, key);
+    if (row === DAMAGED) this.damagedRows.add(partition, key);
+    return row;
+  }
+
   #read(partition: number, key: Key): RowRead {
     this.#lastKey = key;
-    return (this.#lastRow = this.#rows.get(partition, key));
+    return (this.#lastRow = this.#get(partition, key));
   }
 
   #persistMinted(rowId: RowId, row: Uint8Array, waiter: Waiter, dot: LocalDot): void {

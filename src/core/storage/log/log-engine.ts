@@ -16,6 +16,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { isOrdered, type Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import {
+  type RowAddress,
   type Engine,
   type EngineEvents,
   type EngineStats,
@@ -162,6 +163,10 @@ export class LogEngine implements Engine {
     if (this.isFull) return BACKLOG_URGENT;
     const debt = compactionDebt(this.#segments, this.#debtBytesMin);
     return this.#isLowOnSpace ? Math.max(debt, BACKLOG_URGENT) : debt;
+  }
+
+  takeDamaged(): readonly RowAddress[] {
+    return this.#index.damaged.splice(0);
   }
 
   get hasLostKeys(): boolean {

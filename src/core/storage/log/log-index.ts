@@ -16,6 +16,7 @@ import { KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { PartitionTable } from "../partition-table.ts";
 import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
+import { DAMAGED_ROWS_MAX, type RowAddress } from "../engine.ts";
 
 /** The length that marks a damaged row. */
 export const DAMAGED_LENGTH = 0;
@@ -36,6 +37,8 @@ export class LogIndex {
   readonly #entries: PagedUint32Array = new PagedUint32Array();
   /** The keys removed after the last loss, by partition. Empty if nothing was lost. */
   readonly #removed: Map<number, Set<Key>> = new Map();
+  /** The first rows that were marked as damaged. The engine empties this list. */
+  readonly damaged: RowAddress[] = [];
   #rowBytes = 0;
 
   constructor(secret: HashSecret, segments: Segments) {
@@ -79,6 +82,7 @@ export class LogIndex {
     this.#entries.set(keyId * FIELDS + LENGTH, length);
     this.#segments.get(segment).liveBytes += liveBytesOf(length, key);
     this.#addBytes(partition, key, rowBytesOf(length) - before);
+    if (length === DAMAGED_LENGTH) this.#onDamaged(partition, key);
   }
 
   /** Applies the removal record at this position. */
@@ -112,6 +116,11 @@ export class LogIndex {
     this.#addBytes(partition, key, -this.#release(keyId, key));
     this.#entries.set(keyId * FIELDS + LENGTH, DAMAGED_LENGTH);
     this.#segments.get(this.segmentOf(keyId)).liveBytes += liveBytesOf(DAMAGED_LENGTH, key);
+    this.#onDamaged(partition, key);
+  }
+
+  #onDamaged(partition: number, key: Key): void {
+    if (this.damaged.length < DAMAGED_ROWS_MAX) this.damaged.push({ partition, key });
   }
 
   #add(partition: number, key: Key): number {

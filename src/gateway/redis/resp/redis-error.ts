@@ -39,7 +39,7 @@ export function toErrorReply(error: unknown): ErrorReply {
   if (GrammeError.is(error)) {
     const { code, message } = error;
     if (code === "FORBIDDEN") return new ErrorReply(`NOPERM${message.slice(code.length + 1)}`);
-    if (code === "OUT_OF_MEMORY" || code === "BUCKET_FULL") {
+    if (code === "OUT_OF_MEMORY" || code === "DISK_FULL" || code === "BUCKET_FULL") {
       return new ErrorReply(`OOM${message.slice(code.length + 1)}`);
     }
     if (code === "WRONG_TYPE") return WRONG_TYPE;

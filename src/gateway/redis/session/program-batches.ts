@@ -32,6 +32,7 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
   "VALUE_TOO_LARGE",
   "BUCKET_FULL",
   "OUT_OF_MEMORY",
+  "DISK_FULL",
   "MODE_MISMATCH",
 ]);
 

@@ -12,6 +12,7 @@
 const RESERVED_BYTES = 64 * 1024 * 1024;
 const ROW_PAGES_BYTES = 16 * 1024;
 const ROW_COPIES = 2;
+const FULL_BELOW_BYTES = 4 * ROW_PAGES_BYTES;
 
 export class DiskSpaceGuard {
   readonly #freeBytes: () => number;
@@ -23,6 +24,12 @@ export class DiskSpaceGuard {
 
   constructor(freeBytes: () => number) {
     this.#freeBytes = freeBytes;
+  }
+
+  /** Whether there is no space for a few small rows. */
+  get isFull(): boolean {
+    if (this.#available < FULL_BELOW_BYTES) this.#refresh();
+    return this.#available < FULL_BELOW_BYTES;
   }
 
   /** Reserves space for a write. Returns false and reserves nothing if it does not fit. */

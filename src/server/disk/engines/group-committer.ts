@@ -98,6 +98,10 @@ export class GroupCommitter {
     return this.#lastStored;
   }
 
+  get isFull(): boolean {
+    return this.#spaceGuard.isFull;
+  }
+
   /** Reserves space for all rows of a write, so that it is accepted or rejected as a whole. */
   reserveSpace(writes: readonly RowWrite[]): boolean {
     let bytes = 0;

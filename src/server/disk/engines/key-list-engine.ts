@@ -198,6 +198,10 @@ export class KeyListEngine implements NativeEngine {
     return this.#ordered.heapBytes;
   }
 
+  get isFull(): boolean {
+    return this.#committer.isFull;
+  }
+
   get mark(): StoreMark {
     return this.#committer.mark;
   }

@@ -240,6 +240,10 @@ export class LmdbEngine implements NativeEngine {
     return this.#committer.keyspaces(partition);
   }
 
+  get isFull(): boolean {
+    return this.#committer.isFull;
+  }
+
   get mark(): StoreMark {
     return this.#committer.mark;
   }

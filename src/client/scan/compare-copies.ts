@@ -1,15 +1,35 @@
 /** Reads each replica's copy of a key and compares the copies, without repairing them. */
-import { readCopy, readReplica, type StoredCopy } from "../../client/scan/read-replica.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
-import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { readCopy, readReplica, type StoredCopy } from "./read-replica.ts";
+import { RetryingCalls } from "./retrying-calls.ts";
+import type { RowBackend } from "./row-backend.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { chunkPrefix, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { PREVIEW_BYTES, recordContents } from "./key-contents.ts";
-import type { CopyDocument } from "./key-documents.ts";
+import { dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
 
-type ComparedCopy = Omit<CopyDocument, "node" | "isPending">;
+export interface ReplicaCopy {
+  readonly node: string;
+  /** The node becomes a replica when the layout change in progress completes. */
+  readonly isPending: boolean;
+  readonly state: "live" | "tombstone" | "expired" | "absent" | "damaged" | "unavailable";
+  /** Whether the copy includes every write that the other responding replicas have. */
+  readonly isCurrent: boolean;
+  /** Set in the state `live`. */
+  readonly record?: CausalRecord;
+  /** Set for a large collection. `isCurrent` includes the chunks that were compared. */
+  readonly chunks?: {
+    readonly compared: number;
+    /** The chunks that are damaged, or that lack a write which another replica has. */
+    readonly behind: number;
+    /** Whether the collection has further chunks. */
+    readonly isPartial: boolean;
+  };
+  /** Set in the state `unavailable`. */
+  readonly problem?: string;
+}
+
+type ComparedCopy = Omit<ReplicaCopy, "node" | "isPending">;
 
 interface ChunkListing {
   /** The metadata of each chunk, or undefined if it is damaged. */
@@ -22,34 +42,42 @@ interface ChunkListing {
 const REPLICA_TIMEOUT_MS = 1_500;
 const CHUNKS_MAX = 2_000;
 
-export async function compareCopies(rows: RowBackend, key: Key): Promise<readonly CopyDocument[]> {
+/** `hinted` has the writes that are stored as hints, which a current copy must include too. */
+export async function compareCopies(
+  rows: RowBackend,
+  key: Key,
+  timeoutMs: number = REPLICA_TIMEOUT_MS,
+  hinted: CausalRecord = EMPTY_RECORD,
+): Promise<readonly ReplicaCopy[]> {
   const layout = rows.layout();
   const { owners, all } = layout.holders(layout.partitioner.of(key));
-  const calls = new RetryingCalls(rows, { timeoutMs: REPLICA_TIMEOUT_MS, triesMax: 1 });
+  const calls = new RetryingCalls(rows, { timeoutMs, triesMax: 1 });
   const copies = await Promise.all(all.map((node) => readCopy(calls, node, key)));
-  let compared = compareRecords(copies);
-  if (compared.some(({ contents }) => contents?.hasChunks)) {
+  let compared = compareRecords(copies, hinted);
+  if (compared.some(({ record }) => record !== undefined && hasMarker(record))) {
     const listings = await Promise.all(all.map((node) => listChunks(calls, node, key)));
     compared = compareChunks(compared, listings);
   }
   return all.map((node, at) => ({ node, isPending: !owners.includes(node), ...compared[at]! }));
 }
 
-function compareRecords(copies: readonly StoredCopy[]): readonly ComparedCopy[] {
+function compareRecords(
+  copies: readonly StoredCopy[],
+  hinted: CausalRecord,
+): readonly ComparedCopy[] {
   const records = copies.map((copy) => {
     if (copy.kind === "stored") return decodeRecord(copy.bytes);
     return copy.kind === "absent" ? EMPTY_RECORD : undefined;
   });
-  let merged = EMPTY_RECORD;
+  let merged = hinted;
   for (const record of records) merged = merged.join(record ?? EMPTY_RECORD);
   return records.map((record, at) => {
     if (record === undefined) return unreadable(copies[at]!);
     const isCurrent = record.absorbs(merged);
     if (record.context.length === 0) return { state: "absent", isCurrent };
     if (record.isTombstone) return { state: "tombstone", isCurrent };
-    const contents = recordContents(record, Date.now(), PREVIEW_BYTES);
-    if (contents.type === null) return { state: "expired", isCurrent };
-    return { state: "live", isCurrent, contents };
+    if (dataTypeOf(record, Date.now()) === undefined) return { state: "expired", isCurrent };
+    return { state: "live", isCurrent, record };
   });
 }
 

@@ -1,7 +1,7 @@
 /** Tests the comparison of replicas whose copies differ. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RowBackend } from "../../client/scan/row-backend.ts";
+import type { RowBackend } from "./row-backend.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
 import { TIME_ZERO } from "../../core/model/causality/hybrid-time.ts";
@@ -15,7 +15,7 @@ import {
 import { registerPayload } from "../../core/model/causality/register.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { compareCopies } from "./replica-copies.ts";
+import { compareCopies } from "./compare-copies.ts";
 
 const key = keyOf("carts", "ada");
 

@@ -1,36 +1,39 @@
-/** Builds the document of `GET /v1/cluster` from the responses of the members. */
-import { formatCount } from "../../core/base/format-count.ts";
-import {
-  countStages,
-  formatWait,
-  isBlocking,
-} from "../../core/cluster/rebalance/change-progress.ts";
-import { DRAINING } from "../../core/model/ring/layout-change.ts";
-import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
-import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { pendingPairCount, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import { assessCluster, formatNames } from "../../core/node/cluster-health.ts";
-import { changeIdOf } from "../../core/model/ring/layout-change.ts";
+/**
+ * Builds the one description of a cluster from the responses of its members. `gramme status`, the
+ * HTTP and gRPC gateways and the console only render it.
+ */
+import { formatCount } from "../base/format-count.ts";
+import { countStages, formatWait, isBlocking } from "../cluster/rebalance/change-progress.ts";
+import { DRAINING } from "../model/ring/layout-change.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import { formatNames, type NodeId, nodeOf } from "../model/ring/node-id.ts";
+import { nodeLayoutOf } from "../model/ring/node-layout.ts";
+import { pendingPairCount, type RepairReport } from "../replication/anti-entropy/admin.ts";
+import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
+import { changeIdOf } from "../model/ring/layout-change.ts";
 import type {
+  ActivityTotals,
   ChangeProgress,
   ClusterView,
   MemberStats,
   PendingWork,
+  RegionOverview,
   RepairView,
   TargetBacklog,
   TombstonesView,
-} from "../../core/node/cluster-view.ts";
-import { estimateMove } from "../../core/node/move-estimate.ts";
-import { nodeWarnings } from "./node-warnings.ts";
-import { type NodeStatus, withoutKeys, type WorkReport } from "../../core/node/status.ts";
+} from "./cluster-view.ts";
+import { estimateMove } from "./move-estimate.ts";
+import { nodeStatuses } from "./node-statuses.ts";
+import { ownReplicas } from "../model/ring/regions.ts";
+import type { LatencyTotal, NodeStatus, WorkReport } from "./status.ts";
+import type { ProblemCode } from "./problems.ts";
 
 /** The responses to one query of all members. */
 export interface ClusterPoll {
   readonly layout: Layout;
   readonly servedBy: string;
   readonly time: number;
-  /** One status per node. `layout` and `work` have an entry for each worker. */
+  /** Like `layout` and `work`, this has an entry for each worker. */
   readonly statuses: readonly NodeStatus[];
   readonly work: ReadonlyMap<string, WorkReport>;
 }
@@ -38,44 +41,92 @@ export interface ClusterPoll {
 const LINKS_MAX = 100;
 const TRANSFERS_MAX = 256;
 const WAITS_MAX = 5;
+const MISSES_WRITES: ReadonlySet<ProblemCode> = new Set([
+  "disk-full",
+  "memory-full",
+  "rows-damaged",
+  "hints-waiting",
+]);
 
 export function describeCluster(poll: ClusterPoll): ClusterView {
-  const { servedBy, time, statuses } = poll;
+  const { servedBy, time } = poll;
   const layout = nodeLayoutOf(poll.layout);
+  const statuses = nodeStatuses(poll.layout, poll.statuses);
   const { clusterId, epoch, replicas, partitionCount } = layout;
-  const { members, linksDown, ...health } = assessCluster(
-    layout,
-    statuses,
-    new Date(time).toISOString(),
-  );
+  const conditions = poll.statuses.map(({ condition }) => condition);
+  const health = assessCluster(poll.layout, conditions);
+  const { verdict, problems, quorum, unavailablePartitions, states } = health;
   const byId = new Map(statuses.map((status) => [status.id, status]));
-  const nodes = layout.nodes.map(({ id, address, region = "", zone, weight }, index) => {
+  const lastSeen = new Map<string, number>();
+  for (const { id, lastSeenMs } of statuses.flatMap(({ peers }) => peers)) {
+    if (lastSeenMs !== null) lastSeen.set(id, Math.min(lastSeenMs, lastSeen.get(id) ?? Infinity));
+  }
+  const nodes = layout.nodes.map(({ id, address, region = "", zone, weight }) => {
     const status = byId.get(id);
-    const warnings = status === undefined ? [] : nodeWarnings(withoutKeys(status), time);
-    return {
-      ...members[index]!,
-      address,
-      region,
-      zone,
-      weight,
-      warnings: warnings.map((warning) => `${warning}.`),
-      stats: status === undefined ? null : statsOf(status),
-    };
+    const lastSeenMs = status === undefined ? (lastSeen.get(id) ?? null) : 0;
+    const stats = status === undefined ? null : statsOf(status);
+    return { id, address, region, zone, weight, state: states.get(id)!, lastSeenMs, stats };
   });
+  const serving = nodes.filter(({ id }) => isServing(health, id));
   return {
     clusterId,
     servedBy,
     time,
     epoch,
     replicas,
+    regions: layout.regions.map((name) => describeRegion(layout, name, health, statuses)),
+    quorum,
     partitionCount,
-    ...health,
+    verdict,
+    problems,
+    totals: { availability: serving.length / nodes.length, ...sumActivity(statuses) },
+    unavailablePartitions,
     nodes,
-    linksDown: linksDown.slice(0, LINKS_MAX),
+    linksDown: health.linksDown.slice(0, LINKS_MAX),
     hints: describeHints(poll),
-    repair: describeRepair(poll),
+    repair: describeRepair(poll, health),
     tombstones: describeTombstones(statuses),
-    change: describeChange(poll),
+    change: describeChange({ ...poll, statuses }),
+  };
+}
+
+export function sumActivity(nodes: readonly NodeStatus[]): ActivityTotals {
+  const meanMs = (of: (node: NodeStatus) => LatencyTotal): number | null => {
+    const count = sum(nodes, (node) => of(node).count);
+    return count === 0 ? null : sum(nodes, (node) => of(node).totalMs) / count;
+  };
+  const hits = sum(nodes, ({ log }) => log?.memoryReads ?? 0);
+  const rowReads = hits + sum(nodes, ({ log }) => log?.diskReads ?? 0);
+  return {
+    requests: sum(nodes, ({ requests }) => requests.reads + requests.writes),
+    failedRequests: sum(nodes, ({ requests }) => requests.failed),
+    meanReadMs: meanMs(({ requests }) => requests.readLatency),
+    meanWriteMs: meanMs(({ requests }) => requests.writeLatency),
+    storedBytes: sum(nodes, ({ bytes }) => bytes),
+    cacheHitRate: rowReads === 0 ? null : hits / rowReads,
+  };
+}
+
+function isServing({ states }: ClusterHealth, member: string): boolean {
+  const state = states.get(nodeOf(member));
+  return state === "up" || state === "refilling";
+}
+
+function describeRegion(
+  layout: Layout,
+  name: string,
+  health: ClusterHealth,
+  statuses: readonly NodeStatus[],
+): RegionOverview {
+  const nodes = layout.nodes.filter(({ region }) => region === name);
+  const lags = statuses.flatMap((each) => each.regionLag.filter(({ region }) => region === name));
+  return {
+    name,
+    replicas: ownReplicas(layout, name) ?? layout.replicas,
+    nodes: nodes.length,
+    nodesUp: nodes.filter(({ id }) => isServing(health, id)).length,
+    partitionsWithoutQuorum: health.withoutLocalQuorum.get(name)!,
+    lagMs: lags.length === 0 ? null : Math.max(...lags.map(({ lagMs }) => lagMs)),
   };
 }
 
@@ -157,7 +208,8 @@ function describeHints({ work }: ClusterPoll): readonly TargetBacklog[] {
   });
 }
 
-function describeRepair({ layout, work }: ClusterPoll): RepairView {
+/** An earlier verification says nothing about a replica that has been missing writes since. */
+function describeRepair({ layout, work }: ClusterPoll, health: ClusterHealth): RepairView {
   const verifiedMs = new Array<number | null>(layout.partitionCount).fill(null);
   for (const { verified } of work.values()) {
     for (const [partition, ageMs] of verified) {
@@ -165,11 +217,29 @@ function describeRepair({ layout, work }: ClusterPoll): RepairView {
       verifiedMs[partition] = Math.min(ageMs, verifiedMs[partition] ?? Infinity);
     }
   }
+  const behind = new Set([
+    ...[...health.states].flatMap(([id, state]) => (state === "up" ? [] : [id])),
+    ...health.problems.flatMap(({ code, nodes }) => (MISSES_WRITES.has(code) ? nodes : [])),
+  ]);
+  let [pairs, verifiable] = [0, 0];
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
+    const owners = layout.owners(partition);
+    const current = owners.filter((id) => !behind.has(nodeOf(id))).length;
+    pairs += owners.length * (owners.length - 1);
+    verifiable += current * Math.max(0, current - 1);
+    if (current < owners.length) verifiedMs[partition] = null;
+  }
   const reports = [...work.values()].map(({ repair }) => repair);
-  const pairs = sum(reports, (report) => report.pairs);
-  const verified = sum(reports, (report) => report.verified);
+  const verified = Math.min(
+    verifiable,
+    sum(reports, (report) => report.verified),
+  );
   const pending = sum(reports, pendingPairCount);
-  return { pairs, verified, pending, verifiedMs, ...explainRepair(reports, pairs - verified) };
+  const explanation =
+    pending === 0 && verifiable < pairs
+      ? blocked(`The replicas on ${formatNames([...behind].sort())} may lack writes.`)
+      : explainRepair(reports, pairs - verified);
+  return { pairs, verified, pending, verifiedMs, ...explanation };
 }
 
 function explainRepair(reports: readonly RepairReport[], unverified: number): PendingWork {

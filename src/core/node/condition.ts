@@ -1,0 +1,106 @@
+/**
+ * What a member can do right now, as far as it knows itself. Every judgment of health starts from
+ * these facts. A member sends them to its peers when they change, so they name no key, and they
+ * stay the same while nothing is wrong.
+ */
+import { formatCount } from "../base/format-count.ts";
+import { nodeName } from "../model/ring/node-id.ts";
+import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
+import type { HintReport } from "../replication/handoff/admin.ts";
+import { hash32OfString } from "../base/hash.ts";
+import type { Key } from "../model/ring/key.ts";
+
+/** The resource that a member lacks for writes that add data. */
+export type Shortage = "disk" | "memory";
+
+/** The facts that the core knows. */
+export interface CoreCondition {
+  readonly id: string;
+  /** The number of replicas that a request with the default R or W needs. */
+  readonly quorum: number;
+  /** The members that this one cannot send requests to. */
+  readonly disconnected: readonly string[];
+  readonly full: Shortage | null;
+  readonly isDiskSlow: boolean;
+  /** The kinds of background work whose backlog slows down writes. */
+  readonly stalledBy: readonly string[];
+  /** The partitions that the member has yet to refill. */
+  readonly refilling: readonly number[];
+  /** The replicas that block the refill, because they are silent or have a damaged row. */
+  readonly refillBlockers: readonly string[];
+  /** The unreadable rows that the member has found, each as its partition and a hash of its key. */
+  readonly damaged: readonly (readonly [partition: number, keyHash: number])[];
+  /** False for a layout voter that cannot vote yet. */
+  readonly hasVote: boolean;
+  /** Whether the member has seen that linearizable buckets are in use. */
+  readonly usesLogs: boolean;
+  /** The partitions whose commit log the member must recover before it votes. */
+  readonly recoveringLogs: readonly number[];
+  /** Whether most owners of one of those partitions have lost its log. */
+  readonly hasLostLogs: boolean;
+  /** The hints that are blocked, or are too many to be routine. */
+  readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
+  /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
+  readonly gcDelay: string;
+}
+
+export interface NodeCondition extends CoreCondition {
+  /** The lifecycle stage. A member serves requests while it is `running`. */
+  readonly state: "waiting" | "running" | "stopping" | "stopped";
+  /** What the member still waits for since its start. Empty once it has started. */
+  readonly waitsFor: readonly string[];
+  /** True for a terminated pod that delays its restart, because the cluster needs it. */
+  readonly isWaitingToStop: boolean;
+  /** The number of hints that a stop would lose, because the member has no data directory. */
+  readonly volatileHints: number;
+  /** Null unless the member's certificate expires soon, or has expired. */
+  readonly certificate: { readonly expiresAt: string; readonly hasExpired: boolean } | null;
+}
+
+/** A running member without any problem, in a cluster with three replicas. */
+export const HEALTHY: Omit<NodeCondition, "id"> = {
+  quorum: 2,
+  disconnected: [],
+  full: null,
+  isDiskSlow: false,
+  stalledBy: [],
+  refilling: [],
+  refillBlockers: [],
+  damaged: [],
+  hasVote: true,
+  usesLogs: false,
+  recoveringLogs: [],
+  hasLostLogs: false,
+  hintBacklogs: [],
+  gcDelay: "",
+  state: "running",
+  waitsFor: [],
+  isWaitingToStop: false,
+  volatileHints: 0,
+  certificate: null,
+};
+
+const GC_LAG_REPORTED_MS = 30_000;
+/** A slow replica causes hints in normal operation, so a node may be delivering this many. */
+const ROUTINE_HINTS_MAX = 100;
+
+export function keyHashOf(key: Key): number {
+  return hash32OfString(key, 0) >>> 0;
+}
+
+export function isBacklog({ keys, state, downMs }: HintReport["targets"][number]): boolean {
+  const isBlocked = state === "backing-off" || downMs !== undefined;
+  return keys > (isBlocked ? 0 : ROUTINE_HINTS_MAX);
+}
+
+export function describeGcDelay(report: TombstoneGcReport): string {
+  const { state, tombstones, isScanned, lagMs, collectedPerSecond, waitingFor } = report;
+  const count = `${isScanned ? "" : "at least "}${formatCount(tombstones, "tombstone")}`;
+  if (state === "waiting-for-members") {
+    return `keeps ${count} until it can reach ${waitingFor.map(nodeName).join(", ")}`;
+  }
+  if (state === "blocked") return `keeps ${count} until the replicas agree and no hints remain`;
+  if (state === "idle" || lagMs < GC_LAG_REPORTED_MS) return "";
+  const seconds = Math.round(lagMs / 1_000);
+  return `is ${seconds} s behind with ${count}, and collects ${collectedPerSecond} per second`;
+}

@@ -1,0 +1,107 @@
+/** The problems that a cluster can have, with the alert and the next step for each. */
+
+/**
+ *     critical   requests fail, so the cluster is unavailable
+ *     warning    requests succeed, but the cluster is degraded
+ *     notice     the cluster is healthy, but the problem must not last
+ */
+export const PROBLEM_LEVELS = ["critical", "warning", "notice"] as const;
+export type ProblemLevel = (typeof PROBLEM_LEVELS)[number];
+
+export type ProblemCode =
+  | "quorum-lost"
+  | "writes-blocked"
+  | "votes-lost"
+  | "logs-lost"
+  | "keys-damaged"
+  | "region-down"
+  | "node-down"
+  | "link-down"
+  | "disk-full"
+  | "memory-full"
+  | "refill-blocked"
+  | "refilling"
+  | "restore-check"
+  | "logs-recovering"
+  | "rows-damaged"
+  | "disk-slow"
+  | "write-stall"
+  | "certificate-expired"
+  | "hints-waiting"
+  | "node-starting"
+  | "certificate-expiring"
+  | "tombstones-waiting";
+
+export interface Problem {
+  /** Stays the same from the start of the problem to its end. */
+  readonly id: string;
+  readonly code: ProblemCode;
+  readonly level: ProblemLevel;
+  /** One sentence. It never contains a key. */
+  readonly message: string;
+  /** The nodes that have the problem, or that cause it. */
+  readonly nodes: readonly string[];
+  /** The affected share of the partitions, from 0 to 1. It is 0 for a problem of single keys. */
+  readonly share: number;
+  readonly nextStep: string;
+  /** The Prometheus alert that fires if the problem lasts. Its runbook entry has this heading. */
+  readonly alert: string;
+}
+
+type ProblemKind = Pick<Problem, "level" | "alert" | "nextStep">;
+
+function kind(level: ProblemLevel, alert: string, nextStep: string): ProblemKind {
+  return { level, alert: `Gramme${alert}`, nextStep };
+}
+
+/** In the order in which problems are listed. */
+export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
+  "quorum-lost": kind("critical", "QuorumLost", "Start or reconnect the missing replicas."),
+  "writes-blocked": kind(
+    "critical",
+    "WritesBlocked",
+    "Give the full nodes more space, or delete keys. Reads and deletes still work.",
+  ),
+  "votes-lost": kind(
+    "critical",
+    "VotesLost",
+    "Start or reconnect all replicas, because a node needs them all to recover its logs.",
+  ),
+  "logs-lost": kind(
+    "critical",
+    "LogsLost",
+    "Bring back the lost disks, or accept the loss with gramme log-recovery force.",
+  ),
+  "keys-damaged": kind(
+    "critical",
+    "KeysDamaged",
+    "Run gramme repair. If no copy is readable, add --discard-damaged, and write the keys again.",
+  ),
+  "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
+  "node-down": kind("warning", "PeerUnreachable", "Start the node, or replace it."),
+  "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
+  "disk-full": kind("warning", "DiskFull", "Enlarge the volume, add nodes, or delete keys."),
+  "memory-full": kind("warning", "OutOfMemory", "Raise --max-memory, add nodes, or delete keys."),
+  "refill-blocked": kind(
+    "warning",
+    "RefillBlocked",
+    "Start the other replica. If it is up, write its damaged key again.",
+  ),
+  refilling: kind("warning", "NodeNotReady", "Wait, and stop no other node meanwhile."),
+  "restore-check": kind("warning", "NodeNotReady", "Start all other members."),
+  "logs-recovering": kind("warning", "LogsRecovering", "See gramme log-recovery status."),
+  "rows-damaged": kind("warning", "RowsDamaged", "Run gramme repair, and check the disk."),
+  "disk-slow": kind("warning", "DiskSlow", "Check the disk and its I/O limits."),
+  "write-stall": kind("warning", "WriteStall", "Write less, or add nodes."),
+  "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),
+  "hints-waiting": kind("warning", "HintsNotDelivered", "See gramme hints."),
+  "node-starting": kind("notice", "NodeNotReady", "Wait, and stop no other node meanwhile."),
+  "certificate-expiring": kind("notice", "CertificateExpiresSoon", "Renew the certificate."),
+  "tombstones-waiting": kind(
+    "notice",
+    "TombstoneGcBehind",
+    "Start or remove the members that are down. If all are up, wait.",
+  ),
+};
+
+export const PROBLEM_CODES: readonly ProblemCode[] = Object.keys(PROBLEM_KINDS) as ProblemCode[];

@@ -1,0 +1,255 @@
+/**
+ * Keeps a node informed about the health of its cluster, and reports when problems start and end.
+ *
+ *     every second ──▶ own condition ──if it has changed──▶ all connected peers
+ *                            ▼
+ *     conditions of the peers ──▶ assessCluster ──▶ metrics, problem-started, problem-ended
+ *
+ * The conditions of a healthy cluster do not change, so it sends almost no messages for this.
+ */
+import * as v from "valibot";
+import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { assessCluster, type ClusterHealth } from "../../core/node/cluster-health.ts";
+import type { NodeCondition, Shortage } from "../../core/node/condition.ts";
+import type { ConditionMessage } from "../../core/node/messages.ts";
+import type { Problem, ProblemCode } from "../../core/node/problems.ts";
+import type { NodeEvent } from "./events.ts";
+
+export interface HealthMonitorDeps {
+  readonly self: NodeId;
+  readonly layout: () => Layout;
+  readonly condition: () => NodeCondition;
+  readonly isConnected: (peer: NodeId) => boolean;
+  readonly send: (to: NodeId, message: ConditionMessage) => void;
+  readonly emit: (event: NodeEvent) => void;
+}
+
+interface TrackedProblem {
+  problem: Problem;
+  readonly firstSeenAt: number;
+  lastSeenAt: number;
+  isReported: boolean;
+}
+
+const CHECK_MS = 1_000;
+/** A peer that has missed a message learns the condition within this time. */
+const REPEAT_MS = 30_000;
+/** A change that must not wait for the next check is sent after this time. */
+const URGENT_MS = 5;
+const POLL_TIMEOUT_MS = 2_000;
+/** A problem is reported once it has lasted this long, and its end after the same time. */
+const SETTLE_MS = 3_000;
+/** The members of a cluster may take this long to start one after another. */
+const STARTUP_MS = 60_000;
+const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
+  "quorum-lost",
+  "votes-lost",
+  "region-down",
+  "node-down",
+  "link-down",
+  "refill-blocked",
+  "refilling",
+  "hints-waiting",
+  "node-starting",
+]);
+
+const NAMES = v.array(v.string());
+const PARTITIONS = v.array(v.number());
+const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
+  id: v.string(),
+  quorum: v.number(),
+  disconnected: NAMES,
+  full: v.nullable(v.picklist(["disk", "memory"])),
+  isDiskSlow: v.boolean(),
+  stalledBy: NAMES,
+  refilling: PARTITIONS,
+  refillBlockers: NAMES,
+  damaged: v.array(v.tuple([v.pipe(v.number(), v.integer(), v.minValue(0)), v.number()])),
+  hasVote: v.boolean(),
+  usesLogs: v.boolean(),
+  recoveringLogs: PARTITIONS,
+  hasLostLogs: v.boolean(),
+  hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
+  gcDelay: v.string(),
+  state: v.picklist(["waiting", "running", "stopping", "stopped"]),
+  waitsFor: NAMES,
+  isWaitingToStop: v.boolean(),
+  volatileHints: v.number(),
+  certificate: v.nullable(v.object({ expiresAt: v.string(), hasExpired: v.boolean() })),
+});
+
+export class HealthMonitor {
+  /** The peers whose last condition reported a shortage. */
+  readonly fullPeers: Map<NodeId, Shortage> = new Map();
+  readonly #deps: HealthMonitorDeps;
+  /** The last condition of each member, which counts only while that member is connected. */
+  readonly #peers: Map<NodeId, NodeCondition> = new Map();
+  readonly #problems: Map<string, TrackedProblem> = new Map();
+  /** Receive the sender of each response to the poll with this ID. */
+  readonly #polls: Map<number, (peer: NodeId) => void> = new Map();
+  #lastPollId = 0;
+  #sent = { json: "", at: 0 };
+  #assessed: { layout: Layout; conditions: NodeCondition[]; health: ClusterHealth } | undefined;
+  #own: NodeCondition | undefined = undefined;
+  #startupEndsAt = 0;
+  #timer: NodeJS.Timeout | undefined = undefined;
+  #isUrgent = false;
+
+  constructor(deps: HealthMonitorDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#startupEndsAt = performance.now() + STARTUP_MS;
+    this.#schedule(URGENT_MS);
+  }
+
+  /** Sends the last condition, from which the peers learn that the stop is deliberate. */
+  stop(): void {
+    if (this.#timer === undefined) return;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#refresh({ ...this.#deps.condition(), state: "stopping" });
+  }
+
+  /** Brings the next check forward, because the peers must learn of a change at once. */
+  checkSoon(): void {
+    if (this.#timer === undefined || this.#isUrgent) return;
+    this.#isUrgent = true;
+    this.#schedule(URGENT_MS);
+  }
+
+  /** Judges the cluster from this node's condition, and the last ones of its peers. */
+  assess(): ClusterHealth {
+    const layout = this.#deps.layout();
+    const conditions = [this.#refresh(), ...this.#conditionsOf(this.#connected())];
+    const last = this.#assessed;
+    const isSame =
+      last?.layout === layout &&
+      last.conditions.length === conditions.length &&
+      conditions.every((each, at) => each === last.conditions[at]);
+    if (!isSame) this.#assessed = { layout, conditions, health: assessCluster(layout, conditions) };
+    return this.#assessed!.health;
+  }
+
+  /** Returns this node's condition, and the current ones of the peers that respond in time. */
+  async poll(): Promise<readonly [NodeCondition, ...NodeCondition[]]> {
+    const id = ++this.#lastPollId;
+    const peers = this.#connected();
+    const responders = new Set<NodeId>();
+    this.#refresh();
+    await new Promise<void>((resolve) => {
+      if (peers.length === 0) return resolve();
+      const timer = setTimeout(resolve, POLL_TIMEOUT_MS);
+      this.#polls.set(id, (peer) => {
+        if (responders.add(peer).size < peers.length) return;
+        clearTimeout(timer);
+        resolve();
+      });
+      for (const peer of peers) this.#send(peer, id, true);
+    });
+    this.#polls.delete(id);
+    return [this.#refresh(), ...this.#conditionsOf(peers.filter((peer) => responders.has(peer)))];
+  }
+
+  receive(from: NodeId, { id, isRequest, json }: ConditionMessage): void {
+    const condition = parseCondition(json);
+    if (condition?.id !== from || this.#deps.layout().node(from) === undefined) return;
+    this.#peers.set(from, condition);
+    if (condition.full === null) this.fullPeers.delete(from);
+    else this.fullPeers.set(from, condition.full);
+    if (!isRequest) return this.#polls.get(id)?.(from);
+    if (id > 0 || this.#own === undefined) this.#refresh();
+    this.#send(from, id, false);
+  }
+
+  /** The peer may have restarted, so its last condition no longer counts. */
+  onPeerConnected(peer: NodeId): void {
+    this.#peers.delete(peer);
+    this.fullPeers.delete(peer);
+    this.checkSoon();
+  }
+
+  #schedule(delayMs: number): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.#check(), delayMs).unref();
+  }
+
+  #check(): void {
+    this.#isUrgent = false;
+    this.#schedule(CHECK_MS);
+    const health = this.assess();
+    for (const peer of this.#connected()) if (!this.#peers.has(peer)) this.#send(peer, 0, true);
+    // All workers of a node write to one log.
+    if (workerOf(this.#deps.self) === 0) this.#report(health);
+  }
+
+  #report({ problems }: ClusterHealth): void {
+    const now = performance.now();
+    const isStartup = ({ code }: Problem): boolean => STARTUP_CODES.has(code);
+    if (!problems.some(isStartup)) this.#startupEndsAt = 0;
+    for (const problem of problems) {
+      const tracked = this.#problems.get(problem.id) ?? { firstSeenAt: now, isReported: false };
+      this.#problems.set(problem.id, { ...tracked, problem, lastSeenAt: now });
+    }
+    for (const [id, tracked] of this.#problems) {
+      const { problem, firstSeenAt, lastSeenAt, isReported } = tracked;
+      if (lastSeenAt < now) {
+        if (isReported && now - lastSeenAt < SETTLE_MS) continue;
+        this.#problems.delete(id);
+        const elapsedMs = Math.round(lastSeenAt - firstSeenAt);
+        if (isReported) this.#deps.emit({ kind: "problem-ended", ...fieldsOf(problem), elapsedMs });
+      } else if (!isReported && now - firstSeenAt >= SETTLE_MS) {
+        if (now < this.#startupEndsAt && isStartup(problem)) continue;
+        tracked.isReported = true;
+        const { level: severity, nodes, share, nextStep } = problem;
+        const isDeliberate =
+          nodes.length > 0 &&
+          nodes.every((node) => this.#peers.get(node as NodeId)?.state === "stopping");
+        const details = { severity, share, nextStep, isDeliberate };
+        this.#deps.emit({ kind: "problem-started", ...fieldsOf(problem), ...details });
+      }
+    }
+  }
+
+  /** Returns this node's condition, and sends it if it has changed. */
+  #refresh(own: NodeCondition = this.#deps.condition()): NodeCondition {
+    const [json, now] = [JSON.stringify(own), performance.now()];
+    if (json !== this.#sent.json) this.#own = own;
+    else if (now < this.#sent.at + REPEAT_MS) return this.#own!;
+    this.#sent = { json, at: now };
+    for (const peer of this.#connected()) this.#send(peer, 0, false);
+    return this.#own!;
+  }
+
+  #send(to: NodeId, id: number, isRequest: boolean): void {
+    this.#deps.send(to, { kind: "condition", id, isRequest, json: utf8Encode(this.#sent.json) });
+  }
+
+  #connected(): readonly NodeId[] {
+    const { self, layout, isConnected } = this.#deps;
+    return layout().nodes.flatMap(({ id }) => (id !== self && isConnected(id) ? [id] : []));
+  }
+
+  #conditionsOf(peers: readonly NodeId[]): readonly NodeCondition[] {
+    return peers.flatMap((peer) => this.#peers.get(peer) ?? []);
+  }
+}
+
+function fieldsOf({ code, message, nodes }: Problem): {
+  code: ProblemCode;
+  problem: string;
+  nodes: readonly string[];
+} {
+  return { code, problem: message, nodes };
+}
+
+function parseCondition(json: Uint8Array): NodeCondition | undefined {
+  try {
+    return v.parse(CONDITION, JSON.parse(utf8Decode(json) ?? ""));
+  } catch {
+    return undefined;
+  }
+}
