@@ -78,7 +78,7 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     assert.match(begun.stdout, /changing to 4 nodes/);
     await refused(["apply", "--replicas", "2"], 3, /a layout change is in progress/);
     const status = await gramme(["status", "--node", cluster.addresses[0]!]);
-    assert.match(status.stderr, /changing to 4 nodes/);
+    assert.match(status.stdout, /changing to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];
     const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
     await output(watching, /0 of \d+ partitions/);
@@ -87,7 +87,7 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     await output(watching, /no data moves until you run gramme layout resume/);
     assert.equal((await cluster.layout(["pause"])).code, 0, "pausing twice succeeds");
     const shown = await gramme(["status", "--node", cluster.addresses[1]!]);
-    assert.match(shown.stderr, /paused while changing to 4 nodes/);
+    assert.match(shown.stdout, /paused while changing to 4 nodes/);
     const resumed = await cluster.layout(["resume", "--no-wait"]);
     assert.match(resumed.stdout, /is changing to 4 nodes/);
     await cluster.layout(["pause"]);

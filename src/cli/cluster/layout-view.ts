@@ -192,7 +192,8 @@ export async function printLayout(
   print(membersTable(view));
   warnUnreachable(view);
   if (change === undefined) return;
-  printChangeProgress(view);
+  printStderr(formatChange(view.layout));
+  for (const reason of view.waitReasons) printStderr(reason);
   if (change.lost.length > 0) return;
   printStderr(`to undo this change, run gramme layout revert --change ${changeIdOf(change)}`);
 }
@@ -222,11 +223,6 @@ export function layoutDocument(view: ClusterLayoutView): object {
   };
   const change = view.changeDocument;
   return { ...head, maxOverMean, nodes, voters: [...new Set(voters.flat())], removed, change };
-}
-
-export function printChangeProgress(view: ClusterLayoutView): void {
-  printStderr(formatChange(view.layout));
-  for (const reason of view.waitReasons) printStderr(reason);
 }
 
 function membersTable({

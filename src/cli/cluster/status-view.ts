@@ -14,6 +14,7 @@ import {
   formatTableWithin,
   type TextTable,
 } from "../shared/output.ts";
+import { formatChange } from "./layout-view.ts";
 
 /** Listed in place of the status of a node that did not respond. */
 interface DownNode {
@@ -55,7 +56,7 @@ export function formatStatus(
 
 function formatSummary(layout: Layout, cluster: ClusterView): string {
   const { clusterId, epoch, strategy, partitionCount } = layout;
-  const { verdict, totals, nodes, unavailablePartitions } = cluster;
+  const { verdict, totals, nodes, unavailablePartitions, change } = cluster;
   const up = Math.round(totals.availability * nodes.length);
   const available = partitionCount - unavailablePartitions.length;
   const withQuorum = `${available} of ${partitionCount} partitions`;
@@ -70,16 +71,12 @@ function formatSummary(layout: Layout, cluster: ClusterView): string {
       `mean write ${formatLatency(totals.meanWriteMs)}`,
     `storage       ${formatBytes(totals.storedBytes)} in all replicas, ` +
       `cache hit rate ${formatPercent(totals.cacheHitRate)}`,
-    ...formatChange(cluster),
+    ...(change === null
+      ? []
+      : [`layout        ${formatChange(layout)}`, `              ${change.reason}`]),
     `health        ${colorize(VERDICT_COLORS[verdict.level], verdict.level)}`,
     ...formatProblems(cluster),
   ].join("\n");
-}
-
-function formatChange({ change, partitionCount }: ClusterView): string[] {
-  if (change === null) return [];
-  const progress = `${change.stages.moved} of ${partitionCount} partitions have moved.`;
-  return [`change        ${progress} See gramme layout.`, `              ${change.reason}`];
 }
 
 /** Problems with the same code share their next step. */
