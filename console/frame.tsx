@@ -21,12 +21,14 @@ import { OverviewView } from "./views/overview/overview-view.tsx";
 import { LEVELS } from "./views/overview/verdict.tsx";
 import { ReplicationView } from "./views/replication/replication-view.tsx";
 import { RingView } from "./views/ring/ring-view.tsx";
+import { TopView } from "./views/top/top-view.tsx";
 
 const VIEWS = [
   { name: "overview", title: "Overview", View: OverviewView },
   { name: "ring", title: "Ring", View: RingView },
   { name: "replication", title: "Replication", View: ReplicationView },
   { name: "data", title: "Data", View: DataView },
+  { name: "top", title: "Top", View: TopView },
   { name: "operations", title: "Operations", View: OperationsView },
   { name: "events", title: "Events", View: EventsView },
 ] as const;
@@ -42,11 +44,12 @@ interface FrameProps {
 }
 
 export function Frame({ sessionError, onSignOut }: FrameProps) {
-  const { canMonitor } = useGrants();
+  const { canMonitor, isAdmin } = useGrants();
   const cluster = usePoll<ClusterView>(canMonitor ? "v1/cluster" : undefined, CLUSTER_INTERVAL_MS);
   const error = canMonitor ? cluster.error : sessionError;
   const { view, params } = useRoute();
-  const allowed = VIEWS.filter(({ name }) => canMonitor || name === "data");
+  const isAllowed = (name: string) => (name === "top" ? isAdmin : canMonitor || name === "data");
+  const allowed = VIEWS.filter(({ name }) => isAllowed(name));
   // Links in other views lead to this page, so the navigation does not list it.
   const nodePage = { name: "node", title: `Node ${params.get("id") ?? ""}`, View: NodeView };
   const current = [...VIEWS, nodePage].find(({ name }) => name === view) ?? allowed[0]!;
@@ -91,11 +94,12 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
         {isDevCluster() && <DevPanel />}
         {error && <ConnectionBanner error={error} last={cluster.data} />}
         <ClusterContext.Provider value={cluster}>
-          {canMonitor || current.name === "data" ? (
+          {isAllowed(current.name) ? (
             <current.View key={current.title} />
           ) : (
             <EmptyState title="Your token does not allow this view">
-              Sign in with a token that has the monitor or admin grant.
+              Sign in with a token that has the {view === "top" ? "admin" : "monitor or admin"}{" "}
+              grant.
             </EmptyState>
           )}
         </ClusterContext.Provider>

@@ -14,7 +14,7 @@ import { launchChromium } from "../test/browser/chromium.ts";
 import { DevConsole } from "../test/support/dev-console.ts";
 import { eventually } from "../test/support/eventually.ts";
 
-const VIEWS = ["Overview", "Ring", "Replication", "Data", "Operations", "Events", "Node"];
+const VIEWS = ["Overview", "Ring", "Replication", "Data", "Top", "Operations", "Events", "Node"];
 const QUERIES: Readonly<Record<string, string>> = {
   Data: "?bucket=carts&key=alice",
   Node: "?id=n3",

@@ -6,6 +6,7 @@ const PATHS = {
   ring: `${CIRCLE}M12 8a4 4 0 1 0 0 8 4 4 0 0 0 0-8V3M15.5 14l4.3 2.5M8.5 14l-4.3 2.5`,
   replication: "M4 8h15m-4-4 4 4-4 4M20 16H5m4-4-4 4 4 4",
   data: "M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
+  top: "M4 6h16M4 12h10M4 18h5",
   operations: "M4 7h9m4 0h3M4 17h3m4 0h9M13 4h4v6h-4ZM7 14h4v6H7Z",
   events: "M9 6h11M9 12h11M9 18h11M4.5 6v.01M4.5 12v.01M4.5 18v.01",
   theme: `${CIRCLE}v18M12 8h5M12 12h7M12 16h5`,

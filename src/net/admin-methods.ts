@@ -34,7 +34,9 @@ import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import { EVENT_LEVELS, type EventFilter, type EventList } from "../core/node/cluster-view.ts";
 import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/history.ts";
 import type { WorkReport } from "../core/node/status.ts";
+import { type MemberTopReport, TIME_CAUSES, TOP_ENTRIES_MAX } from "../core/node/top-report.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
+import { CLIENT_PROTOCOLS } from "../core/protocol/request-client.ts";
 import {
   PAIR_STATES,
   PAIRS_PER_PAGE_MAX,
@@ -75,12 +77,30 @@ export interface ClientsResult {
   readonly next: number;
 }
 
+/** The plain keys of a bucket in some partitions. */
+export interface KeyCounts {
+  readonly keys: number;
+  /** The keys that have a TTL, and the sum of their remaining lifetimes. */
+  readonly expiring: number;
+  readonly ttlMs: number;
+}
+
 interface AdminApi {
   "work.status": (params: NoParams) => WorkReport;
   "events.list": (params: EventFilter & { readonly limit?: number | undefined }) => EventList;
   "history.list": (params: { readonly span: HistorySpan }) => {
     readonly readings: readonly AgedReading[];
   };
+  /** The parameters limit the lists. With 0 `keys`, the member starts no survey of its rows. */
+  "top.report": (params: {
+    readonly keys: number;
+    readonly slowRequests: number;
+  }) => MemberTopReport;
+  "slow-requests.reset": (params: NoParams) => NoParams;
+  /** Returns the counts of each part, or none unless the member has all rows of the partitions. */
+  "keys.count": (params: {
+    readonly parts: readonly { readonly bucket: string; readonly partitions: readonly number[] }[];
+  }) => { readonly counts: readonly KeyCounts[] };
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
   "hints.drop": (params: { readonly target: NodeId }) => HintReport;
@@ -296,6 +316,35 @@ const READING = v.object({
   hints: COUNT,
 });
 
+const AMOUNT = v.pipe(v.number(), v.minValue(0));
+const KEY_NAME = { bucket: v.string(), key: v.string() };
+
+const SLOW_REQUEST = v.object({
+  ...KEY_NAME,
+  time: COUNT,
+  node: NODE_ID,
+  client: v.object({
+    protocol: v.picklist(CLIENT_PROTOCOLS),
+    address: v.string(),
+    token: v.optional(v.string()),
+    name: v.optional(v.string()),
+    command: v.optional(v.string()),
+  }),
+  operation: v.string(),
+  outcome: v.string(),
+  elapsedMs: AMOUNT,
+  spent: list(v.object({ cause: v.picklist(TIME_CAUSES), ms: AMOUNT, nodes: list(NODE_ID) })),
+});
+
+const TOP_REPORT = v.object({
+  hotKeys: list(v.object({ ...KEY_NAME, readsPerSecond: AMOUNT, writesPerSecond: AMOUNT })),
+  largeKeys: list(v.object({ ...KEY_NAME, bytes: COUNT })),
+  surveyedShare: AMOUNT,
+  surveyAgeMs: COUNT,
+  slowRequests: list(SLOW_REQUEST),
+  slowRequestCount: COUNT,
+});
+
 const LAYOUT_REJECTION = v.object({
   kind: v.literal("rejected"),
   problem: v.pipe(v.string(), v.maxLength(PROBLEM_LENGTH_MAX)),
@@ -338,6 +387,24 @@ const METHODS: {
     permission: "monitor",
     params: v.strictObject({ span: v.picklist(HISTORY_SPANS) }),
     result: v.object({ readings: list(READING, READINGS_MAX) }),
+  },
+  "top.report": {
+    permission: "admin",
+    params: v.strictObject({
+      keys: v.pipe(COUNT, v.maxValue(TOP_ENTRIES_MAX)),
+      slowRequests: COUNT,
+    }),
+    result: TOP_REPORT,
+  },
+  "slow-requests.reset": { permission: "admin", params: NO_PARAMS, result: v.object({}) },
+  "keys.count": {
+    permission: "admin",
+    params: v.strictObject({
+      parts: list(
+        v.strictObject({ bucket: v.string(), partitions: list(COUNT, PARTITION_COUNT_MAX) }),
+      ),
+    }),
+    result: v.object({ counts: list(v.object({ keys: COUNT, expiring: COUNT, ttlMs: AMOUNT })) }),
   },
   "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
   "hints.deliver": {

@@ -397,6 +397,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "top --node --timeout --json --interval --count",
     ],
   ],
+  ["test/end-to-end/top", "top: finds large values and collections", ["top --only --limit"]],
   ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
   [
     "test/end-to-end/cli-process",

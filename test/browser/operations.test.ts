@@ -120,6 +120,15 @@ browserTest(
     await click(page, "Drop the hints for n1");
     await click(page, "Drop hints");
     await see(page, "No hints are stored");
+
+    await eventually("the Top view lists a new key", async () => {
+      await gramme(["put", "hot-key", "v", "-w", "1", "--node", addresses[0]!]);
+      await page.goto(`http://${http}/#/top`);
+      const hotKeys = page.getByRole("region", { name: "Hot keys" });
+      await hotKeys.getByRole("cell", { name: "hot-key" }).waitFor({ timeout: 3_000 });
+    });
+    await see(page, "n1 did not respond.");
+    await assertAccessible(page);
   },
   { expectedFailures: /^400 .*layout\/plan$/ },
 );

@@ -438,6 +438,12 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
       after: values.unsigned(),
     }),
     "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
+    "top.report": (values) => ({ keys: values.unsigned(), slowRequests: values.unsigned() }),
+    "keys.count": (values) => ({
+      parts: values.list(() => {
+        return { bucket: values.text(), partitions: values.list(() => values.unsigned()) };
+      }),
+    }),
     "subscribers.report": (values) => ({
       node: values.textNamed("node"),
       listener: values.text(),

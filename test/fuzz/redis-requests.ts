@@ -26,6 +26,7 @@ const MORE_FORMS = `
   CLIENT REPLY|NO-EVICT|NO-TOUCH ON|OFF|SKIP; CLIENT SETINFO LIB-NAME val; CONFIG GET glob
   CONFIG SET notify-keyspace-events KEA|"" |maxmemory~count; COMMAND GETKEYS ZUNION 1 key
   COMMAND INFO|DOCS get; PUBSUB CHANNELS|NUMSUB glob; PSUBSCRIBE glob; PUBLISH|SPUBLISH val val
+  SLOWLOG GET |count; INFO |all|keyspace
   WAIT count 1; WATCH key; GRAMME.OPTIONS r|w|pr|pw|timeoutMs count; GRAMME.BUCKET locks
   GRAMME.OPTIONS mode linearizable|lww|siblings session TRUE|FALSE; GRAMME.SIBLINGS key
   GRAMME.PUT str val ""; GRAMME.DEL str ""; EVAL|EVAL_RO return(ARGV[1]+0) 1 key float`;

@@ -27,7 +27,7 @@ test("redis cluster: serves an ioredis cluster client before and after a node st
   try {
     const keys = Array.from({ length: 60 }, (_, index) => `k${index}`);
     await Promise.all(keys.map((key) => redis.set(key, key)));
-    const counted = servers.map(({ commandCount }) => commandCount);
+    const counted = servers.map(({ stats }) => stats.commandCount);
     assert.ok(
       Math.min(...counted) > 10,
       `every node should receive commands for its slots: ${counted.join()}`,

@@ -72,7 +72,7 @@ test("redis pipeline: commands that complete at once do not hold the event loop"
   const lines = Array.from({ length: 2_000 }, (_, index) => `GET k${index}`);
   const turns = { isWatched: true, commandsBefore: 0, commandsMax: 0 };
   const watch = (): void => {
-    const { commandCount } = node.server;
+    const { commandCount } = node.server.stats;
     turns.commandsMax = Math.max(turns.commandsMax, commandCount - turns.commandsBefore);
     turns.commandsBefore = commandCount;
     if (turns.isWatched) setImmediate(watch);

@@ -19,6 +19,7 @@ import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { Node } from "#src/core/node/node.ts";
+import type { RequestTiming } from "#src/core/protocol/request-timing.ts";
 import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { Effects } from "#src/core/protocol/effects.ts";
 import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
@@ -167,7 +168,7 @@ class Member {
   #effects(): Effects<Message, CoreEvent> {
     return {
       send: (to, message) => this.#cluster.transit.push({ from: this.name, to, message }),
-      reply: (id, outcome) => this.#cluster.onReply(id, outcome),
+      reply: (id, outcome, timing) => this.#cluster.onReply(id, outcome, timing),
       emit: (event) => this.events.push(event),
       contact: () => {},
       persist: (writes, token) => {
@@ -185,6 +186,7 @@ export class SmallCluster {
   transit: Envelope[] = [];
   readonly members: ReadonlyMap<string, Member>;
   readonly replies: Map<number, Outcome> = new Map();
+  readonly timings: Map<number, RequestTiming> = new Map();
   readonly #owners: number;
   #lastRequest = 0;
 
@@ -282,9 +284,10 @@ export class SmallCluster {
     return outcome;
   }
 
-  onReply(id: number, outcome: Outcome): void {
+  onReply(id: number, outcome: Outcome, timing: RequestTiming): void {
     assert.ok(!this.replies.has(id), `request ${id} got two responses`);
     this.replies.set(id, outcome);
+    this.timings.set(id, timing);
   }
 
   /** Returns the matching messages in transit, oldest first. */

@@ -7,7 +7,7 @@ import type {
   MemberOverview,
   MemberStats,
 } from "#src/core/node/cluster-view.ts";
-import { useCluster } from "../../api/session.ts";
+import { useCluster, useGrants } from "../../api/session.ts";
 import { Card, Stat } from "../../components/card.tsx";
 import {
   formatAgo,
@@ -70,8 +70,10 @@ function Facts({ cluster, node }: NodeProps) {
   const cutOff = cluster.linksDown.filter((pair) => pair.includes(id)).flat();
   const backlog = cluster.hints.find(({ target }) => target === id);
   const refill = stats?.refill;
+  const { isAdmin } = useGrants();
+  const top = <a href={hrefOf("top", { node: id })}>Hot keys and slow requests</a>;
   return (
-    <Card title="Details">
+    <Card title="Details" actions={isAdmin && top}>
       <dl class="facts">
         <Fact label="State">
           <NodeState state={state} />

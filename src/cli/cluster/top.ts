@@ -1,14 +1,26 @@
 /**
- * `gramme top`: shows each node's activity as the difference between two status samples. On a
- * terminal the table is redrawn in place; otherwise each table or JSON line is appended.
+ * `gramme top`: shows each node's activity as the difference between two status samples, and to an
+ * admin also the hot keys, large keys and slow requests. On a terminal the tables are redrawn in
+ * place; otherwise they, or a JSON line, are appended.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
+import { queryStatuses, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
+import {
+  type MemberTopReport,
+  mergeTopReports,
+  TOP_ENTRIES_DEFAULT,
+  TOP_ENTRIES_MAX,
+  topParams,
+  type TopReport,
+} from "../../core/node/top-report.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
   type AdminFlags,
   adminFlags,
@@ -17,10 +29,13 @@ import {
   integerIn,
 } from "../shared/flags.ts";
 import { colorize, print, printJson, formatBytes, formatTable } from "../shared/output.ts";
+import { formatTopReport } from "./top-view.ts";
 
 interface TopFlags extends AdminFlags {
   readonly interval: number;
   readonly count?: number;
+  readonly limit: number;
+  readonly only?: string;
 }
 
 interface Activity extends Pick<NodeStatus, "residentBytes" | "keys" | "hints" | "openRequests"> {
@@ -40,6 +55,7 @@ interface Row {
 }
 
 const CLEAR_SCREEN = "\u001b[H\u001b[J";
+const NEEDS_ADMIN = "Hot keys, large keys and slow requests need a token with the grant admin.";
 const NUMERIC_COLUMNS = [
   "READS/S",
   "WRITES/S",
@@ -62,23 +78,43 @@ export function defineTop(command: Command): void {
         defaultMs: 1_000,
       }),
     )
-    .option("--count <count>", "exit after this many updates", integerIn(1, 1_000_000));
+    .option("--count <count>", "exit after this many updates", integerIn(1, 1_000_000))
+    .option(
+      "--limit <count>",
+      "length of the lists of keys and requests",
+      integerIn(1, TOP_ENTRIES_MAX),
+      TOP_ENTRIES_DEFAULT,
+    )
+    .option("--only <id>", "show only this node");
   addExamples(command, [
     ["gramme top", ""],
+    ["gramme top --only n1 --limit 30", "longer lists, for one node"],
     ["gramme top --interval 10s --count 1 --json", "print one ten-second sample"],
   ]);
-  command.action(({ interval, count = Infinity, ...flags }: TopFlags) =>
+  command.action(({ interval, count = Infinity, limit, only, ...flags }: TopFlags) =>
     withCluster(flags, async (client) => {
       let before = await fetchStatuses(client, flags.timeout);
+      if (only !== undefined && ![...before.keys()].some((id) => nodeName(id) === only)) {
+        const problem = `--only: ${only} is not a node of this cluster`;
+        throw new CommandError(EXIT.usage, problem, "see gramme status for the nodes");
+      }
+      const isShown = (id: string): boolean => only === undefined || nodeName(id) === only;
+      let isAdmin = true;
       for (let shown = 0; shown < count; shown++) {
         await sleep(interval);
-        const now = await fetchStatuses(client, flags.timeout);
-        const nodes = [...now].map(([id, status]) => ({
-          id,
-          activity: activityBetween(before.get(id), status),
-        }));
-        if (flags.json) printJson({ nodes });
-        else printRows(nodes);
+        const [now, top]: [typeof before, TopReport | undefined] = await Promise.all([
+          fetchStatuses(client, flags.timeout),
+          isAdmin ? fetchTop(client, isShown, limit, flags.timeout) : undefined,
+        ]);
+        isAdmin = top !== undefined;
+        const nodes = [...now]
+          .filter(([id]) => isShown(id))
+          .map(([id, status]) => ({
+            id,
+            activity: activityBetween(before.get(id), status),
+          }));
+        if (flags.json) printJson({ nodes, ...top });
+        else printTables(nodes, top);
         before = now;
       }
     }),
@@ -93,6 +129,25 @@ async function fetchStatuses(
   await client.admin(undefined, "layout.status", {}, timeoutMs);
   const replies = await queryStatuses(client.layout(), (id) => client.status(id));
   return new Map(replies.map(({ node, report }) => [node.id, report]));
+}
+
+/** Returns undefined if the token lacks the grant `admin`. */
+async function fetchTop(
+  client: RemoteClient,
+  isShown: (id: string) => boolean,
+  limit: number,
+  timeoutMs: number,
+): Promise<TopReport | undefined> {
+  const members = client.layout().nodes.filter(({ id }) => isShown(id));
+  try {
+    const replies = await queryAllNodes<MemberTopReport>(members, (id) =>
+      client.admin(id, "top.report", topParams(limit), timeoutMs),
+    );
+    return mergeTopReports(replies, limit);
+  } catch (error) {
+    if (GrammeError.is(error, "FORBIDDEN")) return undefined;
+    throw error;
+  }
 }
 
 function activityBetween(
@@ -126,12 +181,13 @@ function quantileMs(durations: readonly number[], share: number): number | null 
     : FIRST_BUCKET_MS * 2 ** durations.findIndex((count) => (remaining -= count) <= 0);
 }
 
-function printRows(nodes: readonly Row[]): void {
+function printTables(nodes: readonly Row[], top: TopReport | undefined): void {
   const rows = nodes.map(({ id, activity }) => [
     id,
     ...(activity === null ? [colorize("red", "down")] : cellsOf(activity)),
   ]);
-  const text = formatTable({ head: ["NODE", ...NUMERIC_COLUMNS], right: NUMERIC_COLUMNS, rows });
+  const table = formatTable({ head: ["NODE", ...NUMERIC_COLUMNS], right: NUMERIC_COLUMNS, rows });
+  const text = `${table}\n\n${top === undefined ? NEEDS_ADMIN : formatTopReport(top)}`;
   print(process.stdout.isTTY ? CLEAR_SCREEN + text : `${text}\n`);
 }
 

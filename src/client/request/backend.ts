@@ -6,6 +6,7 @@
  * creates one promise per call. A backend reports connection failures as outcomes and never throws
  * for them.
  */
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -25,9 +26,9 @@ export interface RequestBackend {
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
    * is called exactly once, and never synchronously, unless the request is canceled. An error
-   * thrown by `settle` becomes an uncaught exception.
+   * thrown by `settle` becomes an uncaught exception. A gateway names its `client`.
    */
-  submit(request: ClientRequest, settle: OutcomeCallback): number;
+  submit(request: ClientRequest, settle: OutcomeCallback, client?: RequestClient): number;
   /**
    * Returns the result of a get without options at once, if a node in this process can. Otherwise
    * the get must be submitted.

@@ -11,6 +11,7 @@
  * retry policy is in `core/retry/retries.ts`.
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
 import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
@@ -32,6 +33,8 @@ export interface CallScope {
   /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
+  /** The client for which a gateway makes the calls. */
+  readonly client?: RequestClient | undefined;
   /** OVERLOADED is then retried for a limited time, and not a limited number of times. */
   readonly waitsForCapacity?: true;
   /** Whether the program opened this bucket without stating a mode. */
@@ -58,6 +61,7 @@ export class Call<T> {
   readonly #scope: CallScope;
   #request: ClientRequest;
   readonly #caller: ResultHandler<T>;
+  readonly #client: RequestClient | undefined;
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort: (() => void) | undefined;
   readonly #deadlineAt: number;
@@ -73,7 +77,9 @@ export class Call<T> {
     request: ClientRequest,
     options: AnyOptions,
     caller: ResultHandler<T>,
+    client: RequestClient | undefined = scope.client,
   ) {
+    this.#client = client;
     this.#scope = scope;
     const traceparent = options.traceparent ?? activeTraceparent();
     this.#request = traceparent === undefined ? request : { ...request, traceparent };
@@ -96,7 +102,7 @@ export class Call<T> {
   }
 
   #submit(request: ClientRequest): void {
-    this.#id = this.#scope.backend.submit(request, this.#onOutcome);
+    this.#id = this.#scope.backend.submit(request, this.#onOutcome, this.#client);
   }
 
   /** The backend's callback. It must not throw, because the error would not reach the caller. */

@@ -148,6 +148,8 @@ export class Node {
   #isStarted = false;
   /** The time of the input that is being processed. */
   #now: Instant = 0;
+  /** See `TimerEnv.inputSource`. */
+  #inputSource: NodeId | undefined = undefined;
 
   constructor(given: NodeDeps) {
     // Nodes may share the objects that they are given, and `reconfigure` changes these.
@@ -352,6 +354,7 @@ export class Node {
 
   receive(now: Instant, from: NodeId, message: Message): void {
     this.#now = now;
+    this.#inputSource = from;
     this.#admit(now, from, message);
     this.#endInput(now);
   }
@@ -360,6 +363,7 @@ export class Node {
   #endInput(now: Instant): void {
     this.logs.flush(now);
     this.#outbox.close();
+    this.#inputSource = undefined;
   }
 
   #admit(now: Instant, from: NodeId, message: Message): void {
@@ -411,7 +415,7 @@ export class Node {
       case "forward-request":
         return this.receiveForwarded(now, [forwarded(from, message)]);
       case "forward-response":
-        return this.#coordinator.onForwardResponse(now, from, message.id, message.outcome);
+        return this.#coordinator.onForwardResponse(now, from, message);
       case "hello":
         if (!this.#peerEvents.onHello(now, from, message)) this.#drop(from, "old-generation");
         return undefined;
@@ -451,6 +455,7 @@ export class Node {
   /** Handles the disk writes that finished in one turn of the event loop, in order. */
   completed(now: Instant, tokens: readonly number[], results: readonly DiskWriteResult[]): void {
     this.#now = now;
+    this.#inputSource = this.id;
     if (tokens.length > 1) this.#outbox.open();
     for (let i = 0; i < tokens.length; i++) this.#onCompleted(now, tokens[i]!, results[i]!);
     this.#endInput(now);
@@ -868,6 +873,7 @@ export class Node {
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
       isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
+      inputSource: () => this.#inputSource,
     });
   }
 

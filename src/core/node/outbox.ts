@@ -54,7 +54,7 @@ export class Outbox {
     this.effects = {
       send: (to, message, isLowPriority) => this.#send(to, message, isLowPriority),
       contact: (address, member) => target.contact(address, member),
-      reply: (request, outcome) => target.reply(request, outcome),
+      reply: (request, outcome, timing) => target.reply(request, outcome, timing),
       emit: (event) => target.emit(event),
       persist: (writes, token) => target.persist(writes, token),
     };

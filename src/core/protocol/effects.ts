@@ -10,6 +10,7 @@ import type { RowWrite } from "../storage/engine.ts";
 import type { ReplicationEvent } from "./events.ts";
 import type { ReplicationMessage } from "./messages.ts";
 import type { Outcome } from "./outcomes.ts";
+import type { RequestTiming } from "./request-timing.ts";
 
 /** `M` and `E` are the messages and events that the calling subsystem may send and emit. */
 export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
@@ -25,7 +26,7 @@ export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
    */
   persist(writes: readonly RowWrite[], token: number): boolean;
   /** Responds to a client request. It is called exactly once per request. */
-  reply(request: number, outcome: Outcome): void;
+  reply(request: number, outcome: Outcome, timing: RequestTiming): void;
   /**
    * Connects to an address, optionally expecting a specific member there. A `located` message
    * reports the node that was found. The attempt may fail silently, and the caller then retries.

@@ -41,6 +41,7 @@ import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
+import type { RequestTiming } from "./request-timing.ts";
 import type { ClientRequest } from "./requests.ts";
 
 export interface Hello {
@@ -251,6 +252,8 @@ export interface ForwardResponse {
   readonly kind: "forward-response";
   readonly id: number;
   readonly outcome: Outcome;
+  /** Only a forwarding node receives this, and a client does not. */
+  readonly timing?: RequestTiming | undefined;
 }
 
 /** A node's report of its own disk latency. */
@@ -410,8 +413,12 @@ export function forwardRequest(request: ClientRequest, digest?: ForwarderDigest)
   return { kind: "forward-request", request, digest };
 }
 
-export function forwardResponse(id: number, outcome: Outcome): ForwardResponse {
-  return { kind: "forward-response", id, outcome };
+export function forwardResponse(
+  id: number,
+  outcome: Outcome,
+  timing?: RequestTiming,
+): ForwardResponse {
+  return { kind: "forward-response", id, outcome, timing };
 }
 
 export function diskHealthMessage(latencyMs: number, isDegraded: boolean): DiskHealthMessage {

@@ -320,6 +320,13 @@ test("message codec: does not send wall-clock time", () => {
   assert.equal(received.request.wallMs, 0);
 });
 
+test("message codec: a response to a forwarder keeps its timing, in microseconds", () => {
+  const parts = { queueMs: 0.001, scriptMs: 2, diskMs: 3.5, replicaMs: 600_000, forwardMs: 5 };
+  const timing = { ...parts, replicas: [nodeId("n1"), nodeId("n2")], forwardedTo: undefined };
+  const response = messages.forwardResponse(1, failed("OVERLOADED", "busy"), timing);
+  assert.deepEqual(roundTrip(response), response);
+});
+
 test("message codec: truncates a long failure detail at a character boundary", () => {
   const received = roundTrip(
     messages.forwardResponse(1, failed("OVERLOADED", `a${"é".repeat(2_000)}`)),

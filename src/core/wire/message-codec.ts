@@ -75,6 +75,7 @@ import {
   writeRelay,
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
+import type { RequestTiming } from "../protocol/request-timing.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
@@ -504,15 +505,37 @@ function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): voi
   const frame = beginFrame(writer, FRAME_KIND.clientResponse);
   writer.u64(message.id);
   writeOutcome(writer, message.outcome);
+  if (message.timing !== undefined) writeTiming(writer, message.timing);
   endFrame(writer, frame);
 }
 
 function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
   const id = reader.u64();
   const outcome = readOutcome(reader);
+  const timing = reader.remaining > 0 ? readTiming(reader) : undefined;
   return outcome !== undefined && reader.finished
-    ? { kind: "forward-response", id, outcome }
+    ? { kind: "forward-response", id, outcome, timing }
     : undefined;
+}
+
+function writeTiming(writer: ByteWriter, timing: RequestTiming): void {
+  const { queueMs, scriptMs, diskMs, replicaMs, forwardMs, replicas } = timing;
+  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) {
+    writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
+  }
+  writer.u8(replicas.length);
+  for (const replica of replicas) writer.binary(replica);
+}
+
+function readTiming(reader: ByteReader): RequestTiming {
+  const queueMs = reader.u32() / 1_000;
+  const scriptMs = reader.u32() / 1_000;
+  const diskMs = reader.u32() / 1_000;
+  const replicaMs = reader.u32() / 1_000;
+  const forwardMs = reader.u32() / 1_000;
+  const replicas: NodeId[] = [];
+  for (let count = reader.u8(); count > 0; count--) replicas.push(readName(reader) as NodeId);
+  return { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo: undefined };
 }
 
 function encodeMembershipEnvelope(writer: ByteWriter, { payload }: MembershipEnvelope): void {

@@ -7,6 +7,7 @@
  * Without a token file, every request gets full access.
  */
 import type { GrantsView } from "../../core/node/cluster-view.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -92,6 +93,11 @@ export class Authenticator {
   #parseToken(authorization = ""): Token | undefined {
     return this.file?.find(BEARER.exec(authorization)?.[1] ?? "");
   }
+}
+
+/** Returns a guard whose requests also name their client. */
+export function withClient(guard: ScopeGuard, client: RequestClient): ScopeGuard {
+  return (scope) => guard({ ...scope, client });
 }
 
 function guardFor(access: TokenAccess): ScopeGuard {

@@ -10,6 +10,7 @@ import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 
@@ -25,9 +26,12 @@ export class AuthorizedBackend implements RequestBackend {
     this.#access = access;
   }
 
-  submit(request: ClientRequest, settle: OutcomeCallback): number {
+  submit(request: ClientRequest, settle: OutcomeCallback, client?: RequestClient): number {
     const rejection = this.#access.checkRequest(request);
-    if (rejection === undefined) return this.#backend.submit(request, settle);
+    if (rejection === undefined) {
+      const token = this.#access.tokenName;
+      return this.#backend.submit(request, settle, client && { ...client, token });
+    }
     queueMicrotask(() => settle(rejection));
     return REJECTED_ID;
   }

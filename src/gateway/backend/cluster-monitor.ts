@@ -9,7 +9,7 @@
 import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import type {
   ClusterView,
   EventEntry,
@@ -19,6 +19,12 @@ import type {
 import type { HistorySpan, HistoryView } from "../../core/node/history.ts";
 import { type PolledCluster, pollCluster } from "../../client/remote/poll-cluster.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
+import {
+  type MemberTopReport,
+  mergeTopReports,
+  topParams,
+  type TopReport,
+} from "../../core/node/top-report.ts";
 import {
   type AdminMethod,
   type AdminParams,
@@ -89,6 +95,20 @@ export class ClusterMonitor {
   /** Returns the recent load of one node, or of all together. */
   history(span: HistorySpan, node: string | undefined): Promise<HistoryView> {
     return this.#history(span, node);
+  }
+
+  /** Returns the hot keys, large keys and slow requests of the cluster, or of one node. */
+  async top(node: string | undefined, limit: number): Promise<TopReport> {
+    const members = this.#node.host.layout().nodes.filter(({ id }) => {
+      return node === undefined || nodeName(id) === nodeName(node);
+    });
+    if (members.length === 0) {
+      throw new GrammeError("INVALID_ARGUMENT", `${node} is not a node of this cluster`);
+    }
+    const replies = await queryAllNodes<MemberTopReport>(members, (id) =>
+      this.#members.admin(id, "top.report", topParams(limit), TIMEOUT_MS),
+    );
+    return mergeTopReports(replies, limit);
   }
 
   /** Runs an admin command on every member, including this node. */

@@ -2,6 +2,7 @@
 import type { ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { formatAddress } from "../../net/tcp/address.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 import { type BufferAccount, BufferLease } from "../../server/runtime/buffer-budget.ts";
 import type { GatewayBackend } from "./gateway-backend.ts";
@@ -43,6 +44,8 @@ export class GatewayConnections {
 }
 
 export class GatewayConnection {
+  /** The address of the client, as `host:port`. */
+  readonly remote: string;
   isAuthenticated = false;
   readonly #owner: GatewayConnections;
   readonly #socket: Socket;
@@ -50,6 +53,7 @@ export class GatewayConnection {
   #account: BufferAccount;
 
   constructor(owner: GatewayConnections, socket: Socket, timeoutMs: number) {
+    this.remote = formatAddress({ host: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 });
     this.#owner = owner;
     this.#socket = socket;
     this.#entry = UNAUTHENTICATED.addConnection(socket, timeoutMs);

@@ -16,6 +16,7 @@ import {
   type AuthRequirement,
   DENY_ALL,
   type ScopeGuard,
+  withClient,
 } from "../auth/authenticator.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
@@ -34,10 +35,16 @@ const AUTH_REQUIREMENTS: ReadonlyMap<string, AuthRequirement> = new Map([
 ]);
 /** The default denies everything, so a call that skipped authentication cannot reach the store. */
 const GUARD: ContextKey<ScopeGuard> = createContextKey(DENY_ALL, { description: "guard" });
+const REMOTE: ContextKey<string> = createContextKey("", { description: "remote" });
 const TRACE: ContextKey<unknown> = createContextKey(undefined, { description: "trace" });
 
 export function guardOf({ values }: Pick<HandlerContext, "values">): ScopeGuard {
-  return values.get(GUARD);
+  return withClient(values.get(GUARD), { protocol: "grpc", address: values.get(REMOTE) });
+}
+
+/** Returns the values of a new call from this address. */
+export function initialCallValues(remote: string): ContextValues {
+  return createContextValues().set(REMOTE, remote);
 }
 
 /** Returns the call's `traceparent`, or undefined if it is missing or invalid. */
@@ -64,7 +71,8 @@ export function authInterceptor(authenticator: Authenticator): Interceptor {
 export function createCallValues(
   authenticator: Authenticator,
   headers: IncomingHttpHeaders,
+  remote: string,
 ): ContextValues {
   const guard = authenticator.authenticate(headers.authorization, "token");
-  return createContextValues().set(GUARD, guard).set(TRACE, headers["traceparent"]);
+  return initialCallValues(remote).set(GUARD, guard).set(TRACE, headers["traceparent"]);
 }

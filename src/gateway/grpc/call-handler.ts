@@ -27,7 +27,7 @@ import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
-import { authInterceptor } from "./call-auth.ts";
+import { authInterceptor, initialCallValues } from "./call-auth.ts";
 import { CallPacer } from "./call-pacer.ts";
 import { errorInterceptor } from "./error-status.ts";
 import { writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
@@ -102,6 +102,8 @@ export class GrpcCallHandler {
       connectNodeAdapter({
         routes: (router) => registerServices(router, backend, kv),
         interceptors: [errorInterceptor(onBug), authInterceptor(authenticator)],
+        contextValues: ({ socket }) =>
+          initialCallValues(deps.connections.find(socket)?.remote ?? ""),
         readMaxBytes,
       });
     const [authenticatedHandler, anonymousHandler] = [
@@ -173,7 +175,7 @@ export class GrpcCallHandler {
     const isPooled = fastCall === undefined && this.#isAnonymous(headers);
     if (isPooled && !admitUnauthenticated(stream, state)) return;
     const start = (): void => {
-      if (fastCall !== undefined) return void fastCall(stream, headers, lease);
+      if (fastCall !== undefined) return void fastCall(stream, headers, lease, connection.remote);
       const request = new Http2ServerRequest(stream, headers, {}, []);
       const response = new Http2ServerResponse(stream);
       countBodies(request, response, lease);

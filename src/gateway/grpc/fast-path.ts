@@ -26,6 +26,7 @@ type FastPathCall = (
   stream: ServerHttp2Stream,
   headers: IncomingHttpHeaders,
   lease: BufferLease,
+  remote: string,
 ) => Promise<void>;
 
 const CONTENT_TYPE = /^application\/grpc(\+proto)?$/;
@@ -53,11 +54,11 @@ export class FastPath {
     serve: (request: MessageShape<Input>, scope: GrpcCallContext) => Promise<Result>,
     write: ResponseEncoder<Result>,
   ): this {
-    this.#calls.set(`/${parent.typeName}/${name}`, async (stream, headers, lease) => {
+    this.#calls.set(`/${parent.typeName}/${name}`, async (stream, headers, lease, remote) => {
       const unary = new UnaryStream(stream, this.#limits, lease);
       let result: Result;
       try {
-        const values = createCallValues(this.#authenticator, headers);
+        const values = createCallValues(this.#authenticator, headers, remote);
         const timeoutMs = parseDeadline(headers["grpc-timeout"]);
         const request = read(input, await unary.message());
         result = await serve(request, { values, signal: unary.signal, timeoutMs });

@@ -375,7 +375,10 @@ test("http: status, layout, hints, probes and metrics report the node's state", 
   assert.deepEqual(await (await request("/healthz")).json(), { alive: true });
   assert.deepEqual(await (await request("/readyz")).json(), { ready: true, reasons: [] });
   const metrics = await (await request("/metrics")).text();
-  assert.match(metrics, /^gramme_requests_total\{operation="put",outcome="stored"\} [1-9]/m);
+  assert.match(
+    metrics,
+    /^gramme_requests_total\{operation="put",outcome="stored",bucket="\w+"\} [1-9]/m,
+  );
   assert.match(metrics, /^gramme_http_requests_total\{route="\/v1\/status",status="200"\} 1$/m);
   assert.match(metrics, /^gramme_http_connections [1-9]/m);
 });

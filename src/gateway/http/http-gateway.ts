@@ -24,7 +24,7 @@ import type {
 } from "../../server/telemetry/metric-family.ts";
 import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
 import type { MetricRegistry } from "../../server/telemetry/registry.ts";
-import type { Authenticator } from "../auth/authenticator.ts";
+import { type Authenticator, withClient } from "../auth/authenticator.ts";
 import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
 import {
   resolveGatewayConfig,
@@ -253,7 +253,9 @@ export class HttpGateway {
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
       const caller = { authenticator: this.#authenticator, header: request.headers.authorization };
-      const ctx = new RouteContext(this.#backend, this.#scrape, guard, caller);
+      const address = this.#connections.find(request.socket)?.remote ?? "";
+      const named = withClient(guard, { protocol: "http", address });
+      const ctx = new RouteContext(this.#backend, this.#scrape, named, caller);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);

@@ -1,9 +1,11 @@
 /** Read-only routes for node and cluster status, health probes and Prometheus metrics. */
 import { layoutView } from "../../client/api/layout-view.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { EVENT_LEVELS } from "../../core/node/cluster-view.ts";
 import { HISTORY_SPANS, type HistorySpan } from "../../core/node/history.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
+import { TOP_ENTRIES_DEFAULT, TOP_ENTRIES_MAX } from "../../core/node/top-report.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
 import { callAdmin, validParams } from "../backend/admin-operations.ts";
 import { bucketParam, keyParam, KEY_PARAMETERS, query } from "./request-options.ts";
@@ -59,6 +61,34 @@ export const NODE_ROUTES: readonly Route[] = [
     handle: async (request, { monitor }) => {
       const { span = "5m", node } = request.query as { span?: HistorySpan; node?: string };
       return jsonResponse(await monitor.history(span, node));
+    },
+  },
+  {
+    method: "GET",
+    path: "/v1/top",
+    auth: "admin",
+    name: "getTop",
+    description: "Queries the members for their hot keys, large keys and slow requests",
+    parameters: [
+      { name: "node", in: "query", valueType: "text", description: "Queries only this node" },
+      {
+        name: "limit",
+        in: "query",
+        valueType: "number",
+        description: `The length of each list, from 1 to ${TOP_ENTRIES_MAX}`,
+      },
+    ],
+    responses: { 200: document("The three lists, as in gramme top --json") },
+    handle: async (request, { monitor }) => {
+      const { node, limit = TOP_ENTRIES_DEFAULT } = request.query as {
+        node?: string;
+        limit?: number;
+      };
+      if (limit < 1 || limit > TOP_ENTRIES_MAX) {
+        const problem = `limit must be from 1 to ${TOP_ENTRIES_MAX}, got ${limit}`;
+        throw new GrammeError("INVALID_ARGUMENT", problem);
+      }
+      return jsonResponse(await monitor.top(node, limit));
     },
   },
   {

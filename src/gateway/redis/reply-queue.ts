@@ -7,7 +7,7 @@
  */
 import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { StoreCall } from "./session/command-spec.ts";
+import type { StoreCall, CommandSpec } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import type { RespReply } from "./resp/reply.ts";
 import type { RedisSession } from "./session/session.ts";
@@ -35,6 +35,8 @@ export interface ReplySink {
  */
 class ReplySlot implements ResultHandler<RespReply> {
   readonly isSuppressed: boolean;
+  readonly command: CommandSpec | undefined;
+  readonly startedAt: number;
   reply: RespReply | undefined = undefined;
   next: ReplySlot | undefined = undefined;
   /** The size of the arguments until the reply is ready, and then the size of the reply. */
@@ -44,7 +46,14 @@ class ReplySlot implements ResultHandler<RespReply> {
   readonly #queue: ReplyQueue;
   readonly #call: StoreCall | undefined;
 
-  constructor(queue: ReplyQueue, isSuppressed: boolean, call: StoreCall | undefined) {
+  constructor(
+    queue: ReplyQueue,
+    isSuppressed: boolean,
+    command: CommandSpec | undefined,
+    call: StoreCall | undefined,
+  ) {
+    this.command = command;
+    this.startedAt = queue.session.lastCommandAt;
     this.#queue = queue;
     this.isSuppressed = isSuppressed;
     this.#call = call;
@@ -55,7 +64,9 @@ class ReplySlot implements ResultHandler<RespReply> {
   }
 
   read(done: SuccessOutcome, request: ClientRequest): RespReply {
-    this.#queue.session.receipts.add(done, request);
+    const { receipts, server } = this.#queue.session;
+    receipts.add(done, request);
+    server.stats.onOutcome(done, request);
     return this.#call!.read(done);
   }
 
@@ -88,8 +99,8 @@ export class ReplyQueue {
     this.#sink = sink;
   }
 
-  add(isSuppressed: boolean, call?: StoreCall): ReplySlot {
-    const slot = new ReplySlot(this, isSuppressed, call);
+  add(isSuppressed: boolean, command?: CommandSpec, call?: StoreCall): ReplySlot {
+    const slot = new ReplySlot(this, isSuppressed, command, call);
     if (this.#last === undefined) this.#first = slot;
     else this.#last.next = slot;
     this.#last = slot;
@@ -115,7 +126,9 @@ export class ReplyQueue {
   flush(): void {
     const { length } = this;
     let slot = this.#first;
+    const now = slot?.reply === undefined ? 0 : performance.now();
     while (slot?.reply !== undefined && this.#sink.isWritable) {
+      this.session.server.stats.onReply(slot.command, slot.reply, now - slot.startedAt);
       if (!slot.isSuppressed) this.#sink.writeReply(slot.reply);
       this.heldBytes -= slot.heldBytes;
       slot = slot.next;

@@ -245,6 +245,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #admit(): boolean {
     this.#isAdmitted = this.#deps.admit();
     if (this.#isAdmitted) return true;
+    this.#session.server.stats.rejectedConnections++;
     this.#session.isClosing = true;
     this.#enqueueReply(TOO_MANY_CLIENTS);
     return false;
@@ -333,20 +334,23 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   #start(invocation: Invocation<RedisCommand>): void {
     const session = this.#session;
-    session.server.commandCount++;
-    session.lastCommand = invocation.command.name;
+    const { command } = invocation;
+    const isAlone = this.#replies.length === 0;
+    session.server.stats.commandCount++;
+    session.lastCommand = session.runningCommand = command.name;
     session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
       const result = this.#run(invocation);
       // The replies to `MULTI` and to the queued commands share a system call with that of `EXEC`.
-      const isBlock = invocation.command.name === "exec";
+      const isBlock = command.name === "exec";
       if (isBlock && this.isWritable) this.#socket.cork();
-      const isProgram = (isBlock || invocation.command.isScript) && result instanceof Promise;
+      const isProgram = (isBlock || command.isScript) && result instanceof Promise;
       const onFailed = isBlock ? this.#onBlockFailed : this.#onScriptFailed;
-      this.#enqueueReply(isProgram ? result.catch(onFailed) : result);
+      this.#enqueueReply(isProgram ? result.catch(onFailed) : result, command);
     } catch (error) {
-      this.#enqueueReply(toErrorReply(error));
+      this.#enqueueReply(toErrorReply(error), command);
     }
+    if (!isAlone) session.runningCommand = undefined;
   }
 
   /**
@@ -394,13 +398,16 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   /** Reserves the reply's slot in the queue. */
-  #enqueueReply(result: CommandResult): void {
+  #enqueueReply(result: CommandResult, command?: RedisCommand): void {
     const session = this.#session;
     const isSuppressed = !session.shouldReply();
     if (result instanceof StoreCall) {
-      return session.keyspace.start(result.request, this.#replies.add(isSuppressed, result));
+      return session.keyspace.start(
+        result.request,
+        this.#replies.add(isSuppressed, command, result),
+      );
     }
-    const slot = this.#replies.add(isSuppressed);
+    const slot = this.#replies.add(isSuppressed, command);
     if (!(result instanceof Promise)) return slot.resolve(result);
     result.then(
       (reply) => slot.resolve(reply),

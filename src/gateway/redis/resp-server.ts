@@ -20,6 +20,7 @@ import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import { runForPeer } from "./commands/clients.ts";
+import { ListenerStats } from "./session/listener-stats.ts";
 import { PubSub, type Subscriber } from "./session/pubsub.ts";
 import type { CommandLimits } from "./resp/command-reader.ts";
 import type { CommandTable } from "./commands/command-table.ts";
@@ -62,8 +63,7 @@ export class RespServer implements RespServerState {
   readonly sessions: Map<number, RedisSession> = new Map();
   readonly settings: ResolvedSettings;
   readonly startedAt: number = performance.now();
-  connectionCount = 0;
-  commandCount = 0;
+  readonly stats: ListenerStats = new ListenerStats();
   port = 0;
   readonly valueBytesMax: number;
   readonly slots: SlotMap | undefined;
@@ -105,7 +105,7 @@ export class RespServer implements RespServerState {
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = {
       backend: {
-        submit: (request, settle) => node.host.submitWaiting(request, settle),
+        submit: (request, settle, client) => node.host.submitWaiting(request, settle, client),
         cancel: (id) => node.host.cancel(id),
         layout: () => node.host.layout(),
         close: () => node.host.close(),
@@ -189,7 +189,7 @@ export class RespServer implements RespServerState {
   #onConnection(socket: Socket): void {
     const { socketEnv } = this.#node;
     const { limits } = this.#node.settings;
-    this.connectionCount++;
+    this.stats.onConnection(socket);
     const session = new RedisSession(++this.#lastId, remoteOf(socket), this);
     // Without tokens, a connection pool may open connections long before it uses them.
     const timeoutMs = this.tokens === undefined ? Infinity : limits.handshakeTimeoutMs;

@@ -25,6 +25,7 @@ import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { checkSwitch, withBucketClosed } from "../../core/model/ring/unsharded.ts";
+import type { MemberTopReport } from "../../core/node/top-report.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
@@ -48,6 +49,15 @@ const CONTROL_RETRY_MS = 50;
 const ADOPTION_WAIT_MS = 800;
 const ADOPTION_POLL_MS = 2;
 const VOTERS_WAIT_MS = 1_500;
+const NO_TOP_REPORT: MemberTopReport = {
+  hotKeys: [],
+  largeKeys: [],
+  surveyedShare: 0,
+  surveyAgeMs: 0,
+  slowRequests: [],
+  slowRequestCount: 0,
+};
+
 const NO_CLIENTS = { count: 0, lines: [], next: 0 };
 
 export function createAdminHandlers(host: Host): AdminHandlers {
@@ -66,6 +76,20 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     }),
     "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.log.list(limit, filter),
     "history.list": ({ span }) => ({ readings: host.history.list(span) }),
+    "top.report": async ({ keys, slowRequests }) => ({
+      ...(keys === 0 ? NO_TOP_REPORT : await host.keySurveys.largeKeys(keys)),
+      hotKeys: keys === 0 ? [] : host.hotKeys.list(performance.now(), keys),
+      slowRequests: host.slowRequests.list(slowRequests),
+      slowRequestCount: host.slowRequests.count,
+    }),
+    "slow-requests.reset": () => {
+      host.slowRequests.reset();
+      return counted({});
+    },
+    "keys.count": async ({ parts }) => {
+      const isComplete = parts.every(({ partitions }) => hasAllRows(host, partitions));
+      return { counts: isComplete ? await host.keySurveys.count(parts) : [] };
+    },
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),
     "hints.drop": ({ target }) => counted(commandHints(host, "drop", target)),
@@ -114,6 +138,9 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     }),
     "events.list": () => ({ events: [], kinds: [] }),
     "history.list": () => ({ readings: [] }),
+    "top.report": () => NO_TOP_REPORT,
+    "slow-requests.reset": () => ({}),
+    "keys.count": () => ({ counts: [] }),
     "hints.list": hints,
     "hints.deliver": hints,
     "hints.drop": hints,
@@ -137,6 +164,14 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "clients.command": () => NO_CLIENTS,
     "upgrade.finalize": layout,
   };
+}
+
+function hasAllRows(host: Host, partitions: readonly number[]): boolean {
+  const layout = host.layout();
+  return partitions.every((partition) => {
+    if (host.rows === undefined || partition >= layout.partitionCount) return false;
+    return layout.owners(partition).includes(host.id) && !host.isRefilling(partition);
+  });
 }
 
 /** A command for a node applies to the hints for each of its workers. */

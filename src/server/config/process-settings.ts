@@ -3,7 +3,7 @@
  * shutdown), and the list of all settings.
  */
 import * as v from "valibot";
-import { LOG_LEVELS, type LogLevel } from "./log-level.ts";
+import { LOG_LEVELS, type LogLevel, SLOW_MS_DEFAULT } from "./log-level.ts";
 import { WORKERS } from "./member-settings.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import {
@@ -111,10 +111,15 @@ const LOG = section<ProcessSettings["log"]>({
     ...RELOADABLE,
     flag: "--log <level>",
   }),
-  slowMs: setting(DELAY, 500, "Log a warning for each request that takes this long", {
-    ...RELOADABLE,
-    flag: "--log-slow <time>",
-  }),
+  slowMs: setting(
+    DELAY,
+    SLOW_MS_DEFAULT,
+    "Log each request that takes this long, and list it in gramme top and SLOWLOG",
+    {
+      ...RELOADABLE,
+      flag: "--log-slow <time>",
+    },
+  ),
 });
 
 export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>({

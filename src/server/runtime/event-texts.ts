@@ -201,6 +201,12 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     isAlwaysWritten: true,
   })),
 
+  // Requests
+  "slow-request": ({ operation, key, elapsedMs, spent }, { self }) => {
+    const request = `a ${operation} request in bucket ${bucketOf(key)}`;
+    return warn(`${self} took ${Math.round(elapsedMs)} ms for ${request} (${spent}).`);
+  },
+
   // Background work
   "hint-stored": ({ target }, { self }) =>
     counted("info", `${self} stored`, "hint", `for ${nodeName(target)}`),
@@ -227,14 +233,6 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
 export const EVENT_TEXTS: ReadonlyMap<string, Describe> = new Map(
   Object.entries(TEXTS as Record<string, Describe>),
 );
-
-export function describeSlowRequest(
-  { operation, key, elapsedMs }: EventOf<"request-finished">,
-  { self }: NodeState,
-): EventText {
-  const request = `a ${operation} request in bucket ${bucketOf(key)}`;
-  return warn(`${self} took ${Math.round(elapsedMs)} ms for ${request}.`);
-}
 
 function info(message: string): EventText {
   return { level: "info", message };

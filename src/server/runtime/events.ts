@@ -6,6 +6,7 @@ import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
+import type { RequestFinished } from "../../core/protocol/events.ts";
 import type { ReloadEvent } from "../../net/fs/watched-files.ts";
 import type { ProblemCode, ProblemLevel } from "../../core/node/problems.ts";
 
@@ -137,9 +138,21 @@ export type ProcessEvent =
       readonly stack?: string;
     };
 
+/** A request has taken at least `log.slowMs`. See `slow-requests.ts`. */
+export type SlowRequestEvent = Pick<
+  RequestFinished,
+  "operation" | "key" | "outcome" | "elapsedMs" | "traceparent"
+> & {
+  readonly kind: "slow-request";
+  /** These two are texts for people. */
+  readonly client: string;
+  readonly spent: string;
+};
+
 /** Any event that a node emits. Use `kind` to distinguish them. */
 export type NodeEvent =
   | CoreEvent
+  | SlowRequestEvent
   | StorageEvent
   | ProblemEvent
   | StorageReadEvent

@@ -13,6 +13,7 @@ import type { Message } from "../../core/node/messages.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import { forwardResponse, forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
+import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
@@ -167,6 +168,7 @@ test("host: responds once per request, with the requester's own id", async () =>
   const { host } = hostOf(1);
   const results: string[] = [];
   const requester = {
+    client: LOCAL_CLIENT,
     onOutcome: (requestId: number, { kind }: Outcome) => results.push(`${requestId} ${kind}`),
   };
   host.handleRequest(put, requester, 77);

@@ -46,6 +46,8 @@ import {
   type Outcome,
   failed,
 } from "../../core/protocol/outcomes.ts";
+import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
+import { NO_WAITS, type RequestTiming } from "../../core/protocol/request-timing.ts";
 import {
   type BucketMode,
   type ClientRequest,
@@ -83,9 +85,12 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
+import { HotKeys } from "./hot-keys.ts";
+import { KeySurveys } from "./key-survey.ts";
 import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
 import type { NodeLog } from "./node-log.ts";
 import { ReadingHistory, takeReading } from "./reading-history.ts";
+import { SlowRequests } from "./slow-requests.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -107,6 +112,7 @@ export type OutcomeHandler = (outcome: Outcome) => void;
  * is called while the node is running, so it must not call back into the host.
  */
 export interface Requester {
+  readonly client: RequestClient;
   onOutcome(requestId: number, outcome: Outcome, operation: OperationKind): void;
   /**
    * Reports the size of a request's value and of the row that it loads. The call is repeated with
@@ -120,6 +126,8 @@ interface OpenRequest extends GatedRequest {
   readonly requester: Requester | undefined;
   readonly requestId: number;
   readonly callback: OutcomeHandler | undefined;
+  readonly client: RequestClient;
+  readonly arrivedAt: number;
 }
 
 /** The host's own copy of a request, which gets its timestamp when its batch starts. */
@@ -205,6 +213,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly log: NodeLog;
   readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
   readonly requests: RequestStats = new RequestStats();
+  readonly hotKeys: HotKeys = new HotKeys();
+  readonly slowRequests: SlowRequests;
+  readonly keySurveys: KeySurveys = new KeySurveys(this);
   readonly memory: MemoryBudget;
   readonly health: HealthMonitor;
   /** Returns the parts of the condition that only the code around the host knows. */
@@ -230,6 +241,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #drainMs: number;
   readonly #alarm: DeadlineTimer;
   readonly #open: IdTable<OpenRequest> = new IdTable(0, REQUEST_ID_END);
+  /** The requests that the node still runs although their clients have left. They may be slow. */
+  readonly #abandoned: Map<number, OpenRequest> = new Map();
   readonly #eventListeners: Set<(event: NodeEvent) => void> = new Set();
   readonly #requestListeners: Set<(event: NodeEvent) => void> = new Set();
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
@@ -253,6 +266,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #isDeviceFull = false;
   #lastShortage: Shortage | null = null;
   #localReadsEndAt: number | undefined = undefined;
+  /** The clock is read once for the requests of a batch. */
+  #batchArrivedAt: number | undefined = undefined;
+  /** The time of the node's current or last input. */
+  #inputAt = 0;
   #stopped: { readonly reason: string } | undefined = undefined;
   #layout: Layout;
   #formatVersion: number;
@@ -260,6 +277,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   constructor(deps: HostDeps) {
     this.id = deps.id;
     this.log = deps.log;
+    this.slowRequests = new SlowRequests(deps.id);
     this.generation = deps.generation;
     this.#tick = deps.tick;
     this.#tick.first = this;
@@ -575,7 +593,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
     if (message.kind === "condition") return this.health.receive(from, message);
     try {
-      this.#node.receive(performance.now(), from, message);
+      this.#node.receive(this.#startInput(), from, message);
     } catch (error) {
       this.#crash(error);
     }
@@ -590,12 +608,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** Handles a request from a client connection. */
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
-    this.#run(request, requester, requestId, undefined, true);
+    this.#run(request, requester, requestId, undefined, true, requester.client);
   }
 
   /** Like `submit`, but the request waits while the node is at its in-flight limit. */
-  submitWaiting(request: ClientRequest, callback: OutcomeHandler): number {
-    return this.#run(request, undefined, 0, callback, true);
+  submitWaiting(
+    request: ClientRequest,
+    callback: OutcomeHandler,
+    client: RequestClient = LOCAL_CLIENT,
+  ): number {
+    return this.#run(request, undefined, 0, callback, true, client);
   }
 
   /**
@@ -607,8 +629,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return Math.min(PIPELINED_REQUESTS_MAX, this.#node.freeCapacity) - this.#open.size;
   }
 
-  submit(request: ClientRequest, callback: OutcomeHandler): number {
-    return this.#run(request, undefined, 0, callback, false);
+  submit(
+    request: ClientRequest,
+    callback: OutcomeHandler,
+    client: RequestClient = LOCAL_CLIENT,
+  ): number {
+    return this.#run(request, undefined, 0, callback, false, client);
   }
 
   /** See `RequestBackend.readLocal`. */
@@ -621,7 +647,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const partition = this.#node.layout.partitioner.of(key);
     if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
     try {
-      return this.#node.readLocal(now, { partition, key }, mode);
+      const value = this.#node.readLocal(now, { partition, key }, mode);
+      if (value !== undefined) this.hotKeys.count(now, key, false);
+      return value;
     } catch (error) {
       this.#crash(error);
       return undefined;
@@ -685,9 +713,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return false;
   }
 
-  reply(id: number, outcome: Outcome): void {
+  reply(id: number, outcome: Outcome, timing: RequestTiming): void {
     const open = this.#take(id);
-    if (open !== undefined) this.#deliver(id, open, outcome);
+    const timed = open ?? this.#abandoned.get(id);
+    if (timed !== undefined) this.#checkSlow(timed, outcome, timing);
+    if (open === undefined) this.#abandoned.delete(id);
+    else this.#deliver(id, open, outcome);
   }
 
   emit(event: NodeEvent): void {
@@ -712,6 +743,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   onTickEnd(): void {
     this.#localReadsEndAt = undefined;
+    this.#batchArrivedAt = undefined;
     this.#drainCompletions();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
@@ -748,7 +780,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     requestId: number,
     callback: OutcomeHandler | undefined,
     waitsForCapacity: boolean,
+    client: RequestClient,
   ): number {
+    const arrivedAt = (this.#batchArrivedAt ??= performance.now());
+    this.hotKeys.onRequest(arrivedAt, request);
     const id = this.#open.nextId();
     const rowBytes = this.#rowLength(request.key);
     this.loadedBytes += rowBytes;
@@ -762,6 +797,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       requester,
       requestId,
       callback,
+      client,
+      arrivedAt,
     };
     requester?.onHeld?.(request.value.length, rowBytes);
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
@@ -805,7 +842,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#forwarded = [];
     if (this.#stopped !== undefined) return;
     try {
-      this.#node.receiveForwarded(performance.now(), batch);
+      this.#node.receiveForwarded(this.#startInput(), batch);
     } catch (error) {
       this.#crash(error);
     }
@@ -816,6 +853,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const batch = this.#batch;
     if (batch.length === 0) return;
     this.#batch = [];
+    this.#batchArrivedAt = undefined;
     if (this.#stopped !== undefined) return;
     // A timestamp from before a request arrived could order it before a write that preceded it.
     const wallMs = Date.now();
@@ -823,7 +861,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     // Requests that complete at once make room for those that wait at the gate.
     if (!this.#gate.isEmpty) this.#tick.schedule();
     try {
-      this.#node.request(performance.now(), batch);
+      this.#node.request(this.#startInput(), batch);
     } catch (error) {
       this.#crash(error);
     }
@@ -850,6 +888,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     let writtenBytes = 0;
     const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
     const step = (request: ClientRequest): Outcome => {
+      this.hotKeys.onRequest(this.#inputAt, request);
       const bytes = isReadOnly(request.operation) ? 0 : request.value.length;
       writes.onWrite(run, key, (writtenBytes += bytes));
       const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
@@ -899,7 +938,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #callNode<Result>(call: (now: number) => Result): Result | undefined {
     if (this.#stopped !== undefined) return undefined;
     try {
-      return call(performance.now());
+      return call(this.#startInput());
     } catch (error) {
       this.#crash(error);
       return undefined;
@@ -909,12 +948,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #abandon(ids: readonly number[]): void {
-    for (const id of ids) this.#take(id);
+    for (const id of ids) {
+      const open = this.#open.get(id);
+      if (open?.state === "running") this.#abandoned.set(id, open);
+      this.#take(id);
+    }
     // A write takes effect even if its client disconnects right after sending it.
     this.#startBatch();
     if (this.#stopped !== undefined) return;
     try {
-      this.#node.abandon(performance.now(), new Set(ids));
+      this.#node.abandon(this.#startInput(), new Set(ids));
     } catch (error) {
       this.#crash(error);
     }
@@ -935,7 +978,24 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       isForwarded: false,
       traceparent,
     });
+    this.#checkSlow(open, failure, undefined);
     this.#deliver(open.id, open, failure);
+  }
+
+  /** Returns the time for an input. The node's clock stands still until the next one. */
+  #startInput(): number {
+    return (this.#inputAt = performance.now());
+  }
+
+  /** `timing` is undefined if the request never reached the node. */
+  #checkSlow(open: OpenRequest, outcome: Outcome, timing: RequestTiming | undefined): void {
+    const now = performance.now();
+    const elapsedMs = now - open.arrivedAt;
+    if (elapsedMs < this.log.slowMs) return;
+    const { request, client } = open;
+    const cpuMs = timing === undefined ? 0 : now - Math.max(this.#inputAt, open.arrivedAt);
+    const slow = { request, client, outcome, elapsedMs, cpuMs, timing: timing ?? NO_WAITS };
+    this.emit(this.slowRequests.add(slow));
   }
 
   #rejection(): Failed {
@@ -959,7 +1019,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#completedResults = [];
       if (this.#stopped !== undefined) return;
       try {
-        this.#node.completed(performance.now(), tokens, results);
+        this.#node.completed(this.#startInput(), tokens, results);
       } catch (error) {
         this.#crash(error);
       }
@@ -969,7 +1029,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #onAlarm(): void {
     if (this.#stopped !== undefined) return;
     try {
-      this.#node.advance(performance.now(), Date.now());
+      this.#node.advance(this.#startInput(), Date.now());
     } catch (error) {
       this.#crash(error);
     }

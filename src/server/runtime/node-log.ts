@@ -12,9 +12,9 @@ import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import type { EventFilter, EventList } from "../../core/node/cluster-view.ts";
 import { EVENTS_MAX } from "../../net/admin-methods.ts";
-import type { LogLevel } from "../config/log-level.ts";
+import { type LogLevel, SLOW_MS_DEFAULT } from "../config/log-level.ts";
 import { filterEvents, type StoredEntry, subjectsOf } from "./event-filter.ts";
-import { describeSlowRequest, EVENT_TEXTS, type EventText, NodeState } from "./event-texts.ts";
+import { EVENT_TEXTS, type EventText, NodeState } from "./event-texts.ts";
 import type { NodeEvent } from "./events.ts";
 
 /** One line of the log. It also has the scalar fields of its event. */
@@ -56,8 +56,8 @@ const OTHER_SERIES = "*";
 export class NodeLog {
   /** Entries below this level are not written. It may change at any time, like `slowMs`. */
   level: LogLevel = "info";
-  /** A request that takes this long is logged as a warning. */
-  slowMs: number = Number.POSITIVE_INFINITY;
+  /** The host emits `slow-request` for a request that takes this long. */
+  slowMs: number = SLOW_MS_DEFAULT;
   readonly #id: string;
   readonly #write: (entry: NodeLogEntry) => void;
   readonly #state: NodeState;
@@ -74,10 +74,6 @@ export class NodeLog {
   /** Most events are only of interest at `debug`, and allocate nothing at the other levels. */
   onEvent(event: NodeEvent): void {
     const { kind } = event;
-    if (kind === "request-finished" && event.elapsedMs >= this.slowMs) {
-      const text = describeSlowRequest(event, this.#state);
-      return this.#add({ kind: "slow-request", event, text });
-    }
     const text = EVENT_TEXTS.get(kind)?.(event, this.#state);
     if (text !== undefined) return this.#add({ kind, event, text });
     if (this.level !== "debug") return;

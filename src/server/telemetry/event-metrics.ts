@@ -8,6 +8,7 @@ import type { MemberState } from "../../core/cluster/membership/messages.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import type { NodeEvent } from "../runtime/events.ts";
+import { BucketLabels } from "./bucket-labels.ts";
 import type { MetricRegistry } from "./registry.ts";
 
 type Handlers = {
@@ -63,15 +64,19 @@ function requests(registry: MetricRegistry): Handlers {
     "Completed requests; a forwarded request counts on both nodes",
     "operation",
     "outcome",
+    "bucket",
   );
-  for (const operation of OPERATIONS) {
-    for (const outcome of ALERTED_OUTCOMES) finished.add(0, operation, outcome);
-  }
+  const buckets = new BucketLabels((bucket) => {
+    for (const operation of OPERATIONS) {
+      for (const outcome of ALERTED_OUTCOMES) finished.add(0, operation, outcome, bucket);
+    }
+  });
   const durations = registry.histogram(
     "gramme_request_duration_seconds",
     "Request latency by consistency level: one, quorum, all, or a number of replicas",
     "operation",
     "level",
+    "bucket",
   );
   const forwarded = registry.counter(
     "gramme_requests_forwarded_total",
@@ -84,10 +89,11 @@ function requests(registry: MetricRegistry): Handlers {
     "phase",
   );
   return {
-    "request-finished": ({ operation, outcome, elapsedMs, needed, replicaCount: of }) => {
-      finished.add(1, operation, outcome);
+    "request-finished": ({ operation, key, outcome, elapsedMs, needed, replicaCount: of }) => {
+      const bucket = buckets.of(key);
+      finished.add(1, operation, outcome, bucket);
       // Requests that were rejected on admission would skew the latency.
-      if (of > 0) durations.observe(elapsedMs, operation, consistencyLabel(needed, of));
+      if (of > 0) durations.observe(elapsedMs, operation, consistencyLabel(needed, of), bucket);
     },
     "request-forwarded": () => forwarded.add(1),
     "replica-responded": ({ peer, phase, elapsedMs }) => replicas.observe(elapsedMs, peer, phase),

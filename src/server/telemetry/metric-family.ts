@@ -1,12 +1,12 @@
 /**
  * Counters, gauges and histograms. A metric family has one series per combination of labels.
  *
- *     gramme_requests_total    get, found      12
- *                              put, stored      7
+ *     gramme_requests_total    get, found, carts      12
+ *                              put, stored, carts      7
  *
  * Label values come from small sets such as operations, reasons and members, never from keys or
  * values. If a family still exceeds `SERIES_MAX`, new combinations are counted under "other", which
- * keeps memory bounded. There are at most two labels, passed as arguments to avoid allocation.
+ * keeps memory bounded. There are at most three labels, passed as arguments to avoid allocation.
  */
 import { BOUNDS_MS, DurationBuckets } from "./duration-buckets.ts";
 
@@ -20,7 +20,7 @@ export interface MetricDescriptor {
   readonly labels: readonly string[];
 }
 
-const SERIES_MAX = 1_024;
+const SERIES_MAX = 4_096;
 const OTHER = "other";
 
 abstract class MetricFamily<Series> implements MetricDescriptor {
@@ -28,7 +28,7 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
   readonly name: string;
   readonly help: string;
   readonly labels: readonly string[];
-  readonly #series: Map<string, Map<string, Series>> = new Map();
+  readonly #series: Map<string, Map<string, Map<string, Series>>> = new Map();
   #count = 0;
 
   constructor(name: string, help: string, labels: readonly string[]) {
@@ -43,10 +43,12 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
     yield `# TYPE ${this.name} ${this.type}`;
     // Export unlabeled counters and histograms from zero, so that the first event shows as an
     // increase.
-    if (this.labels.length === 0 && this.type !== "gauge") this.seriesFor("", "");
-    for (const [label1, others] of this.#series) {
-      for (const [label2, seriesFor] of others) {
-        yield* this.linesOf(this.#formatLabels(label1, label2), seriesFor);
+    if (this.labels.length === 0 && this.type !== "gauge") this.seriesFor("", "", "");
+    for (const [label1, bySecond] of this.#series) {
+      for (const [label2, byThird] of bySecond) {
+        for (const [label3, series] of byThird) {
+          yield* this.linesOf(this.#formatLabels(label1, label2, label3), series);
+        }
       }
     }
   }
@@ -54,11 +56,12 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
   protected abstract createSeries(): Series;
   protected abstract linesOf(labels: string, seriesFor: Series): Iterable<string>;
 
-  protected seriesFor(label1: string, label2: string): Series {
-    const known = this.#series.get(label1)?.get(label2);
+  protected seriesFor(label1: string, label2: string, label3: string): Series {
+    const known = this.#series.get(label1)?.get(label2)?.get(label3);
     if (known !== undefined) return known;
     const isFull = this.#count >= SERIES_MAX && label1 !== OTHER;
-    return isFull ? this.seriesFor(OTHER, label2 === "" ? "" : OTHER) : this.#add(label1, label2);
+    if (isFull) return this.seriesFor(OTHER, label2 && OTHER, label3 && OTHER);
+    return this.#add(label1, label2, label3);
   }
 
   protected reset(): void {
@@ -66,13 +69,15 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
     this.#count = 0;
   }
 
-  #add(label1: string, label2: string): Series {
-    let others = this.#series.get(label1);
-    if (others === undefined) this.#series.set(label1, (others = new Map()));
-    const seriesFor = this.createSeries();
-    others.set(label2, seriesFor);
+  #add(label1: string, label2: string, label3: string): Series {
+    let bySecond = this.#series.get(label1);
+    if (bySecond === undefined) this.#series.set(label1, (bySecond = new Map()));
+    let byThird = bySecond.get(label2);
+    if (byThird === undefined) bySecond.set(label2, (byThird = new Map()));
+    const series = this.createSeries();
+    byThird.set(label3, series);
     this.#count++;
-    return seriesFor;
+    return series;
   }
 
   #formatLabels(...values: readonly string[]): string {
@@ -100,8 +105,8 @@ abstract class ScalarFamily extends MetricFamily<Value> {
 export class CounterMetric extends ScalarFamily {
   override readonly type = "counter";
 
-  add(amount: number, label1 = "", label2 = ""): void {
-    this.seriesFor(label1, label2).value += amount;
+  add(amount: number, label1 = "", label2 = "", label3 = ""): void {
+    this.seriesFor(label1, label2, label3).value += amount;
   }
 }
 
@@ -117,8 +122,8 @@ export class SampledMetric extends ScalarFamily {
     this.type = type;
   }
 
-  set(value: number, label1 = "", label2 = ""): void {
-    this.seriesFor(label1, label2).value = value;
+  set(value: number, label1 = "", label2 = "", label3 = ""): void {
+    this.seriesFor(label1, label2, label3).value = value;
   }
 
   /**
@@ -133,8 +138,8 @@ export class SampledMetric extends ScalarFamily {
 export class HistogramMetric extends MetricFamily<DurationBuckets> {
   override readonly type = "histogram";
 
-  observe(ms: number, label1 = "", label2 = ""): void {
-    this.seriesFor(label1, label2).observe(ms);
+  observe(ms: number, label1 = "", label2 = "", label3 = ""): void {
+    this.seriesFor(label1, label2, label3).observe(ms);
   }
 
   protected override createSeries(): DurationBuckets {

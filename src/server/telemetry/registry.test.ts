@@ -40,6 +40,6 @@ test("registry: series beyond the limit are counted under other", () => {
   const counter = registry.counter("a_total", "Of too many", "of");
   for (let each = 0; each < 5_000; each++) counter.add(1, `k${each}`);
   const lines = registry.text().split("\n");
-  assert.equal(lines.length, 1_024 + 4);
-  assert.ok(lines.includes('a_total{of="other"} 3976'));
+  assert.equal(lines.length, 4_096 + 4);
+  assert.ok(lines.includes('a_total{of="other"} 904'));
 });

@@ -51,7 +51,7 @@ export class MetricRegistry {
     family: Family,
   ): Family {
     assert(!this.#families.has(family.name), `metric ${family.name} is already registered`);
-    assert(family.labels.length <= 2, `${family.name} has more than two labels`);
+    assert(family.labels.length <= 3, `${family.name} has more than three labels`);
     this.#families.set(family.name, family);
     return family;
   }

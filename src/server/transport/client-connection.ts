@@ -16,6 +16,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
   type ClientRequest,
   isReadOnly,
@@ -93,6 +94,7 @@ interface QueuedRequest {
 
 export class ClientConnection implements FrameHandler, Requester, BulkRequester {
   readonly frames: FrameSocket;
+  readonly client: RequestClient;
   readonly #delegate: ClientConnectionDelegate;
   readonly #queued: QueuedRequest[] = [];
   readonly #account: BufferAccount;
@@ -115,6 +117,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   constructor(frames: FrameSocket, delegate: ClientConnectionDelegate) {
     this.frames = frames;
+    this.client = { protocol: "native", address: frames.remote, token: this.tokenName };
     this.#delegate = delegate;
     this.#account = delegate.buffers.open((reason) => frames.destroy(reason));
     this.#watchPositions = new WatchPositions(delegate.limits.clientInFlightMax);

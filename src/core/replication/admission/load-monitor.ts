@@ -72,7 +72,7 @@ export function withDiskMonitoring<M, E>(
   return {
     send: (to, message, isLowPriority) => effects.send(to, message, isLowPriority),
     contact: (address, member) => effects.contact(address, member),
-    reply: (request, outcome) => effects.reply(request, outcome),
+    reply: (request, outcome, timing) => effects.reply(request, outcome, timing),
     emit: (event) => effects.emit(event),
     persist: (writes, token) => {
       disk().onSubmitted(now(), token);

@@ -85,13 +85,18 @@ export class CollectionRead extends CoordinatorOperation {
 
   protected abandonPending(): void {}
 
+  protected override get overdue(): number {
+    return this.#syncing | this.#retrying;
+  }
+
   #collection(now: Instant): LocalCollection {
     const { partition, key } = this.admitted.rowId;
     return this.env.collections.use(now, partition, key);
   }
 
   #enqueue(now: Instant, run: (now: Instant, index: Collection) => void): void {
-    const { startedAt, deadlineAt, forwarder } = this.admitted;
+    const { startedAt, deadlineAt, forwarder, timer } = this.admitted;
+    timer.begin(now, "queue");
     this.#isQueued = true;
     const ratio = forwarder === undefined ? QUEUED_TIMEOUT_RATIO : FORWARDED_TIMEOUT_RATIO;
     const failAt = startedAt + (deadlineAt - startedAt) * ratio;
@@ -166,6 +171,7 @@ export class CollectionRead extends CoordinatorOperation {
   #sync(now: Instant, collection: LocalCollection, replica: number): void {
     const tracker = this.#tracker;
     const peer = this.admitted.writeReplicas[replica]!;
+    if (this.#syncing === 0) this.admitted.timer.begin(now, "replicas");
     this.#syncing |= 1 << replica;
     this.env.collections.sync(now, collection, peer, (at, isSynced) => {
       if (this.hasResponded || this.#isQueued || tracker !== this.#tracker) return;

@@ -29,8 +29,10 @@ import {
   forwardResponse,
   type ReadResponse,
   type Forwarded,
+  type ForwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
   type BucketMode,
   type ClientRequest,
@@ -70,6 +72,7 @@ import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
 import { checkKeyKind } from "./key-rules.ts";
 import { RangeOperation } from "./range.ts";
+import { RequestTimer } from "./request-timer.ts";
 import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
@@ -124,6 +127,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
+  readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly programs: ProgramQueues = new ProgramQueues();
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
@@ -160,6 +164,7 @@ export class Coordinator implements CoordinatorEnv {
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
+    this.inputSource = deps.inputSource;
     this.#scheduler = deps.scheduler;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
@@ -429,10 +434,10 @@ export class Coordinator implements CoordinatorEnv {
     if (replica >= 0) operation?.onPong(now, replica);
   }
 
-  onForwardResponse(now: Instant, from: NodeId, id: number, outcome: Outcome): void {
-    const operation = this.#operation(now, id);
+  onForwardResponse(now: Instant, from: NodeId, response: ForwardResponse): void {
+    const operation = this.#operation(now, response.id);
     if (operation === undefined) return this.#dropLateReply(from);
-    operation.onForwardResponse(now, from, outcome);
+    operation.onForwardResponse(now, from, response);
   }
 
   /** Returns the start of the oldest open write that each replica has not acknowledged. */
@@ -492,6 +497,7 @@ export class Coordinator implements CoordinatorEnv {
         ? resolveReplicaSet(this.layout(), rowId.partition, request, this)
         : failed("NOT_OWNER", "the bucket's setting sharded has changed; repeat the request");
     before.retire(now);
+    before.admitted.timer.begin(now, "queue");
     if ("kind" in replicaSet) {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
       return this.#fail(now, before.admitted, outcome);
@@ -538,7 +544,7 @@ export class Coordinator implements CoordinatorEnv {
   #fail(now: Instant, admitted: AdmittedRequest, outcome: Failed): void {
     this.onResponded(now, admitted);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
-    this.#reject(admitted.request, admitted.forwarder, outcome);
+    this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
   }
 
   /** A new write counts toward the write stall. One that restarts waits only for eviction. */
@@ -669,6 +675,7 @@ export class Coordinator implements CoordinatorEnv {
       runsAt: now,
       deadlineAt: now + timeoutMs,
       bytes,
+      timer: new RequestTimer(this, now),
     };
   }
 
@@ -730,7 +737,12 @@ export class Coordinator implements CoordinatorEnv {
     return failed("CONTEXT_INVALID", detail);
   }
 
-  #reject(request: ClientRequest, forwarder: NodeId | undefined, outcome: Failed): void {
+  #reject(
+    request: ClientRequest,
+    forwarder: NodeId | undefined,
+    outcome: Failed,
+    timing = NO_WAITS,
+  ): void {
     const { operation, key, traceparent } = request;
     this.effects.emit({
       kind: "request-finished",
@@ -743,8 +755,8 @@ export class Coordinator implements CoordinatorEnv {
       isForwarded: false,
       traceparent,
     });
-    if (forwarder === undefined) this.effects.reply(request.id, outcome);
-    else this.effects.send(forwarder, forwardResponse(request.id, outcome));
+    if (forwarder === undefined) this.effects.reply(request.id, outcome, timing);
+    else this.effects.send(forwarder, forwardResponse(request.id, outcome, timing));
   }
 
   /** Returns the operation for a response. Drops the response if its ID or sender is unexpected. */

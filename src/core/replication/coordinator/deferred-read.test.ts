@@ -5,6 +5,7 @@ import type { Outcome } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import type { AdmittedRequest } from "./operation.ts";
+import { RequestTimer } from "./request-timer.ts";
 
 function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () => void } {
   const outcomes: string[] = [];
@@ -27,6 +28,7 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
   const request = { id: 1, operation: "get" };
   const read = new DeferredRead(env, {
     ...{ id: 7, request, replicas: [], readNeeded: 1, startedAt: 100, deadlineAt: 200 },
+    timer: new RequestTimer(env, 100),
   } as unknown as AdmittedRequest);
   read.start(100);
   return { deadlines, outcomes, learn: () => (isBehind = false) };

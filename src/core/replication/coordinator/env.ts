@@ -28,6 +28,7 @@ import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { ProgramQueues } from "./program-queues.ts";
+import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
@@ -211,8 +212,7 @@ export interface RequestChanges {
   readonly gcEpoch?: number;
 }
 
-export interface CoordinatorEnv {
-  readonly self: NodeId;
+export interface CoordinatorEnv extends TimerEnv {
   /** This node's part of an actor. The other part is the actor epoch of the dot. */
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;

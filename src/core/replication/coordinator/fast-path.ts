@@ -34,6 +34,7 @@ import {
   forwardResponse,
 } from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
+import { NO_WAITS, type RequestTiming } from "../../protocol/request-timing.ts";
 import { type BucketMode, type ClientRequest, clientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
@@ -45,6 +46,7 @@ import { hedgeDelayMs } from "./read-operation.ts";
 import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
+import { RequestTimer } from "./request-timer.ts";
 import { valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
@@ -136,11 +138,15 @@ class Batch implements DeadlineTarget {
   /** The cost of each peer when the batch first needed it. It is Infinity if it is unreachable. */
   readonly costs: Map<NodeId, number> = new Map();
   openCount = 0;
+  /** The timing of the last response. The slots that one input completes share it. */
+  timing: RequestTiming = NO_WAITS;
+  timedAt: Instant;
   readonly #path: CoordinatorFastPath;
 
   constructor(path: CoordinatorFastPath, startedAt: Instant, gcEpoch: number) {
     this.#path = path;
     this.startedAt = startedAt;
+    this.timedAt = startedAt;
     this.gcEpoch = gcEpoch;
   }
 
@@ -243,7 +249,7 @@ export class CoordinatorFastPath {
   /** Replaces the slot with an operation in the same state. */
   promote(now: Instant, slot: Slot): CoordinatorOperation {
     const { record, acked, awaited } = slot;
-    const admitted = admittedOf(slot);
+    const admitted = admittedOf(this.#env, slot);
     this.#leaveBatch(slot);
     if (slot.isWrite) {
       const plan = new ValuePlan(admitted);
@@ -449,8 +455,18 @@ export class CoordinatorFastPath {
       isForwarded: false,
       traceparent: request.traceparent,
     });
-    if (slot.forwarder === undefined) env.effects.reply(request.id, outcome);
-    else env.effects.send(slot.forwarder, forwardResponse(request.id, outcome));
+    const timing = this.#timingOf(now, slot.batch);
+    if (slot.forwarder === undefined) env.effects.reply(request.id, outcome, timing);
+    else env.effects.send(slot.forwarder, forwardResponse(request.id, outcome, timing));
+  }
+
+  /** A slot waits only for the acknowledgments of its quorum. */
+  #timingOf(now: Instant, batch: Batch): RequestTiming {
+    if (now === batch.timedAt) return batch.timing;
+    const timer = new RequestTimer(this.#env, batch.startedAt, "replicas");
+    timer.account(now);
+    batch.timedAt = now;
+    return (batch.timing = timer.timing);
   }
 
   #onResponse(now: Instant, peer: NodeId, { isWrite, runsAt }: Slot): void {
@@ -560,7 +576,7 @@ function isPlain(request: ClientRequest): boolean {
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 
-function admittedOf(slot: Slot): AdmittedRequest {
+function admittedOf(env: CoordinatorEnv, slot: Slot): AdmittedRequest {
   const { id, request, route, batch, forwarder, deadlineAt, bytes } = slot;
   return {
     id,
@@ -582,5 +598,6 @@ function admittedOf(slot: Slot): AdmittedRequest {
     runsAt: batch.startedAt,
     deadlineAt,
     bytes,
+    timer: new RequestTimer(env, batch.startedAt, "replicas"),
   };
 }

@@ -18,7 +18,12 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type ForwarderDigest, forwardRequest, ping } from "../../protocol/messages.ts";
+import {
+  type ForwarderDigest,
+  forwardRequest,
+  ping,
+  type ForwardResponse,
+} from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
   isReadOnly,
@@ -66,7 +71,8 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    const { regions, replicas, request } = this.admitted;
+    const { regions, replicas, request, timer } = this.admitted;
+    timer.begin(now, "forward");
     this.#tried = ~(regions?.coordinators ?? -1);
     // A linearizable request that was forwarded here moves only onward, so it cannot circle.
     if (request.forwarded && request.mode === "linearizable") {
@@ -86,10 +92,15 @@ export class ForwardOperation extends CoordinatorOperation {
     else if (this.#isAwaited(now)) this.#forward(now, replica);
   }
 
-  override onForwardResponse(now: Instant, from: NodeId, outcome: Outcome): void {
+  override onForwardResponse(
+    now: Instant,
+    from: NodeId,
+    { outcome, timing }: ForwardResponse,
+  ): void {
     const replica = this.admitted.replicas.indexOf(from);
     if (replica < 0 || replica !== this.#current) return;
     this.#current = -1;
+    if (timing !== undefined) this.admitted.timer.onForwardResponse(now, timing);
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);
     if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code)) {
@@ -273,6 +284,7 @@ export class ForwardOperation extends CoordinatorOperation {
       return this.#forward(now, replica);
     }
     this.#pinged |= 1 << replica;
+    admitted.timer.onForwarded(target);
     env.effects.send(target, ping(admitted.id));
     const nextAt = now + this.#pongTimeoutMs(now, target);
     env.deadlines.set(deadline, Math.min(nextAt, admitted.deadlineAt));
@@ -298,6 +310,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const { effects, liveness, deadlines } = this.env;
     deadlines.set(this.deadline, deadlineAt);
     liveness.onRequestSent(target);
+    this.admitted.timer.onForwarded(target);
     const envelope = {
       id,
       timeoutMs: Math.max(1, this.remainingMs(now)),

@@ -70,6 +70,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
     }
     env.deadlines.set(this.deadline, deadlineAt);
+    admitted.timer.begin(now, "replicas");
     const lead = (at: Instant): void => {
       if (this.hasResponded) return;
       const term = env.logs.termOf(rowId.partition);
@@ -83,6 +84,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.hasResponded || this.#phase !== "preparing") return;
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    this.admitted.timer.begin(now, "queue");
     const { plan, keys } = this;
     const term = this.#term!;
     if (term.isOver) return this.#startOver(now);
@@ -267,6 +269,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (typeof room === "object") return this.#finish(now, room);
     this.#freeRoom = room;
     this.#phase = "proposed";
+    admitted.timer.begin(now, "replicas");
     env.localReplica.reserveDots((this.#changes = changes));
     const proposal: LogProposal = {
       changes,
@@ -319,6 +322,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.#hasCommitted) return this.#finish(now, outcome);
     const receipt = this.#receiptOf(term.sequence, term.responders, 0);
     this.#phase = "waiting";
+    this.admitted.timer.begin(now, "replicas");
     this.#leave(now, outcome);
     term.confirm(this.admitted.deadlineAt, (at) => {
       if (this.hasResponded) return;

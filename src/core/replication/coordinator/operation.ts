@@ -18,12 +18,14 @@ import {
   type RejectReason,
   forwardResponse,
   type ReadResponse,
+  type ForwardResponse,
 } from "../../protocol/messages.ts";
 import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
+import type { RequestTimer } from "./request-timer.ts";
 
 /** How a request uses the regions. In the bitmasks, bit i stands for write replica i. */
 export interface RegionRoute {
@@ -81,6 +83,7 @@ export interface AdmittedRequest {
   readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
+  readonly timer: RequestTimer;
 }
 
 /** Creates the tracker of the read quorum. */
@@ -169,7 +172,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.onLost(now, replica);
   }
   onPong(_now: Instant, _replica: number): void {}
-  onForwardResponse(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
+  onForwardResponse(_now: Instant, _from: NodeId, _response: ForwardResponse): void {}
 
   /** Whether a fallback request to this node is pending. */
   hasFallback(_node: NodeId): boolean {
@@ -197,6 +200,14 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return 0;
   }
 
+  /**
+   * A bitmask of the replicas that the request has waited for in vain. It is 0 if the wait has
+   * ended with a regular response.
+   */
+  protected get overdue(): number {
+    return 0;
+  }
+
   get hasResponded(): boolean {
     return this.#hasResponded;
   }
@@ -221,7 +232,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   protected respond(now: Instant, outcome: Outcome): void {
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, startedAt, replicas, onOutcome } = this.admitted;
+    const { forwarder, request, startedAt, replicas, onOutcome, timer } = this.admitted;
     const { effects } = this.env;
     this.env.onResponded(now, this.admitted);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
@@ -236,8 +247,17 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
       isForwarded: this.isForwarded,
       traceparent: request.traceparent,
     });
-    if (forwarder === undefined) effects.reply(request.id, outcome);
-    else effects.send(forwarder, forwardResponse(request.id, outcome));
+    this.#accountWait(now);
+    if (forwarder === undefined) effects.reply(request.id, outcome, timer.timing);
+    else effects.send(forwarder, forwardResponse(request.id, outcome, timer.timing));
+  }
+
+  #accountWait(now: Instant): void {
+    const { timer, writeReplicas } = this.admitted;
+    const { overdue } = this;
+    if (overdue === 0) return timer.account(now);
+    const nodes = writeReplicas.filter((_, replica) => (overdue & (1 << replica)) !== 0);
+    timer.account(now, nodes);
   }
 
   /**
@@ -264,6 +284,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
       this.admitted.id,
     );
     this.#hasResponded = true;
+    this.#accountWait(now);
     this.close(now);
   }
 

@@ -423,6 +423,7 @@ export class PreparedKeys {
       runsAt: now,
       deadlineAt: Math.max(now, this.deadlineAt),
       bytes: 0,
+      timer: write.timer,
     };
   }
 }

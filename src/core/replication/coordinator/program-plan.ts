@@ -96,7 +96,8 @@ export class ProgramPlan implements Plan {
       return this.#finish(run, run.end);
     }
     this.#run = new Run();
-    const { id, request } = write.admitted;
+    const { id, request, timer } = write.admitted;
+    timer.begin(now, "script");
     write.env.effects.emit({
       kind: "program-due",
       run: id,

@@ -246,6 +246,15 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     return (this.#queried & (1 << replica)) !== 0 && this.tracker.isPending(replica);
   }
 
+  /** A bitmask of the replicas that were queried first, and have not responded. */
+  get overdue(): number {
+    let overdue = this.#waiting;
+    this.#queriedAt?.forEach((at, replica) => {
+      if (at > this.admitted.startedAt) overdue &= ~(1 << replica);
+    });
+    return overdue;
+  }
+
   /** Whether no query is pending. */
   get isComplete(): boolean {
     return this.tracker.awaitingFallback === 0 && this.#waiting === 0;

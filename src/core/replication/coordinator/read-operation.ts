@@ -35,6 +35,7 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   }
 
   start(now: Instant): void {
+    this.admitted.timer.begin(now, "replicas");
     this.env.hedges.deposit();
     this.quorumRead.start(now);
     this.awaitReplicas(now, now);
@@ -97,6 +98,10 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   override abandon(now: Instant): void {
     this.fail(now, "the client disconnected or canceled the request");
     this.proceed(now);
+  }
+
+  protected override get overdue(): number {
+    return this.quorumRead.overdue;
   }
 
   protected override abandonPending(now: Instant): void {

@@ -85,6 +85,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     if (this.hasResponded) return;
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    this.admitted.timer.begin(now, "queue");
     const { plan } = this.#progress;
     const isPrepared = this.keys.prepare(now, () => plan.reads(now, this));
     // Failing at once lets go of the keys, and so of the commit.
@@ -181,6 +182,12 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     return this.#quorumWrite?.pending ?? 0;
   }
 
+  protected override get overdue(): number {
+    const tracker = this.#quorumWrite?.tracker;
+    if (tracker === undefined || (tracker.isMet && tracker.hinted === 0)) return 0;
+    return tracker.counted & ~(tracker.acked | tracker.failed);
+  }
+
   /** Ends a write that cannot restart under a new layout, and returns the failure to report. */
   abort(now: Instant, failure: Failed): Failed {
     const isSent = this.#progress.sent !== undefined;
@@ -257,6 +264,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
 
   #replicate(now: Instant, commit: Commit, rows: readonly RowDelta[], isStored: boolean): void {
     const { env, admitted } = this;
+    admitted.timer.begin(now, "replicas");
     this.#progress.sent = { commit, rows };
     this.keys.onCommitted(commit.changes);
     const quorumWrite = new QuorumWrite(env, admitted, rows, commit.isOverwrite === true);

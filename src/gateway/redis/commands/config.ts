@@ -5,6 +5,7 @@
  * only be set to the value that is already in effect.
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
+import { TOP_ENTRIES_MAX } from "../../../core/node/top-report.ts";
 import { textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -82,6 +83,8 @@ function effectiveSettings(session: RedisSession): ReadonlyMap<string, string> {
     ["proto-max-bulk-len", String(server.valueBytesMax)],
     ["replica-read-only", "no"],
     ["save", ""],
+    ["slowlog-log-slower-than", String(server.host.log.slowMs * 1_000)],
+    ["slowlog-max-len", String(TOP_ENTRIES_MAX)],
     ["timeout", "0"],
     ...[...THRESHOLDS].flatMap(([name, initial]) => {
       const value = server.thresholds.get(name) ?? initial;

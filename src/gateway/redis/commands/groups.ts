@@ -11,6 +11,7 @@ import { NUMBER_COMMANDS } from "./numbers.ts";
 import { SCANNING_COMMANDS } from "./scanning.ts";
 import { SERVER_COMMANDS } from "./server.ts";
 import { SET_COMMANDS } from "./sets.ts";
+import { SLOWLOG_COMMANDS } from "./slowlog.ts";
 import { SORT_COMMANDS } from "./sort.ts";
 import { SORTED_SET_COMMANDS } from "./sorted-sets.ts";
 import { STRING_COMMANDS } from "./strings.ts";
@@ -32,7 +33,7 @@ import { PUT_BACK } from "./support/claimed-elements.ts";
 
 export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "connection", commands: [...CONNECTION_COMMANDS, ...CLIENT_COMMANDS] },
-  { name: "server", commands: SERVER_COMMANDS },
+  { name: "server", commands: [...SERVER_COMMANDS, ...SLOWLOG_COMMANDS] },
   { name: "cluster", commands: CLUSTER_COMMANDS },
   {
     name: "keys",

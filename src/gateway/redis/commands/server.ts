@@ -1,14 +1,13 @@
 /** The server introspection commands: `INFO`, `TIME`, `CONFIG` and `COMMAND`. */
-import { VERSION } from "../../../server/version.ts";
 import { commandKeys, hasMovableKeys, NO_KEYS } from "../session/command-spec.ts";
 import { keylessCommand, type RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
-import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../resp/reply.ts";
+import { ErrorReply, OK, type RespReply, StatusReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { textOf } from "../resp/arguments.ts";
-import { configGet, configSet, maxmemoryOf } from "./config.ts";
-import { REDIS_VERSION } from "../resp/redis-version.ts";
+import { configGet, configSet } from "./config.ts";
+import { info } from "./info.ts";
 
 export const SERVER_COMMANDS: readonly RedisCommand[] = [
   {
@@ -17,7 +16,8 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "Returns server information and statistics.",
-    run: (session, args) => new VerbatimReply(info(session, args)),
+    isExclusive: true,
+    run: info,
   },
   {
     name: "time",
@@ -59,10 +59,9 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Resets the connection and command counters.",
+    summary: "Resets the counters of INFO.",
     run: ({ server }) => {
-      server.connectionCount = 0;
-      server.commandCount = 0;
+      server.stats.reset();
       return OK;
     },
   },
@@ -129,51 +128,6 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     },
   },
 ];
-
-function info(session: RedisSession, args: CommandArgs): string {
-  const { server } = session;
-  const memory = server.memoryStatus();
-  const maxmemory = maxmemoryOf(session);
-  const sections = {
-    Server: {
-      redis_version: REDIS_VERSION,
-      redis_mode: server.slots === undefined ? "standalone" : "cluster",
-      gramme_version: VERSION,
-      os: process.platform,
-      process_id: process.pid,
-      tcp_port: server.port,
-      uptime_in_seconds: Math.floor((performance.now() - server.startedAt) / 1000),
-    },
-    Clients: { connected_clients: server.sessions.size, blocked_clients: server.blocked.count },
-    Memory: {
-      used_memory: memory.rowBytes + memory.bufferBytes,
-      used_memory_rss: process.memoryUsage.rss(),
-      used_memory_dataset: memory.rowBytes,
-      maxmemory: maxmemory.bytes,
-      maxmemory_dataset: memory.rowBytesMax,
-      maxmemory_clients: memory.bufferBytesMax,
-      maxmemory_policy: maxmemory.policy,
-    },
-    Persistence: { loading: 0 },
-    Stats: {
-      total_connections_received: server.connectionCount,
-      total_commands_processed: server.commandCount,
-      evicted_keys: server.bucketUsage().reduce((sum, { evictedKeys }) => sum + evictedKeys, 0),
-      evicted_clients: memory.evictedConnections,
-    },
-    Replication: { role: "master", connected_slaves: 0 },
-    Cluster: { cluster_enabled: server.slots === undefined ? 0 : 1 },
-  };
-  const requested = new Set(args.slice(1).map((arg) => textOf(arg).toLowerCase()));
-  const isAll = ["all", "default", "everything"].some((arg) => requested.has(arg));
-  return Object.entries(sections)
-    .filter(([name]) => requested.size === 0 || isAll || requested.has(name.toLowerCase()))
-    .map(([name, fields]) => {
-      const lines = Object.entries(fields).map(([field, value]) => `${field}:${value}\r\n`);
-      return `# ${name}\r\n${lines.join("")}`;
-    })
-    .join("\r\n");
-}
 
 function allCommands({ commands }: RedisSession["server"]): readonly RedisCommand[] {
   return commands.groups.flatMap((group) => group.commands);

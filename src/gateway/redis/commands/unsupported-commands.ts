@@ -47,7 +47,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
     "shutdown debug",
     "nodes are managed outside the Redis protocol; see gramme status and gramme locate",
   ],
-  ["slowlog latency", "a node logs slow requests and exports metrics; see --log-slow"],
+  ["latency", "a node exports its latency as metrics; see also SLOWLOG"],
   [
     `lolwut pfdebug pfselftest ${subcommands("memory", "doctor stats malloc-stats purge")}`,
     "it concerns the internals of Redis; see INFO",

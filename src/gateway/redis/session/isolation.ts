@@ -8,6 +8,7 @@ import type { CallScope } from "../../../client/request/call.ts";
 import { type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
 import type { Grant } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
@@ -36,6 +37,7 @@ export interface IsolatingSession extends DataSession {
     readonly channels: PubSub;
     readonly batches: ProgramBatches;
   };
+  readonly client: RequestClient;
   readonly databases: readonly string[];
   readonly options: SessionOptions;
   readonly receipts: Receipts;

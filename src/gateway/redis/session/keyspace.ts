@@ -14,12 +14,14 @@ import {
 } from "../../../client/request/call.ts";
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
+import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import type { RespReply } from "../resp/reply.ts";
+import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
@@ -31,7 +33,10 @@ const LOCK_TIMEOUT_MS = 10_000;
 /** The gateway retries failures without an effect, because Redis applications rarely do. */
 const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
-export type GatewayHost = Pick<Host, "layout" | "subscribers" | "pipelineCapacity">;
+export type GatewayHost = Pick<
+  Host,
+  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log"
+>;
 
 /** The part of a session that a keyspace uses. */
 interface KeyspaceSession {
@@ -39,7 +44,9 @@ interface KeyspaceSession {
     readonly keyLocks: KeyQueue;
     readonly host: GatewayHost;
     readonly scope: CallScope;
+    readonly stats: ListenerStats;
   };
+  readonly client: RequestClient;
   /** Returns a failure if the session's token does not allow the request now. */
   checkRequest(request: ClientRequest): Failed | undefined;
   readonly options: SessionOptions;
@@ -89,6 +96,7 @@ export class SessionKeyspace implements Keyspace {
     return new Promise((resolve, reject) => {
       const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
         this.#session.receipts.add(done, original);
+        this.#session.server.stats.onOutcome(done, original);
         this.#session.events.onOutcome(done, original);
         return done;
       };
@@ -145,7 +153,7 @@ export class SessionKeyspace implements Keyspace {
     const request = isUnchanged ? original : { ...original, ...options, mode };
     const rejection = this.#session.checkRequest(request);
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
-    new Call(scope, request, RETRY_OPTIONS, caller).start();
+    new Call(scope, request, RETRY_OPTIONS, caller, this.#session.client).start();
   }
 }
 

@@ -13,6 +13,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
+import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { sendRequest } from "./keyspace.ts";
@@ -41,6 +42,7 @@ interface Submitter {
   /** Only programs with the same object here share a request. */
   readonly options: object;
   readonly receipts: Receipts;
+  readonly client: RequestClient;
 }
 
 /** A slot, a key or a connection. */
@@ -53,6 +55,7 @@ interface Waiter {
   /** The ties that lead to this program's lane until it has ended. */
   readonly ties: readonly Tie[];
   readonly session: Submitter;
+  readonly client: RequestClient;
   readonly options: object;
   /** The transaction, without its value. */
   readonly request: ClientRequest;
@@ -87,9 +90,19 @@ export class ProgramBatches {
       // The other commands of a pipeline join the first batch.
       queueMicrotask(() => void this.#drain(lane));
     }
-    const [{ options }, program] = [session, programs[0]!];
+    const [{ options, client }, program] = [session, programs[0]!];
     return new Promise((resolve, reject) => {
-      lane.push({ ties: held, session, options, request, program, sources, resolve, reject });
+      lane.push({
+        ties: held,
+        session,
+        client,
+        options,
+        request,
+        program,
+        sources,
+        resolve,
+        reject,
+      });
     });
   }
 
@@ -163,10 +176,10 @@ export class ProgramBatches {
     batch: readonly Waiter[],
     sources: ProgramBatch["sources"],
   ): Promise<{ results: readonly ProgramResult[]; outcome: SuccessOutcome }> {
-    const { request } = batch[0]!;
+    const { request, client } = batch[0]!;
     const key: Key = request.key;
     const value = encodeBatch({ key, programs: batch.map(({ program }) => program), sources });
-    const outcome = await sendRequest(this.#scope, { ...request, value });
+    const outcome = await sendRequest({ ...this.#scope, client }, { ...request, value });
     const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
     if (ended.status === "done") return { results: ended.results, outcome };
     if (ended.status === "aborted") throw new RedisError(ended.error);

@@ -2,6 +2,7 @@
  * The state of one Redis connection: its user, protocol, database, request options, transaction and
  * subscriptions. Commands read and change this state, and `RespConnection` acts on it.
  */
+import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { formatGrant, type Grant, type Permission } from "../../../net/auth/grant.ts";
 import type { Token } from "../../../net/auth/token.ts";
 import type { TokenFile } from "../../../net/auth/token-file.ts";
@@ -19,6 +20,7 @@ import {
 import { NO_SUCH_DATABASE } from "./databases.ts";
 import { type IsolatingSession, runIsolated, canIsolate, keysOf } from "./isolation.ts";
 import { KeyspaceEvents, EVENT_RULES } from "./keyspace-events.ts";
+import type { ListenerStats } from "./listener-stats.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ProgramBatches } from "./program-batches.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
@@ -85,6 +87,7 @@ export interface RespServerState {
   readonly tokens: TokenFile | undefined;
   readonly sessions: ReadonlyMap<number, RedisSession>;
   readonly settings: ResolvedSettings;
+  readonly stats: ListenerStats;
   readonly startedAt: number;
   readonly port: number;
   readonly valueBytesMax: number;
@@ -95,8 +98,6 @@ export interface RespServerState {
   disconnect(session: RedisSession): void;
   memoryStatus(): MemoryStatus;
   bucketUsage(): readonly BucketUsageReport[];
-  connectionCount: number;
-  commandCount: number;
 }
 
 /** The replies to suppress, as set by `CLIENT REPLY`. */
@@ -134,6 +135,8 @@ export class RedisSession implements IsolatingSession {
   /** Set by the connection. */
   setBlocked: BlockingSession["setBlocked"] = () => {};
   lastCommand = "";
+  /** The command that a new request belongs to. It is unknown while several are in flight. */
+  runningCommand: string | undefined = undefined;
   lastCommandAt: number = this.startedAt;
   /** The time of the last `MOVED` redirect. */
   redirectedAt: number = Number.NEGATIVE_INFINITY;
@@ -159,6 +162,16 @@ export class RedisSession implements IsolatingSession {
 
   get valueBytesMax(): number {
     return this.server.valueBytesMax;
+  }
+
+  get client(): RequestClient {
+    return {
+      protocol: "redis",
+      address: this.remote,
+      token: this.#access?.tokenName,
+      name: this.name || undefined,
+      command: this.runningCommand,
+    };
   }
 
   get grants(): readonly Grant[] | undefined {

@@ -1,0 +1,119 @@
+/** `INFO`, with the sections and fields that client libraries and `redis_exporter` read. */
+import { VERSION } from "../../../server/version.ts";
+import { textOf } from "../resp/arguments.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { REDIS_VERSION } from "../resp/redis-version.ts";
+import { VerbatimReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { maxmemoryOf } from "./config.ts";
+import { countKeys } from "./support/key-counts.ts";
+
+type Fields = Readonly<Record<string, string | number>>;
+
+const SECTIONS: Readonly<Record<string, (session: RedisSession) => Fields | Promise<Fields>>> = {
+  Server: ({ server }) => {
+    const seconds = Math.floor((performance.now() - server.startedAt) / 1000);
+    return {
+      redis_version: REDIS_VERSION,
+      redis_mode: server.slots === undefined ? "standalone" : "cluster",
+      gramme_version: VERSION,
+      os: process.platform,
+      process_id: process.pid,
+      tcp_port: server.port,
+      uptime_in_seconds: seconds,
+      uptime_in_days: Math.floor(seconds / 86_400),
+    };
+  },
+  Clients: ({ server }) => ({
+    connected_clients: server.sessions.size,
+    maxclients: server.settings.limits.clientConnectionsMax,
+    blocked_clients: server.blocked.count,
+  }),
+  Memory: (session) => {
+    const memory = session.server.memoryStatus();
+    const maxmemory = maxmemoryOf(session);
+    return {
+      used_memory: memory.rowBytes + memory.bufferBytes,
+      used_memory_rss: process.memoryUsage.rss(),
+      used_memory_dataset: memory.rowBytes,
+      maxmemory: maxmemory.bytes,
+      maxmemory_dataset: memory.rowBytesMax,
+      maxmemory_clients: memory.bufferBytesMax,
+      maxmemory_policy: maxmemory.policy,
+      mem_clients_normal: memory.bufferBytes,
+    };
+  },
+  Persistence: ({ server }) => ({
+    loading: 0,
+    aof_enabled: server.settings.storage === undefined ? 0 : 1,
+  }),
+  Stats: ({ server }) => {
+    const { stats } = server;
+    const { input, output } = stats.bytes;
+    return {
+      total_connections_received: stats.connectionCount,
+      total_commands_processed: stats.commandCount,
+      total_net_input_bytes: input,
+      total_net_output_bytes: output,
+      rejected_connections: stats.rejectedConnections,
+      evicted_keys: server.bucketUsage().reduce((sum, { evictedKeys }) => sum + evictedKeys, 0),
+      evicted_clients: server.memoryStatus().evictedConnections,
+      keyspace_hits: stats.hits,
+      keyspace_misses: stats.misses,
+      total_error_replies: stats.errorCount,
+    };
+  },
+  Replication: () => ({ role: "master", connected_slaves: 0 }),
+  CPU: () => {
+    const { system, user } = process.cpuUsage();
+    return { used_cpu_sys: (system / 1e6).toFixed(6), used_cpu_user: (user / 1e6).toFixed(6) };
+  },
+  Commandstats: commandStats,
+  Errorstats: ({ server }) =>
+    Object.fromEntries(
+      Array.from(server.stats.errors, ([code, count]) => [`errorstat_${code}`, `count=${count}`]),
+    ),
+  Cluster: ({ server }) => ({ cluster_enabled: server.slots === undefined ? 0 : 1 }),
+  Keyspace: keyspace,
+};
+
+export async function info(session: RedisSession, args: CommandArgs): Promise<VerbatimReply> {
+  const requested = new Set(args.slice(1).map((arg) => textOf(arg).toLowerCase()));
+  const isDefault = requested.size === 0 || requested.has("default");
+  const isAll = requested.has("all") || requested.has("everything");
+  const texts: string[] = [];
+  for (const [name, fieldsOf] of Object.entries(SECTIONS)) {
+    const isImplied = isAll || (isDefault && name !== "Commandstats");
+    if (!isImplied && !requested.has(name.toLowerCase())) continue;
+    const fields = Object.entries(await fieldsOf(session));
+    texts.push(`# ${name}\r\n${fields.map(([field, value]) => `${field}:${value}\r\n`).join("")}`);
+  }
+  return new VerbatimReply(texts.join("\r\n"));
+}
+
+function commandStats({ server }: RedisSession): Fields {
+  const fields: Record<string, string> = {};
+  for (const [{ name, flags }, { calls, ms, rejected, failed }] of server.stats.commands) {
+    // As in Redis, the time that a command is blocked does not count.
+    const usec = flags.includes("blocking") ? 0 : Math.round(ms * 1000);
+    fields[`cmdstat_${name}`] =
+      `calls=${calls},usec=${usec},usec_per_call=${(usec / (calls || 1)).toFixed(2)},` +
+      `rejected_calls=${rejected},failed_calls=${failed}`;
+  }
+  return fields;
+}
+
+/** Lists the databases that have keys, if the token may read them or has the grant `monitor`. */
+async function keyspace(session: RedisSession): Promise<Fields> {
+  const { databases, server } = session;
+  const isMonitor = session.isAllowed("monitor", "");
+  const visible = databases.filter((name) => isMonitor || session.isAllowed("read", `${name}/`));
+  const counts = await countKeys(server, visible);
+  const fields: Record<string, string> = {};
+  for (const [database, bucket] of databases.entries()) {
+    const { keys = 0, expiring = 0, ttlMs = 0 } = counts.get(bucket) ?? {};
+    const meanTtlMs = expiring === 0 ? 0 : Math.round(ttlMs / expiring);
+    if (keys > 0) fields[`db${database}`] = `keys=${keys},expires=${expiring},avg_ttl=${meanTtlMs}`;
+  }
+  return fields;
+}

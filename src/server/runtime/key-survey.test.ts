@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Key, keyOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
+import type { EngineReader } from "../../core/storage/engine.ts";
+import { KeySurveys } from "./key-survey.ts";
+
+/** A store whose pages each take 20 ms on the mocked clock, and never end. */
+test("key survey: under load, it reads for a short burst and then waits for its share", async (t) => {
+  let [now, pages] = [1e6, 0];
+  t.mock.method(performance, "now", () => now);
+  const id = nodeId("n0");
+  const rows = {
+    keyspaces: () => new Map([["b/", { keys: 100, bytes: 10_000 }]]),
+    scan: () => {
+      now += 20;
+      const key: Key = keyOf("b", `${++pages}`);
+      return { entries: [{ key, row: new Uint8Array(pages) }], next: pages };
+    },
+  } as unknown as EngineReader;
+  const node = {
+    id,
+    rows: rows as EngineReader | undefined,
+    background: { job: () => ({ isThrottled: () => true }) },
+    layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+  };
+  const surveys = new KeySurveys(node);
+  // The timers of a survey do not keep the process alive.
+  await Promise.all([surveys.largeKeys(1), sleep(150)]);
+  while (pages < 11) await sleep(5);
+  const { largeKeys, surveyedShare } = await surveys.largeKeys(1);
+  node.rows = undefined;
+  assert.ok(pages < 20, `it has read ${pages} pages`);
+  assert.deepEqual(largeKeys, [{ bucket: "b", key: `${pages}`, bytes: pages }]);
+  assert.equal(surveyedShare, pages / 100);
+});

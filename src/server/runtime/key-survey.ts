@@ -1,0 +1,254 @@
+/**
+ * Finds the largest keys of this member, and counts its live and expiring keys, by reading its rows
+ * in the background. Writes do no work for it, and it runs only while someone asks for its results.
+ *
+ * It uses a hundredth of the node's time, or all of it while there are no clients. After a survey,
+ * the next one waits until that share is restored. A short burst is free, so the results of a small
+ * store are always current.
+ */
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
+import { type Key, keyspace, kindOf, plainKeyOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import {
+  keyNameOf,
+  largestFirst,
+  type MemberTopReport,
+  TOP_ENTRIES_MAX,
+} from "../../core/node/top-report.ts";
+import { isDeadRow, isMarkedRow, rowDeadFromMs } from "../../core/replication/replica/row.ts";
+import type { EngineReader, RowEntry, ScanPosition } from "../../core/storage/engine.ts";
+import type { KeyCounts } from "../../net/admin-methods.ts";
+
+const TIME_SHARE = 0.01;
+const BURST_MS = 200;
+const SLICE_MS = 1;
+/** The most rows of one call to the engine. They may be much larger than their keyspace's mean. */
+const PAGE_ROWS_MAX = 32;
+/** A caller waits this long after the start of a survey for its end. */
+const WAIT_MS = 100;
+/** A survey pauses if nobody has asked for its results for this long. */
+const UNWANTED_MS = 120_000;
+
+export interface SurveyedNode {
+  readonly id: NodeId;
+  /** Undefined once the node has stopped. */
+  readonly rows: EngineReader | undefined;
+  readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
+  layout(): Layout;
+}
+
+/** What a survey has found in the plain keys of one bucket in one partition. */
+interface Tally {
+  rows: number;
+  live: number;
+  expiring: number;
+  /** The sum of the remaining lifetimes of the expiring keys. */
+  ttlMs: number;
+}
+
+/** The time that work has used beyond its share. */
+class TimeDebt {
+  #paidUntil = Number.NEGATIVE_INFINITY;
+
+  charge(now: number, ms: number): void {
+    this.#paidUntil = Math.max(this.#paidUntil, now - BURST_MS / TIME_SHARE) + ms / TIME_SHARE;
+  }
+
+  waitMs(now: number): number {
+    return Math.max(0, this.#paidUntil - now);
+  }
+}
+
+export class KeySurveys {
+  readonly #node: SurveyedNode;
+  /** All work delays the next survey, and the work under client load delays the next slice. */
+  readonly #allWork: TimeDebt = new TimeDebt();
+  readonly #loadedWork: TimeDebt = new TimeDebt();
+  #complete: Survey | undefined = undefined;
+  #open: Survey | undefined = undefined;
+  #running: Promise<void> | undefined = undefined;
+  #wantedUntil = 0;
+
+  constructor(node: SurveyedNode) {
+    this.#node = node;
+  }
+
+  async largeKeys(
+    limit: number,
+  ): Promise<Pick<MemberTopReport, "largeKeys" | "surveyedShare" | "surveyAgeMs">> {
+    const survey = await this.#latest();
+    const largeKeys = largestFirst(survey?.largest ?? [], ([, bytes]) => bytes).slice(0, limit);
+    return {
+      largeKeys: largeKeys.map(([key, bytes]) => ({ ...keyNameOf(key), bytes })),
+      surveyedShare: survey?.share ?? 0,
+      surveyAgeMs: survey === undefined ? 0 : Math.round(performance.now() - survey.startedAt),
+    };
+  }
+
+  /**
+   * Counts the plain keys of a bucket. The engine knows the current number of rows, and the survey
+   * knows which share of them is deleted, expired or expiring.
+   */
+  async count(
+    parts: readonly { readonly bucket: string; readonly partitions: readonly number[] }[],
+  ): Promise<readonly KeyCounts[]> {
+    const rowsOf = (bucket: string, partition: number): number =>
+      this.#node.rows?.keyspaces(partition).get(keyspace(bucket, "plain"))?.keys ?? 0;
+    const hasRows = parts.some(({ bucket, partitions }) =>
+      partitions.some((partition) => rowsOf(bucket, partition) > 0),
+    );
+    const survey = hasRows ? await this.#latest() : undefined;
+    return parts.map(({ bucket, partitions }) => {
+      const counts = { keys: 0, expiring: 0, ttlMs: 0 };
+      for (const partition of partitions) {
+        const found = survey?.tallies.get(tallyName(partition, keyspace(bucket, "plain")));
+        const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
+        const scale = rowsOf(bucket, partition) / tally.rows;
+        counts.keys += Math.round(tally.live * scale);
+        counts.expiring += Math.round(tally.expiring * scale);
+        counts.ttlMs += tally.ttlMs * scale;
+      }
+      return counts;
+    });
+  }
+
+  /** Starts a survey if one is due. Returns the last complete one, or else the first one. */
+  async #latest(): Promise<Survey | undefined> {
+    const now = performance.now();
+    const { id, rows } = this.#node;
+    this.#wantedUntil = now + UNWANTED_MS;
+    if (rows === undefined) return undefined;
+    if (this.#open === undefined && this.#allWork.waitMs(now) === 0) {
+      this.#open = new Survey(rows, ownedPartitions(this.#node.layout(), id));
+    }
+    const open = this.#open;
+    if (open === undefined) return this.#complete;
+    this.#running ??= this.#run(open).finally(() => (this.#running = undefined));
+    const waitMs = open.startedAt + WAIT_MS - now;
+    if (waitMs > 0) await Promise.race([this.#running, sleep(waitMs, undefined, { ref: false })]);
+    return this.#complete ?? open;
+  }
+
+  async #run(survey: Survey): Promise<void> {
+    while (this.#node.rows !== undefined && performance.now() < this.#wantedUntil) {
+      const startedAt = performance.now();
+      let now = startedAt;
+      while (survey.share < 1 && now < startedAt + SLICE_MS) {
+        survey.readPage();
+        now = performance.now();
+      }
+      const isLoaded = this.#node.background.job("scans").isThrottled(now);
+      this.#allWork.charge(now, now - startedAt);
+      if (isLoaded) this.#loadedWork.charge(now, now - startedAt);
+      if (survey.share === 1) {
+        this.#complete = survey;
+        this.#open = undefined;
+        return;
+      }
+      const waitMs = isLoaded ? this.#loadedWork.waitMs(now) : 0;
+      await (waitMs === 0 ? nextTurn() : sleep(waitMs, undefined, { ref: false }));
+    }
+  }
+}
+
+/** One pass over the rows. It starts with the keyspaces that have the largest rows. */
+class Survey {
+  readonly startedAt: number = performance.now();
+  readonly tallies: Map<string, Tally> = new Map();
+  /** The sizes of the largest keys so far. A scan may return a row twice if it is written. */
+  largest: Map<Key, number> = new Map();
+  readonly #rows: EngineReader;
+  /** The keyspaces that remain, with the current one last. */
+  readonly #spaces: { partition: number; name: string; meanBytes: number }[] = [];
+  #position: ScanPosition | undefined = undefined;
+  #rowsTotal = 0;
+  #rowsRead = 0;
+  /** A key must be larger than this to be among the largest. */
+  #floorBytes = 0;
+  /** The collection whose chunks are being read. Its chunks are adjacent. */
+  #collection: { readonly key: Key; bytes: number } | undefined = undefined;
+
+  constructor(rows: EngineReader, partitions: readonly number[]) {
+    this.#rows = rows;
+    for (const partition of partitions) {
+      for (const [name, { keys, bytes }] of rows.keyspaces(partition)) {
+        this.#spaces.push({ partition, name, meanBytes: bytes / keys });
+        this.#rowsTotal += keys;
+      }
+    }
+    this.#spaces.sort((one, other) => one.meanBytes - other.meanBytes);
+  }
+
+  /** It is 1 only at the end, although rows may be added in the meantime. */
+  get share(): number {
+    return this.#spaces.length === 0 ? 1 : Math.min(0.99, this.#rowsRead / this.#rowsTotal);
+  }
+
+  readPage(): void {
+    const { partition, name, meanBytes } = this.#spaces.at(-1)!;
+    const limit = Math.min(PAGE_ROWS_MAX, Math.ceil(SLICE_BYTES / meanBytes));
+    const { entries, next } = this.#rows.scan(partition, this.#position, limit, name);
+    this.#rowsRead += entries.length;
+    if (kindOf(name) === "chunk") this.#onChunks(partition, entries);
+    else this.#onKeys(tallyName(partition, name), entries);
+    this.#position = next;
+    if (next !== undefined) return;
+    this.#endCollection(partition);
+    this.#spaces.pop();
+  }
+
+  #onKeys(name: string, entries: readonly RowEntry[]): void {
+    const tally = this.tallies.get(name) ?? { rows: 0, live: 0, expiring: 0, ttlMs: 0 };
+    this.tallies.set(name, tally);
+    const wallMs = Date.now();
+    for (const { key, row } of entries) {
+      const ttlMs = rowDeadFromMs(row) - wallMs;
+      tally.rows++;
+      if (ttlMs <= 0) continue;
+      tally.live++;
+      if (ttlMs !== Infinity) {
+        tally.expiring++;
+        tally.ttlMs += ttlMs;
+      }
+      // The header of a large collection counts together with its chunks.
+      if (!isMarkedRow(row)) this.#offer(key, row.length);
+    }
+  }
+
+  #onChunks(partition: number, entries: readonly RowEntry[]): void {
+    for (const { key: chunk, row } of entries) {
+      const key = plainKeyOf(chunk);
+      if (key !== this.#collection?.key) this.#endCollection(partition);
+      this.#collection ??= { key, bytes: 0 };
+      if (!isDeadRow(row, 0)) this.#collection.bytes += row.length;
+    }
+  }
+
+  #endCollection(partition: number): void {
+    if (this.#collection === undefined) return;
+    const { key, bytes } = this.#collection;
+    this.#collection = undefined;
+    const header = this.#rows.get(partition, key);
+    if (typeof header !== "object" || !isMarkedRow(header)) return;
+    if (!isDeadRow(header, Date.now())) this.#offer(key, bytes + header.length);
+  }
+
+  #offer(key: Key, bytes: number): void {
+    if (bytes <= this.#floorBytes) return;
+    if (this.largest.set(key, bytes).size < 2 * TOP_ENTRIES_MAX) return;
+    const kept = largestFirst(this.largest, ([, size]) => size).slice(0, TOP_ENTRIES_MAX);
+    this.largest = new Map(kept);
+    this.#floorBytes = kept.at(-1)![1];
+  }
+}
+
+function ownedPartitions(layout: Layout, id: NodeId): readonly number[] {
+  const all = Array.from({ length: layout.partitionCount }, (_, partition) => partition);
+  return all.filter((partition) => layout.owners(partition).includes(id));
+}
+
+function tallyName(partition: number, name: string): string {
+  return `${partition} ${name}`;
+}

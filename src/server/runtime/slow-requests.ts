@@ -1,0 +1,106 @@
+/**
+ * The most recent slow requests that clients have sent to this member. A request is timed from its
+ * arrival at the host to its response. A forwarded request is recorded only here, with the timing
+ * that its coordinator has returned.
+ */
+import { nodeOf } from "../../core/model/ring/node-id.ts";
+import {
+  formatClient,
+  formatTimeSpent,
+  keyNameOf,
+  largestFirst,
+  type SlowRequest,
+  type TimeSpent,
+  TOP_ENTRIES_MAX,
+} from "../../core/node/top-report.ts";
+import type { Outcome } from "../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
+import { type RequestTiming, totalMsOf } from "../../core/protocol/request-timing.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { SlowRequestEvent } from "./events.ts";
+
+/** A Redis client chooses its own name. */
+const CLIENT_NAME_LENGTH_MAX = 64;
+
+interface FinishedRequest {
+  readonly request: ClientRequest;
+  readonly client: RequestClient;
+  readonly outcome: Outcome;
+  readonly elapsedMs: number;
+  /** The time since the start of the input that has led to the response. */
+  readonly cpuMs: number;
+  readonly timing: RequestTiming;
+}
+
+export class SlowRequests {
+  /** The number of slow requests since the start. `reset` does not change it. */
+  count = 0;
+  readonly #node: string;
+  readonly #entries: SlowRequest[] = [];
+
+  constructor(member: string) {
+    this.#node = nodeOf(member);
+  }
+
+  /** Returns the newest first. */
+  list(limit: number): readonly SlowRequest[] {
+    return this.#entries.toReversed().slice(0, limit);
+  }
+
+  reset(): void {
+    this.#entries.length = 0;
+  }
+
+  /** Records a slow request, and returns its event. */
+  add(finished: FinishedRequest): SlowRequestEvent {
+    const { key, operation, traceparent } = finished.request;
+    const name = finished.client.name?.slice(0, CLIENT_NAME_LENGTH_MAX);
+    const client = { ...finished.client, name };
+    const { outcome: result } = finished;
+    const outcome = result.kind === "failed" ? result.code : result.kind;
+    const elapsedMs = roundMs(finished.elapsedMs);
+    const spent = this.#timeSpent(finished);
+    const details = { time: Date.now(), node: this.#node, client, operation, outcome };
+    const length = this.#entries.push({ ...keyNameOf(key), ...details, elapsedMs, spent });
+    if (length > TOP_ENTRIES_MAX) this.#entries.shift();
+    this.count++;
+    return {
+      kind: "slow-request",
+      operation,
+      key,
+      outcome,
+      elapsedMs,
+      client: formatClient(client),
+      spent: formatTimeSpent(spent),
+      traceparent,
+    };
+  }
+
+  /** The time that the core has not seen was spent in the host's queues. */
+  #timeSpent({ elapsedMs, cpuMs, timing }: FinishedRequest): readonly TimeSpent[] {
+    const own = [this.#node];
+    const coordinator = timing.forwardedTo === undefined ? own : [nodeOf(timing.forwardedTo)];
+    const hostQueueMs = Math.max(0, elapsedMs - cpuMs - totalMsOf(timing));
+    const queues: TimeSpent[] =
+      coordinator[0] === this.#node
+        ? [{ cause: "queue", ms: hostQueueMs + timing.queueMs, nodes: own }]
+        : [
+            { cause: "queue", ms: hostQueueMs, nodes: own },
+            { cause: "queue", ms: timing.queueMs, nodes: coordinator },
+          ];
+    const parts: TimeSpent[] = [
+      ...queues,
+      { cause: "cpu", ms: cpuMs, nodes: own },
+      { cause: "script", ms: timing.scriptMs, nodes: coordinator },
+      { cause: "disk", ms: timing.diskMs, nodes: coordinator },
+      { cause: "replica", ms: timing.replicaMs, nodes: timing.replicas.map(nodeOf) },
+      { cause: "forward", ms: timing.forwardMs, nodes: coordinator },
+    ];
+    const rounded = parts.map((part) => ({ ...part, ms: roundMs(part.ms) }));
+    return largestFirst(rounded, ({ ms }) => ms).filter(({ ms }) => ms > 0);
+  }
+}
+
+function roundMs(ms: number): number {
+  return Math.round(ms * 10) / 10;
+}
