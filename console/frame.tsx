@@ -21,6 +21,7 @@ import { OverviewView } from "./views/overview/overview-view.tsx";
 import { LEVELS } from "./views/overview/verdict.tsx";
 import { ReplicationView } from "./views/replication/replication-view.tsx";
 import { RingView } from "./views/ring/ring-view.tsx";
+import { RunbookView } from "./views/runbook/runbook-view.tsx";
 import { TopView } from "./views/top/top-view.tsx";
 
 const VIEWS = [
@@ -50,9 +51,12 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
   const { view, params } = useRoute();
   const isAllowed = (name: string) => (name === "top" ? isAdmin : canMonitor || name === "data");
   const allowed = VIEWS.filter(({ name }) => isAllowed(name));
-  // Links in other views lead to this page, so the navigation does not list it.
-  const nodePage = { name: "node", title: `Node ${params.get("id") ?? ""}`, View: NodeView };
-  const current = [...VIEWS, nodePage].find(({ name }) => name === view) ?? allowed[0]!;
+  // Links in other views lead to these pages, so the navigation does not list them.
+  const pages = [
+    { name: "node", title: `Node ${params.get("id") ?? ""}`, View: NodeView },
+    { name: "runbook", title: "Runbook", View: RunbookView },
+  ];
+  const current = [...VIEWS, ...pages].find(({ name }) => name === view) ?? allowed[0]!;
   const level = cluster.data && LEVELS[error ? "unknown" : cluster.data.verdict.level];
   const receivedAt = useMemo(() => performance.now(), [cluster.data?.time]);
   const isOld = performance.now() - receivedAt > FRESH_MS;
@@ -87,7 +91,9 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
             <p class="row muted">
               Served by {cluster.data?.servedBy}
               {isOld && `, as of ${formatTime(cluster.data.time)}`}
-              <Badge tone={level.tone}>{level.label}</Badge>
+              <a href={hrefOf("overview")}>
+                <Badge tone={level.tone}>{level.label}</Badge>
+              </a>
             </p>
           )}
         </div>

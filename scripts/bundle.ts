@@ -93,6 +93,15 @@ async function bundleScript(input: string): Promise<string> {
   return chunks[0].code;
 }
 
+/** Returns the Markdown of each entry, by the name of its alert. */
+function readRunbook(): Record<string, string> {
+  const page = readFileSync("docs/reference/alerts.md", "utf8").replaceAll("\r", "");
+  const entries = page.split(/^#+ /m).filter((section) => section.startsWith("Gramme"));
+  return Object.fromEntries(
+    entries.map((entry) => [entry.slice(0, entry.indexOf("\n")), entry.replace(/.*/, "").trim()]),
+  );
+}
+
 /** Returns the files of both web pages by path. Style sheets are joined, shared ones first. */
 async function bundlePages(): Promise<Record<string, string>> {
   const sheets = readdirSync("console", { recursive: true, encoding: "utf8" })
@@ -109,6 +118,7 @@ async function bundlePages(): Promise<Record<string, string>> {
     "gramme-console/icon.svg": read("icon.svg"),
     "gramme-console/console.js": await bundleScript("console/main.tsx"),
     "gramme-console/console.css": read(charts, ...shared, ...views),
+    "gramme-console/runbook.json": JSON.stringify(readRunbook()),
     "gramme-playground/index.html": read("playground/index.html"),
     "gramme-playground/icon.svg": read("icon.svg"),
     "gramme-playground/playground.js": await bundleScript("console/playground/main.tsx"),

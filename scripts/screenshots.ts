@@ -1,8 +1,9 @@
 /**
- * Takes pictures of the console of a real `gramme dev` cluster under load.
+ * Takes pictures of the console of real clusters.
  *
- *     npm run screenshots                  the pictures in docs/images/
- *     npm run screenshots -- --all FOLDER  every view, in both themes, healthy and degraded
+ *     npm run screenshots                     the pictures in docs/images/
+ *     npm run screenshots -- --all FOLDER     every view, in both themes, healthy and degraded
+ *     npm run screenshots -- --faults FOLDER  every view during each fault; it must run as root
  */
 import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
@@ -10,72 +11,122 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
+import type { ProblemCode } from "#src/core/node/problems.ts";
 import { launchChromium } from "../test/browser/chromium.ts";
 import { DevConsole } from "../test/support/dev-console.ts";
 import { eventually } from "../test/support/eventually.ts";
+import { FRAGILE_KEY, TroubledCluster } from "../test/support/troubled-cluster.ts";
 
 const VIEWS = ["Overview", "Ring", "Replication", "Data", "Top", "Operations", "Events", "Node"];
-const QUERIES: Readonly<Record<string, string>> = {
-  Data: "?bucket=carts&key=alice",
-  Node: "?id=n3",
-};
 /** The charts need this long to fill. */
-const TRAFFIC_MS = 12_000;
-const WARM_UP_MS = 4_000;
+const TRAFFIC_MS = 16_000;
+/** The charts show no sign of loading. */
+const LOAD_MS = 700;
 /** The pictures in the documentation, by "VIEW-STATE-THEME". */
 const PUBLISHED: Readonly<Record<string, string>> = {
   "overview-degraded-light": "overview",
   "ring-healthy-dark": "ring",
 };
 
-const { all } = parseArgs({ options: { all: { type: "string" } } }).values;
-const folder = all ?? "docs/images";
+interface Fault {
+  readonly name: string;
+  /** The problem that the cluster reports once the fault has taken effect. */
+  readonly code: ProblemCode;
+  readonly inject: (cluster: TroubledCluster) => unknown;
+}
+
+const FAULTS: readonly Fault[] = [
+  { name: "full-disk", code: "disk-full", inject: (cluster) => cluster.fillDisk(2) },
+  {
+    name: "full-disks",
+    code: "writes-blocked",
+    inject: (cluster) => cluster.nodes.indices.map((index) => cluster.fillDisk(index)),
+  },
+  { name: "lost-disks", code: "logs-lost", inject: (cluster) => cluster.loseDisks(1, 2) },
+  { name: "damaged-key", code: "keys-damaged", inject: (cluster) => cluster.damageKey() },
+  { name: "dead-node", code: "hints-waiting", inject: (cluster) => cluster.nodes.kill(2) },
+];
+
+/** The key and the node that the views show. */
+interface Subject {
+  readonly bucket: string;
+  readonly key: string;
+  readonly node: string;
+}
+
+const { all, faults } = parseArgs({
+  options: { all: { type: "string" }, faults: { type: "string" } },
+}).values;
+const folder = faults ?? all ?? "docs/images";
 mkdirSync(folder, { recursive: true });
 
 const browser = await launchChromium();
-const dev = await DevConsole.start(["--memory", "--nodes", "4", "--partitions", "64"]);
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  await eventually("the example is stored", async () => {
-    const body = JSON.stringify({ items: ["book", "ink"] });
-    assert.ok((await dev.fetch("v1/kv/carts/alice", { method: "PUT", body })).ok);
-  });
-  await dev.perform({ kind: "start-load" });
-  await sleep(WARM_UP_MS);
-  // A node's own console has no development panel.
-  await page.goto(all === undefined ? dev.nodeUrl : dev.url);
-  await sleep(TRAFFIC_MS);
-  await capture(page, "healthy");
-  await dev.perform({ kind: "kill", node: "n3" });
-  await sleep(TRAFFIC_MS);
-  await capture(page, "degraded");
+  if (faults === undefined) await captureUnderLoad(page);
+  else for (const fault of FAULTS) await captureFault(page, fault);
 } finally {
-  await Promise.all([browser.close(), dev.running.stop()]);
+  await browser.close();
 }
 
-async function capture(page: Page, state: string): Promise<void> {
+async function captureUnderLoad(page: Page): Promise<void> {
+  const dev = await DevConsole.start(["--memory", "--nodes", "4", "--partitions", "64"]);
+  try {
+    await eventually("the example is stored", async () => {
+      const body = JSON.stringify({ items: ["book", "ink"] });
+      assert.ok((await dev.fetch("v1/kv/carts/alice", { method: "PUT", body })).ok);
+    });
+    await dev.perform({ kind: "start-load" });
+    // A node's own console has no development panel.
+    await page.goto(all === undefined ? dev.nodeUrl : dev.url);
+    await sleep(TRAFFIC_MS);
+    await captureThemes(page, "healthy");
+    await dev.perform({ kind: "kill", node: "n3" });
+    await sleep(TRAFFIC_MS);
+    await captureThemes(page, "degraded");
+  } finally {
+    await dev.running.stop();
+  }
+}
+
+async function captureThemes(page: Page, state: string): Promise<void> {
   for (const view of VIEWS) {
     for (const colorScheme of ["light", "dark"] as const) {
       const picture = `${view.toLowerCase()}-${state}-${colorScheme}`;
       const name = all === undefined ? PUBLISHED[picture] : picture;
       if (name === undefined) continue;
       await page.emulateMedia({ colorScheme });
-      await show(page, view);
-      const path = join(folder, `${name}.png`);
-      await page.screenshot({ path, fullPage: true, animations: "disabled" });
-      console.log(path);
+      await capture(page, view, { bucket: "carts", key: "alice", node: "n3" }, name);
     }
   }
 }
 
-async function show(page: Page, view: string): Promise<void> {
-  const query = QUERIES[view] ?? "";
+async function captureFault(page: Page, { name, code, inject }: Fault): Promise<void> {
+  await using cluster = await TroubledCluster.start();
+  await inject(cluster);
+  await eventually(`the cluster reports ${code}`, async () => {
+    const { problems } = await cluster.view();
+    await cluster.probe();
+    assert.ok(problems.some((problem) => problem.code === code));
+  });
+  await page.goto(`http://${cluster.http[0]}/`);
+  const subject = { bucket: "plain", key: FRAGILE_KEY, node: "n2" };
+  for (const view of VIEWS) await capture(page, view, subject, `${name}-${view.toLowerCase()}`);
+}
+
+async function capture(page: Page, view: string, subject: Subject, name: string): Promise<void> {
+  const { bucket, key, node } = subject;
+  const query = { Data: `?bucket=${bucket}&key=${key}`, Node: `?id=${node}` }[view] ?? "";
   await page.evaluate(`location.hash = "#/${view.toLowerCase()}${query}"`);
   await page.getByRole("heading", { name: view, level: 1 }).waitFor();
   if (view === "Ring") {
-    await page.getByLabel("Bucket").fill("carts");
-    await page.getByLabel("Key", { exact: true }).fill("alice");
+    await page.getByLabel("Bucket").fill(bucket);
+    await page.getByLabel("Key", { exact: true }).fill(key);
     await page.getByLabel("Preference list").waitFor();
   }
+  await sleep(LOAD_MS);
   await page.getByText("Loading…").first().waitFor({ state: "detached" });
+  const path = join(folder, `${name}.png`);
+  await page.screenshot({ path, fullPage: true, animations: "disabled" });
+  console.log(path);
 }

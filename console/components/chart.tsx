@@ -16,6 +16,8 @@ interface ChartProps {
   readonly times: readonly number[];
   readonly series: readonly Series[];
   readonly format: (value: number) => string;
+  /** The possible distances between two labels of the value axis. The default is decimal. */
+  readonly steps?: number[] | undefined;
 }
 
 const HEIGHT = 140;
@@ -27,7 +29,7 @@ function resolveColor(element: HTMLElement, variable: string): string {
   return getComputedStyle(element).color;
 }
 
-function optionsOf(element: HTMLElement, { series, format }: ChartProps): uPlot.Options {
+function optionsOf(element: HTMLElement, { series, format, steps }: ChartProps): uPlot.Options {
   const color = (variable: string) => () => resolveColor(element, variable);
   const font = `11px ${getComputedStyle(element).fontFamily}`;
   const axis = { font, stroke: color("--muted"), ticks: { show: false } };
@@ -58,6 +60,7 @@ function optionsOf(element: HTMLElement, { series, format }: ChartProps): uPlot.
         ...axis,
         size: 60,
         space: 28,
+        ...(steps && { incrs: steps }),
         grid: { stroke: color("--border"), width: 1 },
         values: (_plot, at) => at.map(format),
       },

@@ -2,6 +2,7 @@
 
 const COUNT = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const PERCENT = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 1 });
 const DATE_TIME = new Intl.DateTimeFormat("sv", { dateStyle: "short", timeStyle: "medium" });
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
@@ -15,7 +16,7 @@ export function formatShort(value: number): string {
 }
 
 export function formatPercent(fraction: number): string {
-  return `${formatShort(100 * fraction)}%`;
+  return PERCENT.format(fraction);
 }
 
 /** Returns "1 node" or "3 nodes". */

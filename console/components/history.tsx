@@ -19,6 +19,7 @@ interface History extends Polled<HistoryView> {
 interface ChartSpec {
   readonly title: string;
   readonly format: (value: number) => string;
+  readonly steps?: number[];
   readonly lines: readonly (readonly [label: string, field: keyof Load, color: string])[];
 }
 
@@ -28,6 +29,13 @@ const SPANS: Readonly<Record<HistorySpan, string>> = {
   "1h": "1 hour",
   "24h": "24 hours",
 };
+
+const BINARY_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
+const WHOLE_STEPS = Array.from({ length: 12 }, (_, power) => 10 ** power).flatMap((unit) => [
+  unit,
+  2 * unit,
+  5 * unit,
+]);
 
 const perSecond = (rate: number) => `${formatShort(rate)}/s`;
 
@@ -61,12 +69,18 @@ export const RESOURCE_CHARTS: readonly ChartSpec[] = [
   {
     title: "Memory and data",
     format: formatBytes,
+    steps: BINARY_STEPS,
     lines: [
       ["Resident memory", "residentBytes", "--node-1"],
       ["Stored data", "bytes", "--node-2"],
     ],
   },
-  { title: "Hints", format: formatShort, lines: [["For other nodes", "hints", "--node-3"]] },
+  {
+    title: "Hints",
+    format: formatShort,
+    steps: WHOLE_STEPS,
+    lines: [["For other nodes", "hints", "--node-3"]],
+  },
 ];
 
 /** Polls the history of one node, or of all together. */
@@ -113,11 +127,12 @@ export function HistoryCharts({ history, charts }: HistoryChartsProps) {
       </div>
       {cluster.error === undefined && <ErrorState error={error} />}
       <div class="columns">
-        {charts.map(({ title, format, lines }) => (
+        {charts.map(({ title, format, steps, lines }) => (
           <Card key={title} title={title}>
             <Chart
               times={times}
               format={format}
+              steps={steps}
               series={lines.map(([label, field, color]) => {
                 return { label, color, values: samples.map((sample) => sample[field]) };
               })}

@@ -1,6 +1,6 @@
 /**
  * Names a member of the cluster. The name links to the node's page, and is followed by the node's
- * state unless it is up.
+ * state or problem unless it is healthy.
  */
 import { Fragment } from "preact";
 import type { MemberPresence } from "#src/core/node/cluster-view.ts";
@@ -22,11 +22,16 @@ const TONES: Readonly<Record<MemberPresence, Tone>> = {
   down: "danger",
 };
 
-export function Member({ id }: MemberProps) {
+interface MarkProps extends MemberProps {
+  /** Omits the warning of a node that is up, where there is little space. */
+  readonly isBrief?: boolean;
+}
+
+export function Member(props: MarkProps) {
   return (
     <span class="member">
-      <MemberLink id={id} />
-      <MemberMark id={id} />
+      <MemberLink id={props.id} />
+      <MemberMark {...props} />
     </span>
   );
 }
@@ -35,7 +40,7 @@ export function Members({ ids }: { readonly ids: readonly string[] }) {
   return ids.map((id, index) => (
     <Fragment key={id}>
       {index > 0 && ", "}
-      <Member id={id} />
+      <Member id={id} isBrief />
     </Fragment>
   ));
 }
@@ -50,12 +55,20 @@ export function MemberLink({ id }: MemberProps) {
   );
 }
 
-/** Renders nothing for a node that is up. */
-export function MemberMark({ id }: MemberProps) {
+/** Shows the state of a node that is not up, or else its most severe warning, if it has one. */
+export function MemberMark({ id, isBrief }: MarkProps) {
   const { data: cluster, error } = useCluster();
   const node = cluster?.nodes.find((each) => each.id === nodeOf(id));
-  if (node === undefined || (node.state === "up" && error === undefined)) return null;
-  return <NodeState state={node.state} />;
+  if (node === undefined) return null;
+  if (node.state !== "up" || error) return <NodeState state={node.state} />;
+  return isBrief ? null : <MemberWarning id={node.id} />;
+}
+
+export function MemberWarning({ id }: MemberProps) {
+  const problem = useCluster().data?.problems.find(
+    ({ level, nodes }) => level === "warning" && nodes.includes(id),
+  );
+  return problem ? <Badge tone="warning">{problem.code.replaceAll("-", " ")}</Badge> : null;
 }
 
 /** While the console cannot load the cluster's state, it does not claim that a node is up. */

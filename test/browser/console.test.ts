@@ -8,6 +8,7 @@ import type { Locator, Page } from "playwright-core";
 import type { LayoutView } from "#src/client/api/layout-view.ts";
 import type { ClusterView, KeyLocation, MemberOverview } from "#src/core/node/cluster-view.ts";
 import type { HistoryView } from "#src/core/node/history.ts";
+import { PROBLEM_KINDS } from "#src/core/node/problems.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -216,6 +217,11 @@ async function stubLargeCluster(page: Page): Promise<void> {
     ...cluster,
     partitionCount: owners.length,
     nodes: ids.map(member),
+    problems: ids.slice(50, 60).map((id) => {
+      const message = `${id} has a full disk.`;
+      const code = "disk-full";
+      return { id, code, message, nodes: [id], share: 0.03, ...PROBLEM_KINDS[code] };
+    }),
     repair: { ...cluster.repair, verifiedMs: owners.map((_, id) => id * 1_000) },
     tombstones: { count: 1_234, reason: "Tombstones wait for n77.", etaMs: null },
     change: {
@@ -243,7 +249,7 @@ browserTest(
       await assertAccessible(page);
     };
     const tabTo = async (name: string): Promise<void> => {
-      for (let presses = 0; presses < 30; presses++) {
+      for (let presses = 0; presses < 50; presses++) {
         await page.keyboard.press("Tab");
         const label = "(document.activeElement.ariaLabel ?? document.activeElement.textContent)";
         if ((await page.evaluate(label)) === name) return;
@@ -254,6 +260,7 @@ browserTest(
     await signIn(page, tokens.operator);
     const rows = card(page, "Nodes").locator("tbody tr");
     assert.match(await rows.first().innerText(), /^n77\b[^]*down/);
+    assert.match(await rows.nth(1).innerText(), /^n50\b[^]*disk full/);
     assert.equal(await rows.count(), 100);
     await tabTo("Switch theme");
     await page.keyboard.press("Enter");
@@ -292,14 +299,22 @@ browserTest(
     await signIn(page, tokens.operator);
     await card(page, "Nodes").waitFor();
     await nodes[2]!.stop("SIGKILL");
-    await page.locator(".verdict.tone-warning").getByText(/n2/).first().waitFor();
+    await page.locator(".verdict.tone-warning").waitFor();
+    const problem = card(page, "Problems").getByRole("listitem").filter({ hasText: "n2 is down" });
+    assert.match(await problem.innerText(), /Start the node[^]*replicas of 100% of the keys/);
     await page.getByRole("row", { name: /n2.*down/ }).waitFor();
     await assertAccessible(page);
     await api("kv/carts/bob", { method: "PUT", body: "pen" });
+    await problem.getByRole("link", { name: "Runbook" }).click();
+    await card(page, "GrammePeerUnreachable").locator("code").first().waitFor();
+    await assertAccessible(page);
     await open(page, "Replication");
+    await card(page, "Anti-entropy").getByText("The replicas on n2 may lack writes.").waitFor();
+    assert.doesNotMatch(await card(page, "Anti-entropy").innerText(), /\b(\d+) of \1 replica/);
     const hints = card(page, "Hinted handoff");
     await hints.getByRole("row", { name: /^n2 down waiting/ }).waitFor();
     await hints.getByRole("link", { name: "n2" }).click();
+    await card(page, "Problems").getByText("n2 is down").waitFor();
     await card(page, "Details").getByText("Other nodes store 1 hint").waitFor();
     await card(page, "Events of n2").getByText("n0 lost its connection to n2").first().waitFor();
     await open(page, "Ring");

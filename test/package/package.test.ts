@@ -69,7 +69,7 @@ describe("the npm package", () => {
     const expected = [
       /^(LICENSE|README\.md|package\.json|gramme\.example\.yaml|proto\/.*\.proto)$/,
       /^dist\/(gramme\.schema\.json|bin\/gramme\.js|bundle\/[^/]+\.js)$/,
-      /^dist\/gramme-(console|playground)\/[^/]+\.(html|js|css|svg)$/,
+      /^dist\/gramme-(console|playground)\/[^/]+\.(html|js|css|svg|json)$/,
       /^dist\/types\/(?!test\/|bench\/|examples\/|scripts\/).*(?<!\.test)\.d\.ts$/,
     ];
     const listing = await run("tar", ["-tzf", tarball]);

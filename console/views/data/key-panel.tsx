@@ -1,6 +1,7 @@
 /** One key: its value or siblings, the controls that change it, and its replicas. */
 import { useMemo, useState } from "preact/hooks";
 import type { SiblingDocument } from "#src/gateway/http/key-documents.ts";
+import { ApiError } from "../../api/client.ts";
 import { useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
@@ -73,6 +74,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
   const editLabel = type === null ? "Create" : siblings.length > 1 ? "Merge" : "Edit";
   const save = (value: Bytes, ttlMs?: number) =>
     writeKey(target, read!, value, ttlMs).then(onChange);
+  const isDamaged = error instanceof ApiError && error.code === "DAMAGED";
   const close = () => setStep(undefined);
   const actions = step !== "edit" && (
     <>
@@ -93,7 +95,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
   return (
     <Card title={target.name} description={read && summaryOf(read, isEditable)} actions={actions}>
       <ErrorState error={error ?? action.error} />
-      {error && !target.isLinearizable && (
+      {error && !isDamaged && !target.isLinearizable && (
         <p class="muted">
           If too few replicas are reachable, choose a lower consistency and refresh.
         </p>

@@ -18,7 +18,7 @@ const STATES = {
   tombstone: "The key was deleted. This replica stores a tombstone.",
   expired: "The key has expired.",
   absent: "This replica has no copy.",
-  damaged: "This copy is corrupt. A read from all replicas repairs it.",
+  damaged: "This copy is damaged. A repair replaces it if another replica has a readable one.",
 };
 
 export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument[]>) {
@@ -28,7 +28,7 @@ export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument
   const agreement =
     readable.length === data.length
       ? `All replicas agree${isPartial ? " on the first chunks. The rest was not compared" : ""}.`
-      : `Only ${readable.length} of ${data.length} replicas could be read.`;
+      : `${readable.length} of ${data.length} replicas could be read.`;
   const difference = "The replicas differed when you opened the key. Reading it may repair them.";
   return (
     <Card title="Replicas" description={!error && (differ ? difference : agreement)}>
@@ -50,7 +50,7 @@ function Copy({ copy, readable }: CopyProps) {
   return (
     <li>
       <div class="data-heading">
-        <Member id={node} />
+        <Member id={node} isBrief />
         {isPending && <Badge>pending</Badge>}
         <Badge tone={isCurrent ? "good" : status === "behind" ? "warning" : "danger"}>
           {isCurrent ? (chunks?.isPartial ? "partly compared" : "up to date") : status}

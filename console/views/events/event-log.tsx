@@ -7,7 +7,7 @@ import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
 import { formatDateTime } from "../../components/format.ts";
-import { Member, Members } from "../../components/member.tsx";
+import { MemberLink, Members } from "../../components/member.tsx";
 import { EmptyState, ErrorState, Loading } from "../../components/states.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
 import { pathOf } from "../../route.ts";
@@ -20,7 +20,7 @@ const TONES = { info: "neutral", warn: "warning", error: "danger" } as const;
 const COLUMNS: readonly Column<EventEntry & { readonly index: number }>[] = [
   { header: "Time", cell: ({ time }) => <span class="muted">{formatDateTime(time)}</span> },
   { header: "Level", cell: ({ level }) => <Badge tone={TONES[level]}>{level}</Badge> },
-  { header: "Recorded by", cell: ({ node }) => <Member id={node} /> },
+  { header: "Recorded by", cell: ({ node }) => <MemberLink id={node} /> },
   { header: "Kind", cell: ({ kind }) => <span class="muted">{kind}</span> },
   { header: "Event", cell: ({ message }) => message },
 ];

@@ -1,4 +1,4 @@
-/** The page of one node: its state, its resources, its history and its events. */
+/** The page of one node: its state, problems and resources, its history and its events. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type {
@@ -24,8 +24,9 @@ import {
   TRAFFIC_CHARTS,
   useHistory,
 } from "../../components/history.tsx";
-import { Members, NodeState } from "../../components/member.tsx";
+import { Members, MemberWarning, NodeState } from "../../components/member.tsx";
 import { Pending } from "../../components/pending.tsx";
+import { ProblemsCard } from "../../components/problems.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
 import { hrefOf, useRoute } from "../../route.ts";
 import { EventLog } from "../events/event-log.tsx";
@@ -52,6 +53,7 @@ export function NodeView() {
   }
   return (
     <>
+      <ProblemsCard problems={cluster.problems.filter(({ nodes }) => nodes.includes(node.id))} />
       <Facts cluster={cluster} node={node} />
       {node.stats && <Resources stats={node.stats} />}
       {node.stats && <History id={node.id} />}
@@ -76,7 +78,7 @@ function Facts({ cluster, node }: NodeProps) {
     <Card title="Details" actions={isAdmin && top}>
       <dl class="facts">
         <Fact label="State">
-          <NodeState state={state} />
+          <NodeState state={state} /> {state === "up" && <MemberWarning id={id} />}
         </Fact>
         {stats === null && lastSeenMs !== null && (
           <Fact label="Last seen">{formatAgo(lastSeenMs)}</Fact>
@@ -136,6 +138,11 @@ function Resources({ stats }: { readonly stats: MemberStats }) {
         label="Disk free"
         value={disk ? formatBytes(disk.freeBytes) : "–"}
         detail={disk ? `Of ${formatBytes(disk.sizeBytes)}` : "The data is in memory"}
+      />
+      <Stat
+        label="Memory for data"
+        value={formatBytes(stats.rowBytes)}
+        detail={`Of ${formatBytes(stats.rowBytesMax)}`}
       />
       <Stat
         label="Resident memory"

@@ -2,7 +2,6 @@
 import { useState } from "preact/hooks";
 import type { ClusterView, MemberOverview, MemberStats } from "#src/core/node/cluster-view.ts";
 import type { HistoryView } from "#src/core/node/history.ts";
-import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import {
   formatAgo,
@@ -12,10 +11,9 @@ import {
   formatPercent,
   formatShort,
   locationOf,
-  plural,
 } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
-import { MemberLink, NodeState } from "../../components/member.tsx";
+import { MemberLink, MemberWarning, NodeState } from "../../components/member.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
 
@@ -30,16 +28,14 @@ const MANY_NODES = 9;
 export function NodesCard({ cluster, loads }: NodesCardProps) {
   const [filter, setFilter] = useState("");
   const isLarge = cluster.nodes.length >= MANY_NODES;
-  const warningsOf = ({ id }: MemberOverview) =>
-    cluster.problems.flatMap(({ nodes, message }) => (nodes.join() === id ? [message] : []));
-  const rank = (node: MemberOverview) =>
-    !isLarge || node.state !== "up" ? 0 : warningsOf(node).length > 0 ? 1 : 2;
+  const troubled = new Set(cluster.problems.flatMap(({ nodes }) => nodes));
+  const rank = ({ id, state }: MemberOverview) =>
+    !isLarge || state !== "up" ? 0 : troubled.has(id) ? 1 : 2;
   const matches = ({ id, region, zone, state, address, stats }: MemberOverview) =>
     [id, region, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
   const rows = cluster.nodes
     .filter((node) => !isLarge || matches(node))
     .toSorted((one, other) => rank(one) - rank(other) || compareValues(one.id, other.id));
-  const warnings = rows.flatMap(warningsOf);
   const search = (
     <input
       type="search"
@@ -60,16 +56,6 @@ export function NodesCard({ cluster, loads }: NodesCardProps) {
           rowKey={({ id }) => id}
         />
       )}
-      {warnings.length > 0 && (
-        <details class="node-warnings">
-          <summary>Show {plural(warnings.length, "warning")}</summary>
-          <ul>
-            {warnings.map((warning) => (
-              <li key={warning}>{warning}</li>
-            ))}
-          </ul>
-        </details>
-      )}
     </Card>
   );
 }
@@ -87,7 +73,7 @@ function numeric(
 }
 
 function columnsOf(
-  { problems, regions }: ClusterView,
+  { regions }: ClusterView,
   loads: HistoryView["nodes"],
 ): Column<MemberOverview>[] {
   const byId = new Map(loads.map((load) => [load.id, load]));
@@ -109,7 +95,7 @@ function columnsOf(
     {
       header: "State",
       sortBy: ({ state }) => state,
-      cell: (node) => <State node={node} problems={problems} />,
+      cell: (node) => <State node={node} />,
     },
     {
       header: regions.length > 0 ? "Region" : "Zone",
@@ -136,16 +122,14 @@ function columnsOf(
   ];
 }
 
-function State({
-  node,
-  problems,
-}: { readonly node: MemberOverview } & Pick<ClusterView, "problems">) {
-  const { state, stats, lastSeenMs } = node;
-  const warnings = problems.filter(({ nodes }) => nodes.join() === node.id);
+function State({ node }: { readonly node: MemberOverview }) {
+  const { id, state, stats, lastSeenMs } = node;
   return (
     <>
-      <NodeState state={state} />{" "}
-      {warnings.length > 0 && <Badge tone="warning">{plural(warnings.length, "warning")}</Badge>}
+      <span class="member">
+        <NodeState state={state} />
+        {state === "up" && <MemberWarning id={id} />}
+      </span>
       {stats === null && lastSeenMs !== null && (
         <small class="node-note muted">Last seen {formatAgo(lastSeenMs)}</small>
       )}

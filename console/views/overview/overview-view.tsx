@@ -1,9 +1,10 @@
-/** The Overview: the verdict, the totals, the traffic charts and the members. */
+/** The Overview: the verdict, the problems, the totals, the traffic charts and the members. */
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { Stat } from "../../components/card.tsx";
 import { formatBytes, formatCount, plural } from "../../components/format.ts";
 import { HistoryCharts, TRAFFIC_CHARTS, useHistory } from "../../components/history.tsx";
+import { ProblemsCard } from "../../components/problems.tsx";
 import { Loading } from "../../components/states.tsx";
 import { NodesCard } from "./nodes-card.tsx";
 import { RegionsCard, replicasOf } from "./regions-card.tsx";
@@ -16,6 +17,7 @@ export function OverviewView() {
   return (
     <>
       <Verdict cluster={cluster} isStale={error !== undefined} />
+      <ProblemsCard problems={cluster.problems} />
       <Totals cluster={cluster} />
       {cluster.regions.length > 0 && <RegionsCard cluster={cluster} />}
       <HistoryCharts history={history} charts={TRAFFIC_CHARTS} />
@@ -26,7 +28,7 @@ export function OverviewView() {
 
 function Totals({ cluster }: { readonly cluster: ClusterView }) {
   const { nodes, partitionCount, unavailablePartitions, hints, linksDown } = cluster;
-  const total = (field: "keys" | "bytes" | "hints") =>
+  const total = (field: "keys" | "hints") =>
     nodes.reduce((sum, { stats }) => sum + (stats?.[field] ?? 0), 0);
   const up = nodes.filter(({ state }) => state === "up").length;
   const available = partitionCount - unavailablePartitions.length;
@@ -44,7 +46,7 @@ function Totals({ cluster }: { readonly cluster: ClusterView }) {
       />
       <Stat
         label="Stored data"
-        value={formatBytes(total("bytes"))}
+        value={formatBytes(cluster.totals.storedBytes)}
         detail={`${plural(total("keys"), "row")} on all replicas`}
       />
       <Stat

@@ -1,4 +1,4 @@
-/** The state of the cluster in words, with its causes and the affected keys. */
+/** The state of the cluster in words, with the affected partitions. */
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { formatCount, plural } from "../../components/format.ts";
 import { Icon } from "../../components/icon.tsx";
@@ -12,7 +12,6 @@ export const LEVELS = {
   unknown: { label: "Unknown", tone: "neutral", icon: "warning" },
 } as const;
 
-const REASONS_SHOWN = 4;
 const PARTITIONS_SHOWN = 12;
 
 interface VerdictProps {
@@ -23,7 +22,6 @@ interface VerdictProps {
 
 export function Verdict({ cluster, isStale }: VerdictProps) {
   const { level, headline } = cluster.verdict;
-  const reasons = cluster.problems.map(({ message }) => message);
   const { tone, icon } = LEVELS[isStale ? "unknown" : level];
   const title = isStale ? `Last known state: ${level}` : LEVELS[level].label;
   return (
@@ -33,33 +31,15 @@ export function Verdict({ cluster, isStale }: VerdictProps) {
         <h2 aria-live="polite">
           {title}. {headline}
         </h2>
-        {reasons.length === 0 ? (
+        {level === "healthy" && (
           <p>
             Each key is stored on {plural(replicasOf(cluster), "node")}, and a request needs{" "}
             {cluster.quorum} of them by default.
           </p>
-        ) : (
-          <Reasons reasons={reasons.slice(0, REASONS_SHOWN)} />
-        )}
-        {reasons.length > REASONS_SHOWN && (
-          <details>
-            <summary>{plural(reasons.length - REASONS_SHOWN, "more reason")}</summary>
-            <Reasons reasons={reasons.slice(REASONS_SHOWN)} />
-          </details>
         )}
         <UnavailableKeys cluster={cluster} />
       </div>
     </section>
-  );
-}
-
-function Reasons({ reasons }: { readonly reasons: readonly string[] }) {
-  return (
-    <ul>
-      {reasons.map((reason) => (
-        <li key={reason}>{reason}</li>
-      ))}
-    </ul>
   );
 }
 

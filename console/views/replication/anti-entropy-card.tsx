@@ -10,7 +10,7 @@ const AGES = [
   { name: "recent", label: "In the last 15 minutes", belowMs: 900_000 },
   { name: "today", label: "In the last day", belowMs: 86_400_000 },
   { name: "old", label: "Earlier", belowMs: Infinity },
-  { name: "never", label: "Not yet", belowMs: undefined },
+  { name: "never", label: "Not verified", belowMs: undefined },
 ] as const;
 
 const ROWS_MAX = 256;
@@ -23,7 +23,7 @@ const COLUMNS: readonly Column<Row>[] = [
 ];
 
 function describe(verifiedMs: number | null): string {
-  return verifiedMs === null ? "not yet" : formatAgo(verifiedMs);
+  return verifiedMs === null ? "not verified" : formatAgo(verifiedMs);
 }
 
 function ageOf(ms: number | null) {

@@ -81,6 +81,10 @@ function PreferenceList(props: LocateCardProps & { readonly partition: number })
     ...(location?.fallbacks ?? []).map((id) => ({ id, role: "Fallback that stores hints" })),
   ];
   const isAvailable = !cluster.unavailablePartitions.includes(partition);
+  // A problem without a share affects single keys, which may be in any partition.
+  const causes = cluster.problems.filter(
+    ({ level, share }) => level === "critical" && (share === 0 || !isAvailable),
+  );
   return (
     <>
       <p class="row" role="status">
@@ -91,9 +95,14 @@ function PreferenceList(props: LocateCardProps & { readonly partition: number })
           </span>
         )}
         <Badge tone={isAvailable ? "good" : "danger"}>
-          {isAvailable ? "available" : "no quorum"}
+          {isAvailable ? "has a quorum" : "some requests fail"}
         </Badge>
       </p>
+      {causes.map(({ id, message }) => (
+        <p key={id} class="muted">
+          {message}
+        </p>
+      ))}
       <ol class="preference-list" aria-label="Preference list">
         {entries.map(({ id, role }) => {
           const member = cluster.nodes.find((node) => node.id === id);

@@ -75,7 +75,7 @@ function RingContent({ cluster, layout }: RingContentProps) {
             )}
             {transfers.length > 0 && <span class="key-color tone-info">Transfer in flight</span>}
             {cluster.unavailablePartitions.length > 0 && (
-              <span class="key-color tone-danger">No quorum</span>
+              <span class="key-color tone-danger">Some requests fail</span>
             )}
           </p>
         </Card>

@@ -76,8 +76,10 @@ export function TopView() {
             }
           >
             <option value="">All nodes</option>
-            {nodes.map(({ id }) => (
-              <option key={id}>{id}</option>
+            {nodes.map(({ id, state }) => (
+              <option key={id} value={id}>
+                {state === "up" ? id : `${id} (${state})`}
+              </option>
             ))}
           </select>
         </Field>
@@ -97,8 +99,8 @@ function Lists({ report }: { readonly report: TopReport }) {
   return (
     <>
       {unreachable.length > 0 && (
-        <Notice tone="warning" title={`${unreachable.join(", ")} did not respond.`}>
-          The lists have only the reports of the other nodes.
+        <Notice tone="warning" title="Some nodes did not respond.">
+          The lists lack the reports of <Members ids={unreachable} />
         </Notice>
       )}
       <List title="Hot keys" columns={HOT_COLUMNS} rows={hotKeys} empty="There are no requests">

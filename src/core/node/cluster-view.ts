@@ -120,6 +120,9 @@ export interface MemberStats {
   readonly cpuMs: number;
   readonly residentBytes: number;
   readonly memoryLimitBytes: number;
+  /** The memory for stored rows and indexes, and the amount at which the node is full. */
+  readonly rowBytes: number;
+  readonly rowBytesMax: number;
   /** Stored rows, including tombstones and hints. */
   readonly keys: number;
   readonly bytes: number;

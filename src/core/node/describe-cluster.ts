@@ -143,6 +143,8 @@ function statsOf(status: NodeStatus): MemberStats {
     cpuMs,
     residentBytes,
     memoryLimitBytes: status.memory.limitBytes,
+    rowBytes: status.memory.rowBytes,
+    rowBytesMax: status.memory.rowBytesMax,
     keys,
     bytes,
     disk: status.storage?.disk ?? null,

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
+import { PROBLEM_KINDS } from "../../core/node/problems.ts";
 import { consoleFile } from "./console-routes.ts";
 
 test("console files: the policy allows neither inline code nor other origins", async () => {
@@ -19,6 +20,19 @@ test("console files: they are compressed on request, to less than 150 kB", async
     bytes += gzipped.length;
   }
   assert.ok(bytes < 150_000, `${bytes} bytes`);
+});
+
+test("console files: every problem has a runbook entry that the console can show", async () => {
+  const { body } = await consoleFile("runbook.json");
+  const entries = JSON.parse(String(body)) as Record<string, string>;
+  for (const { alert } of Object.values(PROBLEM_KINDS)) {
+    assert.ok(entries[alert], alert);
+    assert.doesNotMatch(
+      entries[alert],
+      /^(```|- |\d\. |\|)/m,
+      `${alert} must have only paragraphs`,
+    );
+  }
 });
 
 test("console files: no other file can be read", async () => {

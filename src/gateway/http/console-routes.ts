@@ -5,7 +5,7 @@
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { HttpError } from "./http-error.ts";
-import type { HttpResponse } from "./response.ts";
+import { type HttpResponse, JSON_TYPE } from "./response.ts";
 import type { Route } from "./route.ts";
 
 interface ConsoleFile {
@@ -18,6 +18,7 @@ const TYPES: ReadonlyMap<string, string> = new Map([
   ["console.js", "text/javascript; charset=utf-8"],
   ["console.css", "text/css; charset=utf-8"],
   ["icon.svg", "image/svg+xml"],
+  ["runbook.json", JSON_TYPE],
 ]);
 
 /** Trusted Types make the browser reject any attempt to parse a string as markup. */
@@ -43,7 +44,7 @@ export const CONSOLE_ROUTES: readonly Route[] = [
     path: "/console/{file}",
     auth: "none",
     name: "getConsoleFile",
-    description: "Returns a script, style sheet or image of the web console",
+    description: "Returns the script, style sheet, icon or runbook of the web console",
     parameters: [{ name: "file", in: "path", valueType: "text", description: "The file name" }],
     responses: { 200: "The file" },
     handle: (request) => {

@@ -37,5 +37,6 @@ export function subjectsOf(event: NodeEvent): readonly string[] {
     const { joining = [], leaving = [] } = event.layout.change ?? {};
     return [...joining, ...leaving];
   }
+  if (event.kind === "problem-started" || event.kind === "problem-ended") return event.nodes;
   return "target" in event ? [event.target] : "peer" in event ? [event.peer] : [];
 }
