@@ -127,7 +127,7 @@ browserTest(
       const hotKeys = page.getByRole("region", { name: "Hot keys" });
       await hotKeys.getByRole("cell", { name: "hot-key" }).waitFor({ timeout: 3_000 });
     });
-    await see(page, "n1 did not respond.");
+    await see(page, /The lists lack the reports of n1\s*down/);
     await assertAccessible(page);
   },
   { expectedFailures: /^400 .*layout\/plan$/ },

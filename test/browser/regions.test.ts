@@ -12,7 +12,8 @@ browserTest("regions: the overview shows each region, and a cut between them", a
     await page.getByRole("row", { name: /^n1 .* up us / }).waitFor();
     await assertAccessible(page);
     await dev.perform({ kind: "cut", links: [["n0", "n1"]] });
-    await page.getByText("Region eu still serves local requests.").waitFor();
+    await page.getByText("Region us is down or cut off.").first().waitFor();
+    await regions.getByRole("row", { name: /^eu available 1 of 1/ }).waitFor();
     await dev.fetch("v1/kv/default/key?w=local-quorum", { method: "PUT", body: "value" });
     await regions.getByRole("row", { name: /^us unreachable 0 of 1 1 [\d.]+ s$/ }).waitFor();
   } finally {

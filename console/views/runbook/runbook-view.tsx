@@ -1,6 +1,6 @@
 /**
- * One entry of the runbook. The build copies the entries from docs/reference/alerts.md, so that they
- * are available without the internet.
+ * One entry of the runbook. The build copies the entries from docs/reference/alerts.md, so that
+ * they are available without the internet.
  */
 import type { ComponentChildren } from "preact";
 import { usePoll } from "../../api/use-poll.ts";
