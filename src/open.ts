@@ -243,7 +243,8 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
   // A port without its own token file uses that of another, so that no port is left open.
   const tokens = options.node?.tokens ?? options.http?.tokens ?? redis?.tokens;
   const node = tokens === undefined ? options.node : { ...options.node, tokens };
-  const http = options.http && (await openHttp(node, options.http));
+  let emit = onEvent;
+  const http = options.http && (await openHttp(node, options.http, (event) => emit?.(event)));
   const handleEvent = (event: NodeEvent): void => {
     http?.onEvent(event);
     onEvent?.(event);
@@ -254,6 +255,7 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
       onFatal,
       ...(signal && { signal }),
     });
+    emit = (event) => running.host.emit(event);
     if (http !== undefined) announceListener(running, "http", http.address);
     if (connectTimeoutMs > 0) await running.readiness.wait(connectTimeoutMs, signal);
     const inner =
@@ -359,12 +361,16 @@ function capitalize(hint: string): string {
 }
 
 /** Starts the HTTP gateway of an embedded member. Its code is loaded only when it is used. */
-async function openHttp(node: NodeSettings, settings: GatewaySettings): Promise<HttpGateway> {
+async function openHttp(
+  node: NodeSettings,
+  settings: GatewaySettings,
+  onEvent: (event: NodeEvent) => void,
+): Promise<HttpGateway> {
   const { HttpGateway: Gateway } = await import("./gateway/http/http-gateway.ts");
   try {
     const { valueBytesMax } = resolveSettings(node).config;
     const limits = { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) };
-    return await Gateway.listen({ ...inheritedAccess(node), ...settings }, { limits });
+    return await Gateway.listen({ ...inheritedAccess(node), ...settings }, { limits, onEvent });
   } catch (error) {
     throw toOpenError(error);
   }

@@ -36,7 +36,7 @@ import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/
 import type { WorkReport } from "../core/node/status.ts";
 import { type MemberTopReport, TIME_CAUSES, TOP_ENTRIES_MAX } from "../core/node/top-report.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
-import { CLIENT_PROTOCOLS } from "../core/protocol/request-client.ts";
+import { CLIENT_PROTOCOLS, type RequestClient } from "../core/protocol/request-client.ts";
 import {
   PAIR_STATES,
   PAIRS_PER_PAGE_MAX,
@@ -83,6 +83,30 @@ export interface KeyCounts {
   /** The keys that have a TTL, and the sum of their remaining lifetimes. */
   readonly expiring: number;
   readonly ttlMs: number;
+}
+
+const OPERATIONS = [
+  "backup",
+  "restore",
+  "client-kill",
+  "clear",
+  "drop",
+  "flushdb",
+  "flushall",
+  "script-flush",
+] as const;
+
+/** The start or the end of an operation that is not a single admin method. */
+export interface OperationReport {
+  readonly action: (typeof OPERATIONS)[number];
+  readonly bucket?: string | undefined;
+  /** The operation covers only the keys with some prefix, which is not reported. */
+  readonly hasPrefix?: boolean | undefined;
+  readonly result: "started" | "succeeded" | "failed";
+  /** The number of keys that were deleted, copied or restored. */
+  readonly keys?: number | undefined;
+  /** The error code of a failure. */
+  readonly code?: string | undefined;
 }
 
 interface AdminApi {
@@ -152,6 +176,8 @@ interface AdminApi {
     /** A listing starts after the connection with this ID. */
     readonly after: number;
   }) => ClientsResult;
+  /** Adds the report to the audit log, under the name of the caller's token. */
+  "audit.report": (params: OperationReport) => NoParams;
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
 }
 
@@ -159,9 +185,11 @@ export type AdminMethod = keyof AdminApi;
 export type AdminParams<Method extends AdminMethod> = Parameters<AdminApi[Method]>[0];
 export type AdminResult<Method extends AdminMethod> = ReturnType<AdminApi[Method]>;
 
+/** `client` is the caller, for the audit log. The default is the node's own process. */
 export type AdminHandlers = {
   readonly [Method in AdminMethod]: (
     params: AdminParams<Method>,
+    client?: RequestClient,
   ) => AdminResult<Method> | Promise<AdminResult<Method>>;
 };
 
@@ -498,13 +526,27 @@ const METHODS: {
     params: v.strictObject({ args: list(v.string()), caller: COUNT, after: COUNT }),
     result: v.object({ count: COUNT, lines: list(v.string()), next: COUNT }),
   },
+  "audit.report": {
+    permission: "admin",
+    params: v.strictObject({
+      action: v.picklist(OPERATIONS),
+      bucket: v.optional(v.pipe(v.string(), v.regex(/^[\w.-]{1,64}$/))),
+      hasPrefix: v.optional(v.boolean()),
+      result: v.picklist(["started", "succeeded", "failed"]),
+      keys: v.optional(COUNT),
+      code: v.optional(v.pipe(v.string(), v.regex(/^[A-Z_]{1,32}$/))),
+    }),
+    result: v.object({}),
+  },
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
 };
 
 export const ADMIN_METHODS = Object.keys(METHODS) as readonly AdminMethod[];
 
-export function adminPermission(method: AdminMethod): Permission {
-  return METHODS[method].permission;
+/** Returns undefined if any token may make the call. Clearing a bucket needs no `admin` grant. */
+export function adminPermission(method: AdminMethod, params: object): Permission | undefined {
+  const action = method === "audit.report" ? (params as OperationReport).action : undefined;
+  return action === "clear" || action === "drop" ? undefined : METHODS[method].permission;
 }
 
 export function isAdminMethod(name: string): name is AdminMethod {

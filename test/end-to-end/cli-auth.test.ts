@@ -139,6 +139,8 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         change,
         settings,
         { flags: "" },
+        { partition: 0, keyHash: 0 },
+        { action: "backup", result: "started" },
         { keys: 1, slowRequests: 1 },
         { parts: [] },
         { span: "5m" },

@@ -377,6 +377,12 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
   {
     "events.list": (values) => ({ limit: values.number(), text: values.text("") }),
     "history.list": () => ({ span: "5m" }),
+    "audit.report": (values) => ({
+      action: values.pick(["clear", "backup"]),
+      bucket: values.textNamed("bucket"),
+      result: values.pick(["started", "failed"]),
+      keys: values.number(),
+    }),
     "hints.deliver": (values) => ({ target: values.textNamed("target") }),
     "hints.drop": (values) => ({ target: values.textNamed("target") }),
     "repair.status": (values) => ({ partition: values.number() }),

@@ -1,6 +1,7 @@
 /** `gramme backup`: copies the data of a running cluster into a directory. */
 import { randomBytes } from "node:crypto";
 import { Option, type Command } from "commander";
+import { runAudited } from "../../client/api/audited-operation.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
@@ -79,29 +80,38 @@ export function defineBackup(command: Command): void {
 async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
   // Building a key validates the bucket name.
   if (flags.bucket !== undefined) toFullKey(flags.bucket, "key");
-  return withCluster(flags, async (client) => {
-    const timeoutMs = flags.timeout;
-    const findings = await fetchRecoveryFindings(client);
-    // This creates files. `takeBackup` removes them if it fails.
-    const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
-    const progress = countProgress(client.layout().partitionCount, "partitions");
-    let total = 0;
-    try {
-      return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
-        owners: flags.replicas,
-        isPartial: flags.partial === true,
-        bucket: flags.bucket,
-        program: VERSION,
-        findings,
-        onPartition: (bytes) => {
-          total += bytes;
-          progress?.step(formatBytes(total));
-        },
-      });
-    } finally {
-      progress?.end();
-    }
-  });
+  const outcomeOf = (manifest: Manifest): { keys: number; code: string | undefined } => {
+    const { keys, complete } = summarize(manifest);
+    return { keys, code: complete ? undefined : "INCOMPLETE" };
+  };
+  const operation = { action: "backup", bucket: flags.bucket, outcomeOf } as const;
+  return withCluster(flags, (client) =>
+    runAudited(client, operation, () => copy(client, dir, flags)),
+  );
+}
+
+async function copy(client: RemoteClient, dir: string, flags: BackupFlags): Promise<Manifest> {
+  const timeoutMs = flags.timeout;
+  const findings = await fetchRecoveryFindings(client);
+  // This creates files. `takeBackup` removes them if it fails.
+  const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
+  const progress = countProgress(client.layout().partitionCount, "partitions");
+  let total = 0;
+  try {
+    return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
+      owners: flags.replicas,
+      isPartial: flags.partial === true,
+      bucket: flags.bucket,
+      program: VERSION,
+      findings,
+      onPartition: (bytes) => {
+        total += bytes;
+        progress?.step(formatBytes(total));
+      },
+    });
+  } finally {
+    progress?.end();
+  }
 }
 
 async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {

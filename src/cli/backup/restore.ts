@@ -3,6 +3,8 @@
  * for every key.
  */
 import type { Command } from "commander";
+import { runAudited } from "../../client/api/audited-operation.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { toBinary } from "../../core/base/utf8.ts";
@@ -84,18 +86,17 @@ export function defineRestore(command: Command): void {
   });
 }
 
-async function restore(
-  dir: string,
-  flags: RestoreFlags,
-): Promise<{
+interface Restored {
   readonly report: RestoreReport;
   readonly settings: readonly SettingsResult[];
   readonly clusterId: string;
-}> {
+}
+
+async function restore(dir: string, flags: RestoreFlags): Promise<Restored> {
   const selects = keySelector(flags);
   const declaredIn = ({ buckets = [] }: Manifest): readonly CatalogueEntry[] =>
     buckets.filter(([name]) => flags.prefix === undefined && name === (flags.bucket ?? name));
-  return withCluster(flags, async (client) => {
+  const run = async (client: RemoteClient): Promise<Restored> => {
     const { timeout: timeoutMs, overwrite, dryRun } = flags;
     const verified = new ByteProgress("MiB verified");
     const sent = new ByteProgress(dryRun ? "MiB compared" : "MiB restored");
@@ -117,6 +118,18 @@ async function restore(
       verified.end();
       sent.end();
     }
+  };
+  const outcomeOf = ({
+    report,
+    settings,
+  }: Restored): { keys: number; code: string | undefined } => {
+    const hasFailed = exitCodeFor(report, settings, flags) === EXIT.unavailable;
+    return { keys: report.keys.counts.restored, code: hasFailed ? "INCOMPLETE" : undefined };
+  };
+  const { bucket, prefix, dryRun } = flags;
+  const operation = { action: "restore", bucket, hasPrefix: Boolean(prefix), outcomeOf } as const;
+  return withCluster(flags, (client) => {
+    return dryRun ? run(client) : runAudited(client, operation, () => run(client));
   });
 }
 

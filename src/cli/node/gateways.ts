@@ -281,8 +281,7 @@ export function grpcPortFlag(command: Command): void {
 function loggingOptions(log: NodeLog, gateway: string): Omit<GatewayOptions<object>, "limits"> {
   return {
     onBug: (error) => log.onEvent({ kind: "gateway-failed", gateway, stack: stackOf(error) }),
-    onTokenReloadError: (problem) =>
-      log.onEvent({ kind: "reload-failed", subject: "tokens", problem }),
+    onEvent: (event) => log.onEvent(event),
   };
 }
 
@@ -321,7 +320,7 @@ export function listenFailure(error: unknown, flag: string, listen: string): unk
   if (cause === undefined) return error;
   if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") {
     const port = listen.slice(listen.lastIndexOf(":") + 1);
-    const message = `port ${port} is in use: another process or another listener of this node has ${listen}`;
+    const message = `port ${port} is in use: this or another process already listens at ${listen}`;
     return new CommandError(
       EXIT.usage,
       message,

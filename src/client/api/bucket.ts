@@ -10,7 +10,7 @@ import { isEmptySealedContext } from "../../core/model/causality/sealed-context.
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
-import type { CatalogueClient } from "./catalogue-client.ts";
+import type { AdminBackend, CatalogueClient } from "./catalogue-client.ts";
 import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
 import {
   type AtomicBatchItem,
@@ -78,6 +78,7 @@ import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
 import type { TransactionOptions } from "../request/call-options.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
+import { runAudited } from "./audited-operation.ts";
 import { runTransaction } from "./run-transaction.ts";
 import { Transaction } from "./transaction.ts";
 
@@ -148,6 +149,8 @@ export interface StoreScope extends CallScope {
   readonly changeFeed: ChangeFeedSource | undefined;
   /** Absent in an overlay or a simulation, which cannot change bucket settings. */
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
+  /** Receives the reports for the audit log. It is absent where `catalogue` is. */
+  readonly admin?: AdminBackend | undefined;
   ownersOf(key: Key): readonly string[];
 }
 
@@ -212,7 +215,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const hint = "Use a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
-    return scope.catalogue.change(this.name, change);
+    return scope.catalogue.change(this.name, change, scope.client);
   }
 
   /**
@@ -604,8 +607,12 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * it.
    */
   async clear(options: ClearOptions = {}): Promise<number> {
-    const { prefix, ...deleteOptions }: ClearOptions = checkOptions("clear", options);
-    const { signal } = options;
+    const checked: ClearOptions = checkOptions("clear", options);
+    return this.#audited("clear", Boolean(checked.prefix), () => this.#clear(checked));
+  }
+
+  async #clear({ prefix, ...deleteOptions }: ClearOptions): Promise<number> {
+    const { signal } = deleteOptions;
     let count = 0;
     const r = this.#localLevel(deleteOptions);
     const cleared = this.#scan({ prefix, signal, r }, async (key) => {
@@ -633,6 +640,21 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   async drop(options: DropOptions = {}): Promise<number> {
     checkNames("drop", options, DROP_OPTIONS);
+    checkOptions("clear", options);
+    return this.#audited("drop", false, () => this.#drop(options));
+  }
+
+  #audited(
+    action: "clear" | "drop",
+    hasPrefix: boolean,
+    run: () => Promise<number>,
+  ): Promise<number> {
+    const { admin, client } = this.#scope;
+    const operation = { action, bucket: this.name, hasPrefix, client };
+    return runAudited(admin, { ...operation, outcomeOf: (keys) => ({ keys }) }, run);
+  }
+
+  async #drop(options: DropOptions): Promise<number> {
     const isDeclared = Object.keys(this.settings()).length > 0;
     // An empty change checks the grant before any key is deleted.
     const { mode = this.mode, sharded } = isDeclared ? await this.configure({}) : {};
@@ -641,7 +663,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     });
     // With a declared R of 1, a delete would miss a value that its coordinator lacks.
     const levels = { r: "each-quorum", w: "each-quorum" } as const;
-    const deleted = await bucket.clear(
+    const deleted = await bucket.#clear(
       mode === "linearizable" ? options : { ...options, ...levels },
     );
     // The tombstones of an unsharded bucket must stay in its partition.

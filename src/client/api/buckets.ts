@@ -123,6 +123,7 @@ export class OpenStoreScope implements StoreScope {
   readonly pages: KeyPages | undefined;
   readonly changeFeed: ChangeFeedClient | undefined;
   readonly catalogue: CatalogueClient | undefined;
+  readonly admin: AdminBackend | undefined;
   isClosed = false;
   /**
    * The mode or resolver of each opened bucket, so that one program cannot open it in two ways. It
@@ -141,6 +142,7 @@ export class OpenStoreScope implements StoreScope {
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
     this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
     this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
+    this.admin = rows;
   }
 
   usesDefaultMode(bucket: string): boolean {

@@ -10,6 +10,7 @@ import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { EmptyBucketProof } from "../../core/model/ring/unsharded.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import {
   type AdminMethod,
@@ -28,6 +29,8 @@ export interface AdminBackend {
     method: Method,
     params: AdminParams<Method>,
     timeoutMs: number,
+    /** The client for which a gateway calls its own node. */
+    client?: RequestClient,
   ): Promise<AdminResult<Method> | CallFailure>;
 }
 
@@ -44,7 +47,11 @@ export class CatalogueClient {
   }
 
   /** Returns the bucket's new settings. Repeating a change is safe. */
-  async change(bucket: string, input: BucketSettingsChange): Promise<BucketSettings> {
+  async change(
+    bucket: string,
+    input: BucketSettingsChange,
+    client?: RequestClient,
+  ): Promise<BucketSettings> {
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();
@@ -53,15 +60,15 @@ export class CatalogueClient {
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
     const epoch =
       planned.isSharded(bucket) === catalogue.isSharded(bucket)
-        ? await this.#agree("bucket.change", checked.params)
-        : await this.#switch(checked.params, planned.isSharded(bucket), before);
+        ? await this.#agree("bucket.change", checked.params, client)
+        : await this.#switch(checked.params, planned.isSharded(bucket), before, client);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
   }
 
   /** Sets `Catalogue.keyspaceEvents`. */
-  async changeKeyspaceEvents(flags: string): Promise<void> {
-    await this.#agree("keyspace-events.change", { flags });
+  async changeKeyspaceEvents(flags: string, client: RequestClient): Promise<void> {
+    await this.#agree("keyspace-events.change", { flags }, client);
   }
 
   /**
@@ -72,18 +79,19 @@ export class CatalogueClient {
     params: AdminParams<"bucket.change">,
     sharded: boolean,
     before: BucketSettings,
+    client: RequestClient | undefined,
   ): Promise<number> {
     const { bucket } = params;
     const wasEmpty = await this.#proveEmpty(bucket, sharded, 0);
-    if (wasEmpty === undefined) return this.#agree("bucket.change", params);
-    const epoch = await this.#agree("bucket.close", { bucket, sharded });
+    if (wasEmpty === undefined) return this.#agree("bucket.change", params, client);
+    const epoch = await this.#agree("bucket.close", { bucket, sharded }, client);
     try {
       const proof = await this.#proveEmpty(bucket, sharded, epoch);
-      return await this.#agree("bucket.change", { ...params, proof });
+      return await this.#agree("bucket.change", { ...params, proof }, client);
     } catch (error) {
       // If this fails too, the error of each refused write says how to open the bucket.
       const change = { sharded: before.sharded ?? null };
-      await this.#agree("bucket.change", { bucket, change }).catch(() => undefined);
+      await this.#agree("bucket.change", { bucket, change }, client).catch(() => undefined);
       throw error;
     }
   }
@@ -124,6 +132,7 @@ export class CatalogueClient {
   async #agree<Method extends "bucket.change" | "bucket.close" | "keyspace-events.change">(
     method: Method,
     params: AdminParams<Method>,
+    client: RequestClient | undefined,
   ): Promise<number> {
     const backend = this.#backend;
     const result: LayoutCommandResult | CallFailure = await backend.admin(
@@ -131,6 +140,7 @@ export class CatalogueClient {
       method,
       params,
       CHANGE_TIMEOUT_MS,
+      client,
     );
     if (result.kind !== "agreed") throw toError(result);
     const adoption = { epoch: result.epoch };

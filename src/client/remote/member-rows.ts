@@ -10,6 +10,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequest, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { ConnectError } from "./connect-error.ts";
 import { withTimeout } from "./with-timeout.ts";
 import { RemoteClient } from "./remote-client.ts";
@@ -34,7 +35,7 @@ export interface LocalNodeRows {
   layout(): Layout;
   handleBulkRequest(
     request: BulkRequest,
-    requester: { respond(response: BulkResponse): void },
+    requester: { readonly client?: RequestClient; respond(response: BulkResponse): void },
   ): void;
 }
 
@@ -79,12 +80,13 @@ export class MemberRows implements StoreRows {
     method: Method,
     params: AdminParams<Method>,
     timeoutMs: number,
+    caller?: RequestClient,
   ): Promise<AdminResult<Method> | CallFailure> {
     if (node !== undefined && node !== this.#local.host.id) {
       return this.#call(timeoutMs, (client) => client.admin(node, method, params, timeoutMs));
     }
     const result = await withTimeout<AdminResult<Method>>(timeoutMs, (settle) => {
-      void Promise.resolve(this.#local.admin[method](params)).then(settle);
+      void Promise.resolve(this.#local.admin[method](params, caller)).then(settle);
       return () => {};
     });
     return result ?? unavailable(`the local node did not respond within ${timeoutMs} ms`);

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.test.ts";
 import { startStandaloneNode } from "../../server/lifecycle/standalone-node.ts";
 import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
@@ -46,7 +47,10 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
 
   const { host } = await startStandaloneNode();
   try {
-    const db = new Buckets(new AuthorizedBackend(host, new TokenAccess(file, token)), () => []);
+    const db = new Buckets(
+      new AuthorizedBackend(host, new TokenAccess(file, token, { client: LOCAL_CLIENT })),
+      () => [],
+    );
     const carts = db.bucket("carts");
     await carts.put("user:7", ["book"]);
     assert.deepEqual(await carts.get("user:7"), ["book"]);

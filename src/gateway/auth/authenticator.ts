@@ -55,11 +55,20 @@ export class Authenticator {
 
   /**
    * Returns the guard for an `authorization` header. Throws UnauthenticatedError if the token is
-   * missing or invalid, and FORBIDDEN if it lacks the required grant.
+   * missing or invalid, and FORBIDDEN if it lacks the required grant. Both are recorded in the
+   * audit log, with the route or method that `client.command` names.
    */
-  authenticate(authorization: string | undefined, requirement: AuthRequirement): ScopeGuard {
-    if (requirement === "none") return this.file === undefined ? ALLOW_ALL : DENY_ALL;
-    const access = this.access(authorization);
+  authenticate(
+    authorization: string | undefined,
+    requirement: AuthRequirement,
+    client: RequestClient,
+  ): ScopeGuard {
+    if (requirement === "none") {
+      // The console signs in through such a route, which tells a valid token from an invalid one.
+      if (authorization !== undefined) this.#logIn(authorization, client);
+      return this.file === undefined ? ALLOW_ALL : DENY_ALL;
+    }
+    const access = this.access(authorization, client);
     if (access === undefined) return ALLOW_ALL;
     const rejection = requirement === "token" ? undefined : access.checkPermission(requirement);
     if (rejection !== undefined) throw new GrammeError(rejection.code, rejection.detail);
@@ -67,11 +76,11 @@ export class Authenticator {
   }
 
   /** Returns undefined without a token file. Throws UnauthenticatedError like `authenticate`. */
-  access(authorization: string | undefined): TokenAccess | undefined {
+  access(authorization: string | undefined, client: RequestClient): TokenAccess | undefined {
     if (this.file === undefined) return undefined;
-    const token = this.#parseToken(authorization);
+    const token = this.#logIn(authorization, client);
     if (token === undefined) throw new UnauthenticatedError();
-    return new TokenAccess(this.file, token);
+    return new TokenAccess(this.file, token, { client });
   }
 
   isUnauthenticated(authorization: string | undefined): boolean {
@@ -90,9 +99,19 @@ export class Authenticator {
     return this.#parseToken(authorization)?.name;
   }
 
-  #parseToken(authorization = ""): Token | undefined {
-    return this.file?.find(BEARER.exec(authorization)?.[1] ?? "");
+  #logIn(authorization: string | undefined, client: RequestClient): Token | undefined {
+    const token = this.#parseToken(authorization);
+    if (token === undefined) this.file?.recordFailedLogin(client, secretOf(authorization));
+    return token;
   }
+
+  #parseToken(authorization: string | undefined): Token | undefined {
+    return this.file?.find(secretOf(authorization));
+  }
+}
+
+function secretOf(authorization = ""): string {
+  return BEARER.exec(authorization)?.[1] ?? "";
 }
 
 /** Returns a guard whose requests also name their client. */
@@ -103,6 +122,7 @@ export function withClient(guard: ScopeGuard, client: RequestClient): ScopeGuard
 function guardFor(access: TokenAccess): ScopeGuard {
   return (scope) => ({
     ...scope,
+    client: scope.client && { ...scope.client, token: access.tokenName },
     backend: new AuthorizedBackend(scope.backend, access),
     pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
     catalogue: scope.catalogue && {

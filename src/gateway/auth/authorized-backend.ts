@@ -28,10 +28,7 @@ export class AuthorizedBackend implements RequestBackend {
 
   submit(request: ClientRequest, settle: OutcomeCallback, client?: RequestClient): number {
     const rejection = this.#access.checkRequest(request);
-    if (rejection === undefined) {
-      const token = this.#access.tokenName;
-      return this.#backend.submit(request, settle, client && { ...client, token });
-    }
+    if (rejection === undefined) return this.#backend.submit(request, settle, client);
     queueMicrotask(() => settle(rejection));
     return REJECTED_ID;
   }

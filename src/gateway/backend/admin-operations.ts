@@ -23,6 +23,7 @@ import type {
 } from "../../core/node/cluster-view.ts";
 import { estimateMove } from "../../core/node/move-estimate.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import {
@@ -36,6 +37,12 @@ import { SettingsError } from "../../server/config/settings-error.ts";
 import { type ClusterMonitor, hasWorkers } from "./cluster-monitor.ts";
 import type { ServedNode } from "./gateway-backend.ts";
 
+/** The node that runs an admin call, and the client that the audit log names for it. */
+export interface AdminCaller {
+  readonly node: ServedNode;
+  readonly client: RequestClient;
+}
+
 /** The epoch at which the change was committed. Data may still be moving. */
 interface CommittedEpoch {
   readonly epoch: number;
@@ -43,7 +50,7 @@ interface CommittedEpoch {
 
 /** Validates the parameters and runs an admin method on the gateway's node. */
 export async function callAdmin<Method extends AdminMethod>(
-  { admin, host }: ServedNode,
+  { node: { admin, host }, client }: AdminCaller,
   method: Method,
   params: object,
 ): Promise<AdminResult<Method>> {
@@ -57,12 +64,12 @@ export async function callAdmin<Method extends AdminMethod>(
   }
   const valid = validParams(method, params);
   assertPartition(host.layout(), valid);
-  return admin[method](valid);
+  return admin[method](valid, client);
 }
 
 /** Validates the parameters and runs an admin method on every member. */
 export async function callAllNodes(
-  { node: own, monitor }: { readonly node: ServedNode; readonly monitor: ClusterMonitor },
+  { node: own, client, monitor }: AdminCaller & { readonly monitor: ClusterMonitor },
   method: "repair.compare" | "hints.deliver" | "hints.drop",
   params: object,
 ): Promise<ClusterCommandResult> {
@@ -71,7 +78,7 @@ export async function callAllNodes(
   const target = "target" in valid ? valid.target : undefined;
   let remaining = 0;
   const unreachable = new Set<string>();
-  for (const { node, report } of await monitor.commandAll(method, valid)) {
+  for (const { node, report } of await monitor.commandAll(method, valid, client)) {
     if (report === undefined) unreachable.add(nodeOf(node.id));
     else if ("pending" in report) remaining += pendingPairCount(report);
     else remaining += countHints(report, target);
@@ -83,7 +90,8 @@ export async function callAllNodes(
 function assertPartition({ partitionCount }: Layout, params: object): void {
   const { partition = 0 } = params as { readonly partition?: number | undefined };
   if (partition < partitionCount) return;
-  const problem = `there is no partition ${partition}; the partitions are 0 to ${partitionCount - 1}`;
+  const last = partitionCount - 1;
+  const problem = `there is no partition ${partition}; the partitions are 0 to ${last}`;
   throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 
@@ -133,21 +141,21 @@ export function planLayout(
 }
 
 export async function applyLayout(
-  node: ServedNode,
+  caller: AdminCaller,
   desired: DesiredLayoutInput | undefined,
   baseEpoch: number,
 ): Promise<CommittedEpoch> {
-  const target = toTargetLayout(node.layout(), desired);
-  return committedEpoch(await callAdmin(node, "layout.change", { baseEpoch, target }));
+  const target = toTargetLayout(caller.node.layout(), desired);
+  return committedEpoch(await callAdmin(caller, "layout.change", { baseEpoch, target }));
 }
 
 /** Pauses, resumes or reverts the layout change in progress. */
 export async function controlLayoutChange(
-  node: ServedNode,
+  caller: AdminCaller,
   action: "pause" | "resume" | "revert",
   params: { readonly changeId?: number | undefined } = {},
 ): Promise<CommittedEpoch> {
-  return committedEpoch(await callAdmin(node, `layout.${action}`, params));
+  return committedEpoch(await callAdmin(caller, `layout.${action}`, params));
 }
 
 /**
@@ -155,10 +163,10 @@ export async function controlLayoutChange(
  * partition of this node compared with one other replica.
  */
 export async function startRepair(
-  node: ServedNode,
+  caller: AdminCaller,
   partition: number | undefined,
 ): Promise<{ readonly remaining: number }> {
-  return { remaining: pendingPairCount(await callAdmin(node, "repair.compare", { partition })) };
+  return { remaining: pendingPairCount(await callAdmin(caller, "repair.compare", { partition })) };
 }
 
 function committedEpoch(result: LayoutCommandResult): CommittedEpoch {

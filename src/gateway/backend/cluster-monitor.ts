@@ -25,6 +25,7 @@ import {
   topParams,
   type TopReport,
 } from "../../core/node/top-report.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
   type AdminMethod,
   type AdminParams,
@@ -115,8 +116,9 @@ export class ClusterMonitor {
   async commandAll<Method extends AdminMethod>(
     method: Method,
     params: AdminParams<Method>,
+    client: RequestClient,
   ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
-    const replies = await this.#callAll(method, params);
+    const replies = await this.#callAll(method, params, undefined, client);
     // A poll may have reached another member before the command did.
     this.#node.host.adminCommandCount++;
     return replies;
@@ -130,10 +132,11 @@ export class ClusterMonitor {
     method: Method,
     params: AdminParams<Method>,
     members = this.#node.host.layout().nodes,
+    client?: RequestClient,
   ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
     const { host } = this.#node;
     return queryAllNodes<AdminResult<Method>>(members, async (id) => {
-      if (id === host.id) return createAdminHandlers(host)[method](params);
+      if (id === host.id) return createAdminHandlers(host)[method](params, client);
       return this.#members.admin(id, method, params, this.#timeoutFor(id));
     });
   }

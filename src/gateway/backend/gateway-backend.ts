@@ -24,6 +24,7 @@ import { ClusterMonitor } from "./cluster-monitor.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { Readiness } from "./readiness.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
+import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
 import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
 /** A running node: the result of `startNode`, or a standalone node. */
@@ -87,6 +88,7 @@ export class GatewayBackend {
       ownersOf,
       pages: this.#pages,
       catalogue: new CatalogueClient(this.#rows),
+      admin: this.#rows,
       changeFeed,
     });
     this.readiness.serve(host, node.readiness);
@@ -145,6 +147,11 @@ export class GatewayBackend {
     return guard(this.#scope ?? this.#throwUnavailable("this node has no store"));
   }
 
+  /** Returns the client of a request, with the name of its token. */
+  clientOf(guard: ScopeGuard): RequestClient {
+    return this.scope(guard).client ?? LOCAL_CLIENT;
+  }
+
   /** Reads the rows of any member. It bypasses grants, so the caller must check them. */
   get rows(): RowBackend {
     return this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
@@ -171,7 +178,7 @@ export class GatewayBackend {
 }
 
 function createScope(
-  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "changeFeed" | "catalogue">,
+  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "changeFeed" | "catalogue" | "admin">,
 ): StoreScope {
   return { ...parts, retryBudget: retryBudget(), updates: new KeyQueue(), isClosed: false };
 }

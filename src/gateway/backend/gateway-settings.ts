@@ -6,6 +6,7 @@
  */
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import * as v from "valibot";
+import type { TokenFileListener } from "../../net/auth/token-file.ts";
 import { Authenticator } from "../auth/authenticator.ts";
 import { validateAddress } from "../../server/config/member-settings.ts";
 import { section, validate } from "../../server/config/setting.ts";
@@ -41,8 +42,8 @@ export interface GatewayOptions<Limits> {
   readonly limits?: Partial<Limits>;
   /** Called with an unexpected exception. The client receives only a generic internal error. */
   readonly onBug?: (error: unknown) => void;
-  /** Called when the changed token file is invalid. The previous tokens stay in effect. */
-  readonly onTokenReloadError?: (problem: string) => void;
+  /** Receives failed logins, refusals, and the failure to reload the token file. */
+  readonly onEvent?: TokenFileListener;
 }
 
 /** Validated gateway settings, with the token file and certificates loaded. */
@@ -76,7 +77,7 @@ const GATEWAY = section<GatewaySettings>({
 export function resolveGatewayConfig(
   name: "http" | "grpc" | "redis",
   settings: GatewaySettings,
-  { onTokenReloadError }: GatewayOptions<object>,
+  { onEvent }: GatewayOptions<object>,
 ): GatewayConfig {
   const { listen, tokens, allowAnonymous = false, tls } = validate(GATEWAY, settings, name);
   const address = validateAddress(name, listen);
@@ -86,7 +87,8 @@ export function resolveGatewayConfig(
     tokens === undefined
       ? undefined
       : openTokenFile(tokens, (event) => {
-          if (event.kind === "reload-failed") onTokenReloadError?.(event.problem);
+          // The node itself reports a successful reload, once for all ports.
+          if (event.kind !== "reloaded") onEvent?.(event);
         }),
   );
   const credentials = tls && loadCredentials(tls);

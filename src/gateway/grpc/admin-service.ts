@@ -17,6 +17,7 @@ import {
   startRepair,
 } from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
+import { adminCallerOf } from "./call-auth.ts";
 import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
 
@@ -54,17 +55,21 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       return overlay === undefined ? toClusterResponse(backend.node) : toOverlayResponse(overlay);
     },
     planLayout: ({ desired }) => planLayout(backend.node, desired, []),
-    applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
-    pauseLayout: () => controlLayoutChange(backend.node, "pause"),
-    resumeLayout: () => controlLayoutChange(backend.node, "resume"),
-    revertLayout: ({ changeId }) => controlLayoutChange(backend.node, "revert", { changeId }),
-    repair: ({ partition }) => startRepair(backend.node, partition),
-    deliverHints: async ({ target }) => {
-      await callAdmin(backend.node, "hints.deliver", { target: target || undefined });
+    applyLayout: ({ desired, epoch }, call) =>
+      applyLayout(adminCallerOf(backend, call), desired, epoch),
+    pauseLayout: (_request, call) => controlLayoutChange(adminCallerOf(backend, call), "pause"),
+    resumeLayout: (_request, call) => controlLayoutChange(adminCallerOf(backend, call), "resume"),
+    revertLayout: ({ changeId }, call) =>
+      controlLayoutChange(adminCallerOf(backend, call), "revert", { changeId }),
+    repair: ({ partition }, call) => startRepair(adminCallerOf(backend, call), partition),
+    deliverHints: async ({ target }, call) => {
+      await callAdmin(adminCallerOf(backend, call), "hints.deliver", {
+        target: target || undefined,
+      });
       return {};
     },
-    dropHints: async ({ target }) => {
-      await callAdmin(backend.node, "hints.drop", { target });
+    dropHints: async ({ target }, call) => {
+      await callAdmin(adminCallerOf(backend, call), "hints.drop", { target });
       return {};
     },
   };

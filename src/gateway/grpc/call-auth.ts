@@ -19,6 +19,8 @@ import {
   withClient,
 } from "../auth/authenticator.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
+import type { AdminCaller } from "../backend/admin-operations.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
 import { Health } from "./generated/grpc/health/v1/health_pb.ts";
@@ -42,6 +44,11 @@ export function guardOf({ values }: Pick<HandlerContext, "values">): ScopeGuard 
   return withClient(values.get(GUARD), { protocol: "grpc", address: values.get(REMOTE) });
 }
 
+/** Returns the node and the client of an admin call. */
+export function adminCallerOf(backend: GatewayBackend, call: HandlerContext): AdminCaller {
+  return { node: backend.node, client: backend.clientOf(guardOf(call)) };
+}
+
 /** Returns the values of a new call from this address. */
 export function initialCallValues(remote: string): ContextValues {
   return createContextValues().set(REMOTE, remote);
@@ -61,6 +68,7 @@ export function authInterceptor(authenticator: Authenticator): Interceptor {
       AUTH_REQUIREMENTS.get(`${service.typeName}/${method.name}`) ??
         AUTH_REQUIREMENTS.get(service.typeName) ??
         "token",
+      { protocol: "grpc", address: contextValues.get(REMOTE), command: method.name },
     );
     contextValues.set(GUARD, guard).set(TRACE, header.get("traceparent"));
     return next(request);
@@ -73,6 +81,7 @@ export function createCallValues(
   headers: IncomingHttpHeaders,
   remote: string,
 ): ContextValues {
-  const guard = authenticator.authenticate(headers.authorization, "token");
+  const client = { protocol: "grpc", address: remote } as const;
+  const guard = authenticator.authenticate(headers.authorization, "token", client);
   return initialCallValues(remote).set(GUARD, guard).set(TRACE, headers["traceparent"]);
 }

@@ -23,6 +23,8 @@ import {
   RowState,
 } from "./generated/gramme/v1/replica_pb.ts";
 import { isValidKey } from "../../core/model/ring/tuple.ts";
+import type { AdminCaller } from "../backend/admin-operations.ts";
+import { adminCallerOf } from "./call-auth.ts";
 
 type RowDetails = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
 
@@ -35,11 +37,11 @@ export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
       const partition = layout.partitioner.of(key);
       return { ...toRowDetails(host.row(key)), partition, replicas: [...layout.owners(partition)] };
     },
-    put: async ({ row }) => {
-      await mergeRow(backend.node, row);
+    put: async ({ row }, call) => {
+      await mergeRow(adminCallerOf(backend, call), row);
       return {};
     },
-    transfer: ({ partition }) => streamRows(backend.node, partition),
+    transfer: ({ partition }, call) => streamRows(adminCallerOf(backend, call), partition),
     getTree: ({ partition }) => treeHashes(backend.node, partition),
     getRepairStatus: ({ partition }) => {
       const report = backend.node.host.repair({ kind: "status", partition, from: 0 });
@@ -104,14 +106,14 @@ const KEY_KINDS = ["plain", "tuple", "chunk"] as const;
 const KIND_CODES = { plain: KeyKind.UNSPECIFIED, tuple: KeyKind.TUPLE, chunk: KeyKind.CHUNK };
 const SLICE_BYTES = 256 * 1024;
 
-async function mergeRow(node: ServedNode, row: RawRow | undefined): Promise<void> {
+async function mergeRow(caller: AdminCaller, row: RawRow | undefined): Promise<void> {
   if (row === undefined) throw rejection("malformed");
   const key = keyOfRow(row);
   const records = [{ key, record: new Uint8Array(row.record) }];
-  const response = await sendCopyRequest(node, {
+  const response = await sendCopyRequest(caller, {
     kind: "merge-request",
     id: 0,
-    epoch: node.layout().epoch,
+    epoch: caller.node.layout().epoch,
     records,
   });
   const [result] = response.kind === "merge-response" ? response.results : [];
@@ -119,14 +121,14 @@ async function mergeRow(node: ServedNode, row: RawRow | undefined): Promise<void
 }
 
 async function* streamRows(
-  node: ServedNode,
+  caller: AdminCaller,
   partition: number,
 ): AsyncGenerator<{ rows: RawRow[] }> {
-  const { epoch } = node.layout();
+  const { epoch } = caller.node.layout();
   const request = { kind: "rows-request", id: 0, epoch, partition, bytesMax: SLICE_BYTES } as const;
   let position = EMPTY_BYTES;
   do {
-    const response = await sendCopyRequest(node, { ...request, position });
+    const response = await sendCopyRequest(caller, { ...request, position });
     if (response.kind !== "rows-response") throw rejection(response.kind);
     const damaged = response.damaged.map((key) => toRawRow(key, EMPTY_BYTES));
     yield {
@@ -175,9 +177,12 @@ function keyOfRow(row: RawRow): Key {
   throw rejection("malformed");
 }
 
-async function sendCopyRequest(node: ServedNode, request: BulkRequest): Promise<BulkResponse> {
+async function sendCopyRequest(
+  { node, client }: AdminCaller,
+  request: BulkRequest,
+): Promise<BulkResponse> {
   const response = await new Promise<BulkResponse>((resolve) =>
-    node.handleBulkRequest(request, { respond: resolve }),
+    node.handleBulkRequest(request, { client, respond: resolve }),
   );
   if (response.kind === "bulk-rejected") throw rejection(response.reason);
   return response;

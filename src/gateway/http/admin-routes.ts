@@ -57,7 +57,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Starts a change to the desired layout if the current epoch matches the plan",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT, epoch: COUNT }),
     responses: EPOCH_DESCRIPTION,
-    execute: ({ node }, { desired, epoch }) => applyLayout(node, desired, epoch),
+    execute: (ctx, { desired, epoch }) => applyLayout(ctx, desired, epoch),
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
   layoutControlRoute("resume", "Resumes a paused layout change"),
@@ -67,7 +67,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Reverts the change in progress; without changeId, a second call undoes the first",
     requestBody: v.strictObject({ changeId: v.exactOptional(COUNT) }),
     responses: EPOCH_DESCRIPTION,
-    execute: ({ node }, params) => controlLayoutChange(node, "revert", params),
+    execute: (ctx, params) => controlLayoutChange(ctx, "revert", params),
   }),
   route({
     path: "/v1/repair",
@@ -75,10 +75,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Starts anti-entropy between this node, or all nodes, and the other replicas",
     requestBody: v.strictObject({ partition: v.exactOptional(COUNT), allNodes: ALL_NODES }),
     responses: "The number of comparisons that remain",
-    execute: ({ node, monitor }, { partition, allNodes }) =>
-      allNodes
-        ? callAllNodes({ node, monitor }, "repair.compare", { partition })
-        : startRepair(node, partition),
+    execute: (ctx, { partition, allNodes }) =>
+      allNodes ? callAllNodes(ctx, "repair.compare", { partition }) : startRepair(ctx, partition),
   }),
   route({
     path: "/v1/hints/deliver",
@@ -86,11 +84,11 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Starts delivering the hints stored on this node, or on all nodes",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()), allNodes: ALL_NODES }),
     responses: HINTS_DESCRIPTION,
-    execute: ({ node, monitor }, { target, allNodes }) => {
+    execute: (ctx, { target, allNodes }) => {
       const params = { target: target || undefined };
       return allNodes
-        ? callAllNodes({ node, monitor }, "hints.deliver", params)
-        : callAdmin(node, "hints.deliver", params);
+        ? callAllNodes(ctx, "hints.deliver", params)
+        : callAdmin(ctx, "hints.deliver", params);
     },
   }),
   route({
@@ -99,10 +97,10 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Discards the hints that this node, or all nodes, store for one target",
     requestBody: v.strictObject({ target: v.string(), allNodes: ALL_NODES }),
     responses: HINTS_DESCRIPTION,
-    execute: ({ node, monitor }, { target, allNodes }) =>
+    execute: (ctx, { target, allNodes }) =>
       allNodes
-        ? callAllNodes({ node, monitor }, "hints.drop", { target })
-        : callAdmin(node, "hints.drop", { target }),
+        ? callAllNodes(ctx, "hints.drop", { target })
+        : callAdmin(ctx, "hints.drop", { target }),
   }),
 ];
 
@@ -113,7 +111,7 @@ function layoutControlRoute(action: "pause" | "resume", description: string): Ro
     description,
     requestBody: v.strictObject({}),
     responses: EPOCH_DESCRIPTION,
-    execute: ({ node }) => controlLayoutChange(node, action),
+    execute: (ctx) => controlLayoutChange(ctx, action),
   });
 }
 

@@ -251,9 +251,11 @@ export class HttpGateway {
       };
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
       const ended = (): AbortSignal => createCloseSignal(response);
-      const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
-      const caller = { authenticator: this.#authenticator, header: request.headers.authorization };
+      const { authorization } = request.headers;
       const address = this.#connections.find(request.socket)?.remote ?? "";
+      const client = { protocol: "http", address, command: route.name } as const;
+      const guard = this.#authenticator.authenticate(authorization, route.auth, client);
+      const caller = { authenticator: this.#authenticator, header: authorization, client };
       const named = withClient(guard, { protocol: "http", address });
       const ctx = new RouteContext(this.#backend, this.#scrape, named, caller);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);

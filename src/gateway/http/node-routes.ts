@@ -130,7 +130,7 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getHints",
     description: "Lists the hints that this node stores for unreachable replicas",
     responses: { 200: document("The size and delivery state of the hints, by target") },
-    handle: async (_request, { node }) => jsonResponse(await callAdmin(node, "hints.list", {})),
+    handle: async (_request, ctx) => jsonResponse(await callAdmin(ctx, "hints.list", {})),
   }),
   getRoute({
     path: "/v1/safe-to-stop",

@@ -8,6 +8,7 @@ import type { KeyPages } from "../../client/scan/key-pages.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
@@ -78,6 +79,8 @@ interface CallerCredential {
   readonly authenticator: Authenticator;
   /** The `Authorization` header. */
   readonly header: string | undefined;
+  /** Its `command` is the name of the route. */
+  readonly client: RequestClient;
 }
 
 /** Gives a handler access to the node and its metrics. Buckets enforce the caller's grants. */
@@ -114,7 +117,11 @@ export class RouteContext {
 
   /** The caller's token, or undefined if the gateway requires none. */
   get access(): TokenAccess | undefined {
-    return this.#caller.authenticator.access(this.#caller.header);
+    return this.#caller.authenticator.access(this.#caller.header, this.#caller.client);
+  }
+
+  get client(): RequestClient {
+    return this.#backend.clientOf(this.#guard);
   }
 
   /** Enforces the caller's grants, like a bucket. */

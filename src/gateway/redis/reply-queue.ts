@@ -9,9 +9,10 @@ import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { StoreCall, CommandSpec } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
-import type { RespReply } from "./resp/reply.ts";
+import { ErrorReply, type RespReply } from "./resp/reply.ts";
 import type { RedisSession } from "./session/session.ts";
 import { bytesOf, ReplySize } from "./resp/reply-size.ts";
+import { isNoPermission } from "./session/program-session.ts";
 
 /** The connection to which replies are written. */
 export interface ReplySink {
@@ -75,6 +76,10 @@ class ReplySlot implements ResultHandler<RespReply> {
       this.reply = Array.isArray(reply) ? new ReplySize().add(reply) : reply;
     } catch (error) {
       this.reply = toErrorReply(error);
+    }
+    // The coordinator checks the steps of a block or a script, and may be another node.
+    if (reply instanceof ErrorReply && isNoPermission(reply.text)) {
+      this.#queue.session.recordRefusal("lacks a grant for a key or channel", this.command?.name);
     }
     this.#queue.onReady(this);
   }

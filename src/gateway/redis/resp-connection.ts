@@ -387,7 +387,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #run(invocation: Invocation<RedisCommand>): CommandResult {
     const session = this.#session;
     const { name, flags, runBlocking } = invocation.command;
-    if (session.user === undefined && !flags.includes("no_auth")) return NO_AUTH;
+    if (session.user === undefined && !flags.includes("no_auth")) {
+      session.server.tokens?.recordFailedLogin(session.client, "");
+      return NO_AUTH;
+    }
     if (session.isSubscribeMode && !SUBSCRIBE_MODE_COMMANDS.test(name)) return SUBSCRIBE_MODE_ERROR;
     const { transaction } = session;
     if (transaction !== undefined && !flags.includes("no_multi")) {

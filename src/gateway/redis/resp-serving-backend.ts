@@ -22,7 +22,10 @@ export class RespServingBackend implements Backend {
     settings: RespSettings,
   ): Promise<RespServingBackend> {
     try {
-      return new RespServingBackend(backend, await RespServer.start(node, settings));
+      const server = await RespServer.start(node, settings, {
+        onEvent: (event) => node.host.emit(event),
+      });
+      return new RespServingBackend(backend, server);
     } catch (error) {
       await backend.close();
       throw error;

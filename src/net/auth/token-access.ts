@@ -1,22 +1,33 @@
 /**
  * The authorization checks of every port. Each check uses the current state of the token, so
- * revocation, expiry and changed grants apply to open connections.
+ * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
+ * in the audit log.
  */
 import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { clientFields } from "./access-events.ts";
 import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
 import type { TokenFile } from "./token-file.ts";
 import type { Token } from "./token.ts";
+
+/** The connection or call that has presented a token. */
+interface AccessOwner {
+  /** Its `command` names what a refusal was for. */
+  readonly client: RequestClient;
+}
 
 /** The access of a client that presented a valid token. A check returns undefined to allow. */
 export class TokenAccess {
   readonly #file: TokenFile;
   readonly #presented: Token;
+  readonly #owner: AccessOwner;
 
-  constructor(file: TokenFile, presented: Token) {
+  constructor(file: TokenFile, presented: Token, owner: AccessOwner) {
+    this.#owner = owner;
     this.#file = file;
     this.#presented = presented;
   }
@@ -38,34 +49,56 @@ export class TokenAccess {
   /** Checks all keys of a request, which counts once toward the rate limit. */
   checkRequest(request: ClientRequest): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
-    if (token === undefined) return this.#invalid();
+    if (token === undefined) return this.#invalid(request.operation);
     for (const { operation, key } of accessesOf(request)) {
       const permission = requiredPermissions(operation).find((each) => {
         return !allows(token.grants, each, plainKeyOf(key));
       });
       if (permission === undefined) continue;
-      return failed(
-        "FORBIDDEN",
-        `token ${token.name} does not have ${permission} permission for this key; use a token ` +
-          "whose --allow grants cover it",
-      );
+      const problem = `does not have ${permission} permission for this key`;
+      const advice = "use a token whose --allow grants cover it";
+      return this.#refuse(problem, advice, operation, plainKeyOf(key));
     }
     return this.#acquire(token);
   }
 
-  /** Checks a permission for all keys with the prefix. An empty prefix means all keys. */
-  checkPermission(permission: Permission, prefix = ""): Failed | undefined {
-    const token = this.#file.revalidate(this.#presented);
-    if (token === undefined) return this.#invalid();
-    if (allows(token.grants, permission, prefixSubject(prefix))) return undefined;
+  /** Whether the token has a permission. Unlike a check, this only asks and is not recorded. */
+  allows(permission: Permission, prefix = ""): boolean {
+    return allows(this.grants, permission, prefixSubject(prefix));
+  }
+
+  /**
+   * Checks a permission for all keys with the prefix. An empty prefix means all keys. `action`
+   * names the request if the client has no `command`.
+   */
+  checkPermission(permission: Permission, prefix = "", action = "a request"): Failed | undefined {
+    if (this.allows(permission, prefix)) return undefined;
+    if (this.#file.revalidate(this.#presented) === undefined) return this.#invalid(action);
+    if (prefix !== "") {
+      const advice = `use a prefix that its ${permission} grants cover`;
+      return this.#refuse(
+        `may not ${permission} all keys with this prefix`,
+        advice,
+        action,
+        prefix,
+      );
+    }
     const grant = formatGrant({ permission, prefix });
-    const problem =
-      prefix === ""
-        ? `does not have the ${grant} grant; use a token created ` +
-          `with --allow ${grant === permission ? grant : `"${grant}"`}`
-        : `may not ${permission} all keys with this prefix; use a prefix that its ${permission} ` +
-          "grants cover";
-    return failed("FORBIDDEN", `token ${token.name} ${problem}`);
+    const argument = grant === permission ? grant : `"${grant}"`;
+    const advice = `use a token created with --allow ${argument}`;
+    return this.#refuse(`does not have the ${grant} grant`, advice, action, prefix);
+  }
+
+  /** Records a refusal. `problem` follows the token's name, and `path` starts with the bucket. */
+  recordRefusal(problem: string, action = "a request", path = ""): void {
+    const { client } = this.#owner;
+    this.#file.emit({
+      kind: "permission-refused",
+      ...clientFields({ ...client, token: this.tokenName }),
+      action: client.command ?? action,
+      bucket: /^[\w.-]{1,64}(?=\/)/.exec(path)?.[0],
+      problem: `the token ${problem}`,
+    });
   }
 
   /** Counts one request toward the rate limit. */
@@ -79,9 +112,14 @@ export class TokenAccess {
     return this.#file.rateLimiter.tryAcquire(token, performance.now());
   }
 
-  #invalid(): Failed {
-    const problem = "has expired or was revoked; create a new one with gramme tokens create";
-    return failed("FORBIDDEN", `token ${this.#presented.name} ${problem}`);
+  #invalid(action?: string): Failed {
+    const advice = "create a new one with gramme tokens create";
+    return this.#refuse("has expired or was revoked", advice, action, "");
+  }
+
+  #refuse(problem: string, advice: string, action: string | undefined, path: string): Failed {
+    this.recordRefusal(problem, action, path);
+    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${advice}`);
   }
 }
 

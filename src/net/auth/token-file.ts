@@ -16,7 +16,9 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { checkKey } from "../../core/model/ring/key.ts";
-import { type ReloadListener, WatchedFiles } from "../fs/watched-files.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
+import { type ReloadEvent, WatchedFiles } from "../fs/watched-files.ts";
+import type { AccessEvent } from "./access-events.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
 import { RateLimiter } from "./rate-limiter.ts";
@@ -29,14 +31,25 @@ export class TokenFileError extends Error {
 const RELOAD_INTERVAL_MS = 1_000;
 const HASH = /^[0-9a-f]{64}$/;
 
+/** Receives the reloads of the file, and the failed logins and refusals of its users. */
+export type TokenFileListener = (event: ReloadEvent | AccessEvent) => void;
+
 export class TokenFile {
+  readonly emit: TokenFileListener;
   readonly rateLimiter: RateLimiter = new RateLimiter();
   readonly #file: WatchedFiles<ReadonlyMap<string, Token>>;
 
   /** Throws TokenFileError if the file is missing or invalid. */
-  constructor(path: string, onReload?: ReloadListener) {
+  constructor(path: string, emit: TokenFileListener = () => {}) {
+    this.emit = emit;
     const load = (): ReadonlyMap<string, Token> => readTokens(path);
-    this.#file = new WatchedFiles({ subject: "tokens", paths: [path], load, summarize, onReload });
+    this.#file = new WatchedFiles({
+      subject: "tokens",
+      paths: [path],
+      load,
+      summarize,
+      onReload: emit,
+    });
   }
 
   /** Returns the token for a secret, or undefined if it is unknown or expired. */
@@ -53,10 +66,24 @@ export class TokenFile {
     return token.expiresMs === undefined || token.expiresMs > Date.now() ? token : undefined;
   }
 
+  /** Names a token only if the file has it, because the rest of `secret` may be any password. */
+  recordFailedLogin({ protocol, address }: RequestClient, secret: string): void {
+    const token = this.#file.get(RELOAD_INTERVAL_MS).get(tokenName(secret) ?? "");
+    this.emit({ kind: "login-failed", protocol, address, problem: loginProblem(token, secret) });
+  }
+
   /** Reloads the file now if it has changed. */
   check(): void {
     this.#file.get();
   }
+}
+
+function loginProblem(token: Token | undefined, secret: string): string {
+  if (token === undefined) return secret === "" ? "it has no token" : "its token is unknown";
+  if (!matchesToken(token, secret)) return `its secret is not that of token ${token.name}`;
+  const isExpired = (token.expiresMs ?? Infinity) <= Date.now();
+  // Only Redis clients send a user name.
+  return `token ${token.name} ${isExpired ? "has expired" : "does not match the user name"}`;
 }
 
 function summarize(next: ReadonlyMap<string, Token>, previous: ReadonlyMap<string, Token>): string {

@@ -151,12 +151,14 @@ export class Authentication {
     if (secret !== "" || !frames.hasNodeCertificate(this.#local.clusterId)) {
       const tokens = frames.auth!.tokens!;
       const token = tokens.find(secret);
+      const client = { protocol: "native", address: frames.remote } as const;
       if (token === undefined) {
+        tokens.recordFailedLogin(client, secret);
         const message =
           secret === "" ? "a token is required" : "the token is unknown, expired or revoked";
         return { code: UNAUTHENTICATED, message };
       }
-      frames.access = new TokenAccess(tokens, token);
+      frames.access = new TokenAccess(tokens, token, { client });
     }
     encodeAuth(frames.writer, { kind: "token-accepted" });
     return "done";

@@ -26,6 +26,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { checkSwitch, withBucketClosed } from "../../core/model/ring/unsharded.ts";
 import type { MemberTopReport } from "../../core/node/top-report.ts";
+import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
@@ -37,7 +38,9 @@ import {
   PROBLEM_LENGTH_MAX,
   RESULT_ITEMS_MAX,
 } from "../../net/admin-methods.ts";
+import { clientFields } from "../../net/auth/access-events.ts";
 import type { Host } from "../runtime/host.ts";
+import { withAudit } from "./audited-handlers.ts";
 
 /**
  * Limits the retries of a pause, resume, revert or change of bucket settings. Every step of a
@@ -61,6 +64,10 @@ const NO_TOP_REPORT: MemberTopReport = {
 const NO_CLIENTS = { count: 0, lines: [], next: 0 };
 
 export function createAdminHandlers(host: Host): AdminHandlers {
+  return withAudit(createHandlers(host), (event) => host.emit(event));
+}
+
+function createHandlers(host: Host): AdminHandlers {
   /** Counts a command that has run. The layout commands need no count, as they change the epoch. */
   const counted = <Result>(result: Result): Result => {
     host.adminCommandCount++;
@@ -119,6 +126,10 @@ export function createAdminHandlers(host: Host): AdminHandlers {
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
     "clients.command": (params) => host.redisClients?.(params) ?? NO_CLIENTS,
+    "audit.report": (report, client = LOCAL_CLIENT) => {
+      host.emit({ kind: "admin-operation", ...clientFields(client), ...report });
+      return {};
+    },
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
 }
@@ -162,6 +173,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "keyspace-events.change": layout,
     "subscribers.report": () => ({ isApplied: false }),
     "clients.command": () => NO_CLIENTS,
+    "audit.report": () => ({}),
     "upgrade.finalize": layout,
   };
 }

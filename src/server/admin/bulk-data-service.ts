@@ -37,6 +37,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/replication/replica/row.ts";
@@ -56,6 +57,7 @@ import {
   DAMAGED_KEYS_MAX,
   NO_TUPLES,
 } from "../../core/wire/bulk-codec.ts";
+import { clientFields } from "../../net/auth/access-events.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { Host } from "../runtime/host.ts";
 import { ChangeFeed } from "./change-feed.ts";
@@ -71,6 +73,8 @@ export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
 export interface BulkRequester {
   /** Requesters with the same token have one share of the queue and the change feed. */
   readonly tokenName?: string | undefined;
+  /** The remote client, whose requests for raw rows are recorded in the audit log. */
+  readonly client?: RequestClient;
   respond(answer: BulkResponse): void;
 }
 
@@ -137,6 +141,15 @@ export class BulkDataService {
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
+    const { client } = requester;
+    if (
+      client !== undefined &&
+      request.kind !== "keys-request" &&
+      request.kind !== "change-feed-request"
+    ) {
+      const action = request.kind === "merge-request" ? "write" : "read";
+      this.#host.emit({ kind: "rows-requested", ...clientFields(client), action });
+    }
     if (request.kind === "merge-request") return this.#merge(request, requester);
     if (request.kind === "change-feed-request") {
       return this.changeFeed.poll(request, requester.tokenName ?? requester, (response) =>

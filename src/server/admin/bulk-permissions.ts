@@ -1,6 +1,7 @@
 /** The grants that each bulk request needs. */
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 
 /**
@@ -8,15 +9,17 @@ import type { TokenAccess } from "../../net/auth/token-access.ts";
  * so they need `admin` in addition to access to all keys.
  */
 export function checkBulkPermission(access: TokenAccess, request: BulkRequest): Failed | undefined {
+  const check = (permission: Permission, prefix = ""): Failed | undefined =>
+    access.checkPermission(permission, prefix, request.kind);
   switch (request.kind) {
     case "keys-request":
     case "change-feed-request":
-      return access.checkPermission("read", request.prefix);
+      return check("read", request.prefix);
     case "rows-request":
-      return access.checkPermission("admin") ?? access.checkPermission("read");
+      return check("admin") ?? check("read");
     case "record-request":
-      return access.checkPermission("admin") ?? access.checkPermission("read", request.key);
+      return check("admin") ?? check("read", request.key);
     case "merge-request":
-      return access.checkPermission("admin") ?? access.checkPermission("write");
+      return check("admin") ?? check("write");
   }
 }

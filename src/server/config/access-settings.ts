@@ -1,6 +1,5 @@
 /** Loads and checks the settings that authenticate clients and peers. */
-import { TokenFile, TokenFileError } from "../../net/auth/token-file.ts";
-import type { ReloadListener } from "../../net/fs/watched-files.ts";
+import { TokenFile, TokenFileError, type TokenFileListener } from "../../net/auth/token-file.ts";
 import { SettingsError } from "./settings-error.ts";
 import type { TlsSettings } from "./tls-settings.ts";
 
@@ -11,9 +10,9 @@ interface AccessSettings {
 }
 
 /** Throws a SettingsError if the file is missing or invalid. */
-export function openTokenFile(path: string, onReload: ReloadListener | undefined): TokenFile {
+export function openTokenFile(path: string, emit: TokenFileListener): TokenFile {
   try {
-    return new TokenFile(path, onReload);
+    return new TokenFile(path, emit);
   } catch (error) {
     if (!(error instanceof TokenFileError)) throw error;
     const hint =

@@ -175,7 +175,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     frames.closeWhenIdle(this.limits.handshakeTimeoutMs);
     frames.handler = {
       onFrame: (kind) => {
-        const isAllowed = frames.access?.checkPermission("monitor") === undefined;
+        const isAllowed = frames.access?.checkPermission("monitor", "", "status") === undefined;
         if (kind === FRAME_KIND.statusRequest && isAllowed) {
           if (frames.remoteHost !== undefined) this.#phase.onCaller?.(frames.remoteHost);
           encodeStatusResponse(frames.writer, utf8Encode(this.status()));

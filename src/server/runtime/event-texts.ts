@@ -17,6 +17,8 @@ import {
   type NodeId,
   workerOf,
 } from "../../core/model/ring/node-id.ts";
+import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
+import type { ClientFields } from "../../net/auth/access-events.ts";
 import type { LogLevel } from "../config/log-level.ts";
 import type { NodeEvent } from "./events.ts";
 
@@ -26,10 +28,16 @@ export interface EventText {
   readonly message: string | ((count: number) => string);
   /** Events of one kind with the same series are counted, instead of being logged one by one. */
   readonly series?: string;
+  /** The lines per interval. The default is 1 for a series, and 100 for a kind without one. */
+  readonly linesMax?: number;
+  /** The length of the first interval. The default is 10 s. */
+  readonly intervalMs?: number;
   /** What this event adds to the count. The default is 1. */
   readonly amount?: number;
   /** The line is written whatever the log level is. */
   readonly isAlwaysWritten?: boolean;
+  /** The line belongs to the audit log, so it is always written too. */
+  readonly isAudit?: boolean;
 }
 
 /** What the texts remember of earlier events. */
@@ -70,6 +78,15 @@ const BOOTS: Readonly<Record<BootReason, string>> = {
 
 /** A node rejects connections with these codes while it starts. */
 const STARTING_CODES: ReadonlySet<string> = new Set(["UNFOUNDED", "UNSETTLED"]);
+
+/** Another node or a client has failed to prove its identity, other than with a token. */
+const CREDENTIAL_CODES: ReadonlySet<string> = new Set([
+  "WRONG_SECRET",
+  "NO_CERTIFICATE",
+  "WRONG_CERTIFICATE",
+]);
+/** The first interval for events that an attacker can cause. */
+const UNTRUSTED_INTERVAL_MS = 60_000;
 
 const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } = {
   // Health
@@ -189,7 +206,8 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   // An operator who has changed something waits for one of these lines.
   reloaded: ({ subject, summary }, { self }) => ({
     ...info(`${self} reloaded its ${subject}: ${summary}.`),
-    isAlwaysWritten: true,
+    linesMax: Infinity,
+    isAudit: true,
   }),
   "reload-failed": ({ subject, problem }, { self }) => ({
     ...error(`${self} keeps its previous ${subject}: ${problem}`),
@@ -206,6 +224,33 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     const request = `a ${operation} request in bucket ${bucketOf(key)}`;
     return warn(`${self} took ${Math.round(elapsedMs)} ms for ${request} (${spent}).`);
   },
+
+  // The audit log
+  "admin-command": (event) => {
+    const { action, parameters, result, problem } = event;
+    const outcome = result === "unknown" ? "Its result is unknown" : `It ${result}`;
+    const end = problem === "" ? outcome : `${outcome}: ${problem}`;
+    const message = `${callerOf(event)} ran ${`${action} ${parameters}`.trim()}. ${end}.`;
+    return { ...info(message), linesMax: Infinity, isAudit: true };
+  },
+  "admin-operation": describeOperation,
+  "rows-requested": (event) => ({
+    ...counted("info", `${callerOf(event)} sent`, "request", `to ${event.action} raw rows`),
+    series: `${identityOf(event)} ${event.action}`,
+    isAudit: true,
+  }),
+  "login-failed": ({ protocol, address, problem }) => ({
+    ...warn(`A login from ${address} (${protocol}) has failed: ${problem}.`),
+    series: `${hostOf(address)} ${protocol}`,
+    intervalMs: UNTRUSTED_INTERVAL_MS,
+    isAudit: true,
+  }),
+  "permission-refused": (event) => ({
+    ...warn(`${callerOf(event)} was refused ${event.action}${inBucket(event)}: ${event.problem}.`),
+    series: `${identityOf(event)} ${event.action}`,
+    intervalMs: UNTRUSTED_INTERVAL_MS,
+    isAudit: true,
+  }),
 
   // Background work
   "hint-stored": ({ target }, { self }) =>
@@ -280,10 +325,46 @@ function describeRejection(
 ): EventText | undefined {
   // `seed-probed` reports the rejections by seeds.
   if (remote.startsWith("seed ") || STARTING_CODES.has(code)) return undefined;
-  // Each incoming connection has another port.
-  const other = by === "us" ? remote.slice(0, remote.lastIndexOf(":")) : remote;
-  const what = by === "us" ? "rejected a connection from" : "was rejected by";
-  return { ...warn(`${self} ${what} ${other}: ${code}: ${message}.`), series: `${other} ${code}` };
+  if (by === "them") {
+    const text = warn(`${self} was rejected by ${remote}: ${code}: ${message}.`);
+    return { ...text, series: `${remote} ${code}` };
+  }
+  // `login-failed` reports a wrong token.
+  if (code === UNAUTHENTICATED) return undefined;
+  return {
+    ...warn(`${self} rejected a connection from ${hostOf(remote)}: ${code}: ${message}.`),
+    series: `${hostOf(remote)} ${code}`,
+    intervalMs: UNTRUSTED_INTERVAL_MS,
+    isAudit: CREDENTIAL_CODES.has(code),
+  };
+}
+
+/** Any token can cause these events, so each has a budget, which leaves the others unaffected. */
+function describeOperation(event: EventOf<"admin-operation">): EventText {
+  const { action, hasPrefix, result, keys, code } = event;
+  const what = `${action}${inBucket(event)}${hasPrefix === true ? " for a prefix" : ""}`;
+  const start = `${callerOf(event)} ${result === "started" ? "started" : "ran"} ${what}.`;
+  const amount = keys === undefined ? "" : `, with ${formatCount(keys, "key")}`;
+  const end = result === "started" ? "" : ` It ${result}${code ? ` as ${code}` : ""}${amount}.`;
+  return { ...info(start + end), series: identityOf(event), linesMax: 100, isAudit: true };
+}
+
+function callerOf({ protocol, address, token }: ClientFields): string {
+  if (protocol === "local") return "The application";
+  return `${token === undefined ? "A client" : `Token ${token}`} at ${address} (${protocol})`;
+}
+
+function identityOf({ address, token }: ClientFields): string {
+  return token ?? hostOf(address);
+}
+
+/** Each connection from a host has another port. */
+function hostOf(address: string): string {
+  return address.slice(0, address.lastIndexOf(":"));
+}
+
+function inBucket({ bucket }: { readonly bucket?: string | undefined }): string {
+  return bucket === undefined ? "" : ` in bucket ${bucket}`;
 }
 
 /** Every step of a change has its own epoch, so only changes of the description are reported. */

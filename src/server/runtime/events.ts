@@ -7,6 +7,8 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";
+import type { OperationReport } from "../../net/admin-methods.ts";
+import type { AccessEvent, ClientFields } from "../../net/auth/access-events.ts";
 import type { ReloadEvent } from "../../net/fs/watched-files.ts";
 import type { ProblemCode, ProblemLevel } from "../../core/node/problems.ts";
 
@@ -149,6 +151,21 @@ export type SlowRequestEvent = Pick<
   readonly spent: string;
 };
 
+/** Who has done what, from where and with what result. See docs/reference/logs.md. */
+export type AuditEvent =
+  | AccessEvent
+  /** A call of an admin method has ended. `parameters` is JSON, or empty if there are none. */
+  | (ClientFields & {
+      readonly kind: "admin-command";
+      readonly action: string;
+      readonly parameters: string;
+      readonly result: "succeeded" | "failed" | "unknown";
+      readonly problem: string;
+    })
+  | (ClientFields & OperationReport & { readonly kind: "admin-operation" })
+  /** A request for raw rows, which bypass the quorums. Backups and restores consist of these. */
+  | (ClientFields & { readonly kind: "rows-requested"; readonly action: "read" | "write" });
+
 /** Any event that a node emits. Use `kind` to distinguish them. */
 export type NodeEvent =
   | CoreEvent
@@ -161,4 +178,5 @@ export type NodeEvent =
   | ReloadEvent
   | SettingEvent
   | ProcessEvent
+  | AuditEvent
   | TransportEvent;

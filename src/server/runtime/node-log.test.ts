@@ -51,7 +51,7 @@ test("log: a flood from many addresses is bounded, and displaces no other entry"
   const rejection = { kind: "connection-rejected", by: "us", code: "BUSY", message: "no" } as const;
   for (let i = 0; i < 20_000; i++) {
     log.onEvent({ ...rejection, remote: `10.0.${i >> 8}.${i & 255}:1` });
-    if (i % 1_000 === 999) t.mock.timers.tick(10_000);
+    if (i % 1_000 === 999) t.mock.timers.tick(60_000);
   }
   log.flush();
   const flood = lines.slice(1);
@@ -62,6 +62,33 @@ test("log: a flood from many addresses is bounded, and displaces no other entry"
   );
   const kept = log.list(Infinity).events;
   assert.deepEqual([kept.length, kept.at(-1)!.kind], [EVENTS_MAX, "listening"]);
+});
+
+test("log: failed logins are bounded per minute, and every admin command is written", (t) => {
+  const { log, lines } = createLog(t);
+  log.level = "error";
+  const command = {
+    action: "hints.drop",
+    parameters: "",
+    result: "succeeded",
+    problem: "",
+  } as const;
+  // For ten minutes, every attempt comes from a new address.
+  for (let i = 0; i < 6_000; i++) {
+    const client = { protocol: "http", address: `10.0.${i >> 8}.${i & 255}:1` } as const;
+    log.onEvent({ kind: "login-failed", ...client, problem: "its token is unknown" });
+    if (i < 150) log.onEvent({ kind: "admin-command", ...client, ...command });
+    t.mock.timers.tick(100);
+  }
+  log.flush();
+  const failed = lines.filter(({ kind }) => kind === "login-failed");
+  assert.ok(failed.length <= 10 * 34, `${failed.length} lines`);
+  assert.equal(
+    failed.reduce((sum, { count = 1 }) => sum + (count as number), 0),
+    6_000,
+  );
+  assert.equal(lines.length - failed.length, 150);
+  assert.ok(log.list(Infinity, { kind: "admin-command" }).events.length >= EVENTS_MAX / 2);
 });
 
 test("log: the level can change at any time, and does not affect the list", (t) => {

@@ -93,18 +93,15 @@ export class NodeLog {
   }
 
   #add(described: DescribedEvent): void {
-    const { series: name, amount = 1, isAlwaysWritten = false } = described.text;
-    if (name === undefined && isAlwaysWritten) return this.#record(described, amount);
+    const { amount = 1 } = described.text;
     const series = this.#seriesOf(described);
-    if (series.written++ < (name === undefined ? LINES_MAX : 1)) {
-      return this.#record(described, amount);
-    }
+    if (series.written++ < linesMaxOf(described.text)) return this.#record(described, amount);
     series.skipped += amount;
     series.latest = described;
   }
 
   #seriesOf(latest: DescribedEvent): Series {
-    const { level, series: wanted = NO_SERIES } = latest.text;
+    const { level, series: wanted = NO_SERIES, intervalMs: firstMs = INTERVAL_MS } = latest.text;
     const kind = `${level} ${latest.kind}`;
     const all = this.#seriesByKind.get(kind) ?? new Map<string, Series>();
     this.#seriesByKind.set(kind, all);
@@ -114,13 +111,13 @@ export class NodeLog {
     const series: Series = { written: 0, skipped: 0, latest };
     all.set(name, series);
     const endInterval = (intervalMs: number): void => {
-      const isContinued = series.skipped > 0 && name !== NO_SERIES;
+      const isContinued = series.skipped > 0 && linesMaxOf(series.latest.text) === 1;
       this.#writeSkipped(series);
       if (isContinued) startInterval(Math.min(2 * intervalMs, INTERVAL_MS_MAX));
       else all.delete(name);
     };
     const startInterval = (ms: number): void => void setTimeout(() => endInterval(ms), ms).unref();
-    startInterval(INTERVAL_MS);
+    startInterval(firstMs);
     return series;
   }
 
@@ -130,14 +127,14 @@ export class NodeLog {
   }
 
   #record({ kind, event, text }: DescribedEvent, count: number): void {
-    const { level } = text;
+    const { level, isAlwaysWritten = false, isAudit = false } = text;
     const now = new Date();
     const head = { level, node: this.#id, kind, message: messageOf(text, count) };
     if (level !== "debug") {
       this.#keep({ entry: { time: now.getTime(), ...head, level }, subjects: subjectsOf(event) });
     }
-    if (RANKS[level] < RANKS[this.level] && text.isAlwaysWritten !== true) return;
-    const first = { time: now.toISOString(), ...head };
+    if (RANKS[level] < RANKS[this.level] && !isAlwaysWritten && !isAudit) return;
+    const first = { time: now.toISOString(), ...head, ...(isAudit && { audit: true }) };
     // The second `first` restores any field that the event has too, and keeps the order.
     this.#write({ ...first, ...fieldsOf(event), ...first, ...(count > 1 && { count }) });
   }
@@ -163,6 +160,10 @@ export function parseLogLine(line: string): NodeLogEntry | undefined {
   }
 }
 
+function linesMaxOf({ series, linesMax }: EventText): number {
+  return linesMax ?? (series === undefined ? LINES_MAX : 1);
+}
+
 function messageOf({ message }: EventText, count: number): string {
   if (typeof message === "function") return message(count);
   return count === 1 ? message : `${message} This is the latest of ${count} such events.`;
@@ -177,7 +178,9 @@ function fieldsOf(event: NodeEvent): object {
   for (const [name, value] of Object.entries(event)) {
     if (name === "key") {
       Object.assign(fields, { bucket: bucketOf(value as Key), slot: slotOf(value as Key) });
-    } else if (value !== "" && typeof value !== "object") fields[name] = value;
+    } else if (value !== "" && value !== undefined && typeof value !== "object") {
+      fields[name] = value;
+    }
   }
   return fields;
 }

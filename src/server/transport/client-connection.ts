@@ -296,9 +296,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #sendStatus(): void {
     if (this.#statusSentInWrite === this.frames.writeCount) return;
     this.#statusSentInWrite = this.frames.writeCount;
-    const denial = this.frames.access?.checkPermission("monitor");
+    const denial = this.frames.access?.checkPermission("monitor", "", "status");
     if (denial !== undefined) return this.#forbid("status", 0, denial);
-    const isAdmin = this.frames.access?.checkPermission("admin") === undefined;
+    const isAdmin = this.frames.access?.allows("admin") ?? true;
     encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status(isAdmin)));
   }
 
@@ -310,7 +310,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const params = parseAdminParams(method, request);
     if (params === undefined) return false;
     const { id } = request;
-    const denial = this.frames.access?.checkPermission(adminPermission(method));
+    const { access } = this.frames;
+    const permission = adminPermission(method, params);
+    const denial = permission
+      ? access?.checkPermission(permission, "", method)
+      : access?.checkRate();
     if (denial !== undefined) {
       this.#forbid("admin", id, denial);
       return true;
@@ -327,7 +331,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       this.#pauseWhenFull();
     };
     this.#inFlightCount++;
-    const result = this.#delegate.admin[method](params);
+    const result = this.#delegate.admin[method](params, this.client);
     if (result instanceof Promise) void result.then(respond);
     else respond(result);
     return true;

@@ -10,6 +10,7 @@ import { ErrorReply, NullArray, OK, type RespReply, VerbatimReply } from "../res
 import { type RedisSession, type RespServerState } from "../session/session.ts";
 import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 import { clientName } from "./connection.ts";
+import { audited } from "./support/audited-command.ts";
 
 const NODE_TIMEOUT_MS = 1_000;
 /** A page of `CLIENT LIST` must fit in an admin response. */
@@ -78,12 +79,12 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     keys: NO_KEYS,
     summary: "Closes connections to any node by ID, ADDR or USER.",
     isExclusive: true,
-    run: async (session, args) => {
+    run: audited("client-kill", async (session, args) => {
       const { count } = await runOnAllNodes(session, args);
       if (args.length > 3) return count;
       if (count === 0) throw new RedisError("ERR No such client");
       return OK;
-    },
+    }),
   },
   {
     name: "client|unblock",

@@ -134,8 +134,8 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
   }
   const { catalogue } = session.server;
   // The mode does not change, so there is no need to look for keys that it would hide.
-  if (change !== undefined) await catalogue.change(session.bucket, change);
-  if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags);
+  if (change !== undefined) await catalogue.change(session.bucket, change, session.client);
+  if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags, session.client);
   for (const [name, value] of thresholds) session.server.thresholds.set(name, value);
   return OK;
 }

@@ -123,6 +123,7 @@ function logIn(session: RedisSession, user: string, password: string): void {
   if (tokens === undefined && user === DEFAULT_USER) return;
   const token = tokens?.find(password);
   if (token === undefined || (user !== DEFAULT_USER && user !== token.name)) {
+    tokens?.recordFailedLogin(session.client, password);
     throw new RedisError(WRONG_PASSWORD);
   }
   session.logIn(token);

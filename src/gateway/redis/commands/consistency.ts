@@ -128,6 +128,7 @@ function selectBucket(session: RedisSession, args: CommandArgs): RespReply {
   const bucket = textOf(args[1]!);
   toFullKey(bucket, "any");
   if (bucket !== (session.boundBucket ?? bucket)) {
+    session.recordRefusal("is bound to another bucket");
     throw new RedisError(`NOPERM token ${session.user} is bound to bucket ${session.boundBucket}`);
   }
   session.bucket = bucket;

@@ -18,6 +18,7 @@ import { modeIn } from "../session/session-options.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { TYPES } from "./keys.ts";
+import { audited } from "./support/audited-command.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
@@ -63,14 +64,28 @@ export const SCANNING_COMMANDS: readonly RedisCommand[] = [
     },
   ),
   sessionCommand("readonly", "randomkey", 1, "Returns a random key.", randomKey, EXCLUSIVE),
-  sessionCommand("write", "flushdb", -1, "Deletes all keys in the selected database.", flush, {
-    ...EXCLUSIVE,
-    ...DELETED,
-  }),
-  sessionCommand("write", "flushall", -1, "Deletes all keys in all databases.", flushAll, {
-    ...EXCLUSIVE,
-    ...DELETED,
-  }),
+  sessionCommand(
+    "write",
+    "flushdb",
+    -1,
+    "Deletes all keys in the selected database.",
+    audited("flushdb", flush),
+    {
+      ...EXCLUSIVE,
+      ...DELETED,
+    },
+  ),
+  sessionCommand(
+    "write",
+    "flushall",
+    -1,
+    "Deletes all keys in all databases.",
+    audited("flushall", flushAll),
+    {
+      ...EXCLUSIVE,
+      ...DELETED,
+    },
+  ),
 ];
 
 async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply> {

@@ -12,6 +12,7 @@ import { digestOf } from "../session/script-cache.ts";
 import type { RedisSession } from "../session/session.ts";
 import { keylessCommand, type RedisCommand, sessionCommand } from "./command.ts";
 import type { ProgramBatch } from "../session/program.ts";
+import { audited } from "./support/audited-command.ts";
 
 const RUN = {
   keys: { ...NO_KEYS, countAt: 2 },
@@ -36,7 +37,13 @@ export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
         .map((arg) => (server.scripts.get(parseOption(arg).toLowerCase()) ? 1 : 0));
     },
   ),
-  keylessCommand("script|flush", -2, "Empties this node's cache.", flush, EXCLUSIVE),
+  keylessCommand(
+    "script|flush",
+    -2,
+    "Empties this node's cache.",
+    audited("script-flush", flush),
+    EXCLUSIVE,
+  ),
   keylessCommand(
     "script|kill",
     2,

@@ -71,9 +71,9 @@ function entryOf(id: number, request: SlowRequest): RespReply {
   ];
 }
 
-async function reset({ server }: RedisSession): Promise<RespReply> {
+async function reset({ server, client }: RedisSession): Promise<RespReply> {
   const replies = await queryAllNodes(membersOf(server), (id) =>
-    server.members.admin(id, "slow-requests.reset", {}, NODE_TIMEOUT_MS),
+    server.members.admin(id, "slow-requests.reset", {}, NODE_TIMEOUT_MS, client),
   );
   const silent = replies.filter(({ report }) => report === undefined).map(({ node }) => node.id);
   if (silent.length === 0) return OK;

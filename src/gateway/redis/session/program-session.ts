@@ -66,6 +66,11 @@ export function exceedsTransaction(error: unknown): boolean {
   return GrammeError.is(error, "VALUE_TOO_LARGE");
 }
 
+/** Whether an error reply has the text of `noPermission`, which `EXEC` and scripts may wrap. */
+export function isNoPermission(text: string): boolean {
+  return text.includes("NOPERM the token does not have ");
+}
+
 export function noPermission(permission: Permission): string {
   return (
     `NOPERM the token does not have ${permission} permission for this key or channel; use a ` +

@@ -259,7 +259,7 @@ export class RedisSession implements IsolatingSession {
    */
   logIn(token: Token): void {
     this.user = token.name;
-    this.#access = new TokenAccess(this.server.tokens!, token);
+    this.#access = new TokenAccess(this.server.tokens!, token, this);
     if (token.bucket === this.boundBucket) return;
     this.boundBucket = token.bucket;
     this.select(0);
@@ -270,11 +270,16 @@ export class RedisSession implements IsolatingSession {
    * means all keys.
    */
   isAllowed(permission: Permission, prefix: string): boolean {
-    return this.#access?.checkPermission(permission, prefix) === undefined;
+    return this.#access?.allows(permission, prefix) ?? true;
   }
 
   checkRequest(request: ClientRequest): Failed | undefined {
     return this.#access?.checkRequest(request);
+  }
+
+  /** Records a refusal that did not come from a check of the token. See `TokenAccess`. */
+  recordRefusal(problem: string, command?: string): void {
+    this.#access?.recordRefusal(problem, command, `${this.bucket}/`);
   }
 
   /** Throws unless the permission is granted. The call counts toward the token's rate limit. */
@@ -283,7 +288,7 @@ export class RedisSession implements IsolatingSession {
     if (access === undefined) return;
     const invalid = access.checkToken();
     if (invalid !== undefined) throw new RedisError(`NOPERM ${invalid.detail}`);
-    if (!this.isAllowed(permission, prefix)) {
+    if (access.checkPermission(permission, prefix) !== undefined) {
       const grant = formatGrant({ permission, prefix: prefix.slice(0, prefix.indexOf("/") + 1) });
       throw new RedisError(
         `NOPERM token ${this.user!} has no ${permission} grant that covers this command; use ` +
