@@ -47,13 +47,12 @@ test("reload: SIGHUP applies the reloadable settings, and reports the others", a
   const limit = "request: { timeoutMsMax: 20 s }\n";
   await store.put("k", 1);
 
-  assert.deepEqual(await reload(`${limit}maxMemory: 64 MiB\nhints: { windowMs: 2 h }`), [
-    "n0 does not apply the new value of maxMemory; to change it: restart the node with the new value.",
+  assert.deepEqual(await reload(`${limit}shutdownTimeoutMs: 1 min\nhints: { windowMs: 2 h }`), [
     "n0 does not apply the new value of hints.windowMs; --set overrides /gramme.yaml:3.",
+    "n0 does not apply the new value of shutdownTimeoutMs; to change it: restart the node with the new value.",
     "n0 reloaded its settings: request.timeoutMsMax changed from 1 min to 20 s, log.level changed from error to info.",
   ]);
   await assert.rejects(store.put("k", 2), /timeoutMs must be from 1 to 20000/);
-  assert.notEqual((await store.status())[0]!.memory.limitBytes, 64 * 1024 * 1024);
 
   for (const [text, problem] of [
     [
@@ -92,5 +91,13 @@ test("reload: SIGHUP to any process of a node reloads all of its workers", async
     const line = `n0 reloaded its settings: log.level changed from ${from} to ${to}.`;
     assert.deepEqual(await reload(`log: { level: ${to} }`, signaled), [line, line]);
   }
+  await reload("maxMemory: 64 MiB");
+  await eventually("each worker has its share of the new budget", async () => {
+    const limits = (await store.status()).map(({ memory }) => memory.limitBytes);
+    assert.equal(
+      limits.reduce((sum, bytes) => sum + bytes),
+      64 * 1024 * 1024,
+    );
+  });
   assert.equal(await node.stop(), 0);
 });

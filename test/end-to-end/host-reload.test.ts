@@ -70,3 +70,13 @@ test("reload: a shorter anti-entropy interval does not wait for the previous one
     assert.ok(report().oldestMs! < performance.now() - reloadedAt);
   });
 });
+
+test("reload: a full node accepts writes again once its memory budget is raised", async (t) => {
+  const node = await start(t);
+  await using store = await connect([node.address], { requestTimeoutMs: 20_000 });
+  await store.put("large", "v".repeat(8 * 1024 * 1024));
+  reload(node, { maxMemory: 16 * 1024 * 1024 });
+  await assert.rejects(store.put("k", 1), { code: "OUT_OF_MEMORY" });
+  reload(node, { maxMemory: 64 * 1024 * 1024 });
+  await store.put("k", 1);
+});

@@ -113,6 +113,8 @@ function summarize(previous: ResolvedConfig, current: ResolvedConfig): string {
   return changes.join(", ") || "no setting has changed";
 }
 
-function valueOf({ configured }: ResolvedConfig, setting: Setting): unknown {
+function valueOf({ configured, resolved }: ResolvedConfig, setting: Setting): unknown {
+  // Its default follows the limit of the container, which can change too.
+  if (setting.name === "maxMemory") return resolved.maxMemory;
   return configured.get(setting.name)?.value ?? setting.default;
 }

@@ -6,7 +6,7 @@ import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { Collections } from "../replication/collections/collections.ts";
-import { DEFAULT_COLLECTIONS_CONFIG } from "../replication/collections/config.ts";
+import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { isMarkedRow, recordBytesOf } from "../replication/replica/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
@@ -20,13 +20,17 @@ export interface CollectionsDeps extends BackgroundDeps {
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }
 
-export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collections {
+export function createCollections(
+  deps: NodeDeps,
+  config: CollectionsConfig,
+  node: CollectionsDeps,
+): Collections {
   const { rows, effects } = deps;
   const { replica, mergeCopy, wallMs } = node.keepers;
   const env = {
     ...node,
     self: deps.id,
-    config: { ...DEFAULT_COLLECTIONS_CONFIG, ...deps.collections },
+    config,
     isConnected: node.isUp,
     expiryCutoffMs: () => expiryCutoffMs(wallMs()),
     lastCutoffMs: () => Math.floor(expiryCutoffMs(node.coordinator().wall.lastReadingMs)),

@@ -44,4 +44,7 @@ export interface NodeDeps {
 }
 
 /** The settings that `Node.reconfigure` replaces. */
-export type CoreSettings = Pick<NodeDeps, "config" | "membership" | "antiEntropy" | "tombstoneGc">;
+export type CoreSettings = Pick<
+  NodeDeps,
+  "config" | "membership" | "antiEntropy" | "tombstoneGc" | "collections"
+>;

@@ -80,6 +80,10 @@ import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 import { LostKeys } from "./lost-keys.ts";
+import {
+  type CollectionsConfig,
+  DEFAULT_COLLECTIONS_CONFIG,
+} from "../replication/collections/config.ts";
 import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
@@ -144,7 +148,7 @@ export class Node {
     },
     wallMs: () => this.#wall.ms,
   };
-  readonly #settings: CoreSettings;
+  readonly #settings: CoreSettings & { readonly collections: CollectionsConfig };
   #isStarted = false;
   /** The time of the input that is being processed. */
   #now: Instant = 0;
@@ -158,6 +162,7 @@ export class Node {
       membership: { ...given.membership },
       antiEntropy: { ...given.antiEntropy },
       tombstoneGc: { ...given.tombstoneGc },
+      collections: { ...DEFAULT_COLLECTIONS_CONFIG, ...given.collections },
     };
     const deps = { ...given, ...this.#settings };
     this.id = deps.id;
@@ -198,7 +203,7 @@ export class Node {
       (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
     );
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
-    this.#collections = createCollections(deps, {
+    this.#collections = createCollections(deps, this.#settings.collections, {
       ...this.#backgroundDeps(),
       deadlines: this.#deadlines,
       coordinator: () => this.#coordinator,
@@ -250,12 +255,13 @@ export class Node {
    * the subsystems either read on each use or receive here.
    */
   reconfigure(now: Instant, next: CoreSettings): void {
-    const { config, membership, antiEntropy, tombstoneGc } = this.#settings;
+    const { config, membership, antiEntropy, tombstoneGc, collections } = this.#settings;
     const isRepairSooner = next.antiEntropy.intervalMs < antiEntropy.intervalMs;
     Object.assign(config, next.config);
     Object.assign(membership, next.membership);
     Object.assign(antiEntropy, next.antiEntropy);
     Object.assign(tombstoneGc, next.tombstoneGc);
+    Object.assign(collections, next.collections);
     this.background.shareMax = config.backgroundPercentMax / 100;
     this.#coordinator.onReconfigured();
     if (isRepairSooner) this.#antiEntropy.onIntervalShortened(now);

@@ -53,7 +53,14 @@ import {
 } from "./replication-settings.ts";
 import { formatSeed, parseSeed, PORT_DEFAULT, type Seed } from "./seed.ts";
 import { checkLimits, LIMITS, type ServerLimits } from "./server-limits.ts";
-import { required, section, setting, type SettingEntries, validate } from "./setting.ts";
+import {
+  RELOADABLE,
+  required,
+  section,
+  setting,
+  type SettingEntries,
+  validate,
+} from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
   resolveStorage,
@@ -429,6 +436,7 @@ export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
     undefined,
     "Memory budget of the node for rows, indexes, requests and replies",
     {
+      ...RELOADABLE,
       flag: "--max-memory <size>",
       defaultText: "half of the cgroup limit or of the physical memory",
     },

@@ -18,7 +18,6 @@ import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
 import type { CoreSettings } from "../../core/node/node-deps.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
 import type { EngineEvents } from "../../core/storage/engine.ts";
@@ -157,7 +156,7 @@ export function createHost(
   storage: NodeStorage | undefined,
   layout?: Layout,
 ): { readonly host: Host; readonly advertise: Address } {
-  const { id, config, limits } = settings;
+  const { id, limits } = settings;
   const advertise = resolveAdvertise(settings, port);
   const members = settings.members.map((member) =>
     member.id === id ? { ...member, address: formatAddress(advertise) } : member,
@@ -167,9 +166,8 @@ export function createHost(
     actor: storage?.identity.actor ?? randomActorId(),
     address: formatAddress(advertise),
     generation: storage?.identity.generation ?? Date.now(),
-    ...coreSettingsOf(config),
+    ...coreSettingsOf(settings),
     rebalance: DEFAULT_LAYOUT_CONFIG,
-    collections: { bytesMax: collectionBytesMaxOf(settings.maxMemory) },
     layout: layout ?? initialLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
     trustRestoredData: settings.trustRestoredData,
@@ -186,9 +184,10 @@ export function createHost(
   return { host, advertise };
 }
 
-export function coreSettingsOf(config: NodeConfig): CoreSettings {
+export function coreSettingsOf({ config, maxMemory }: ResolvedSettings): CoreSettings {
   return {
     config,
+    collections: { bytesMax: collectionBytesMaxOf(maxMemory) },
     membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs },
     antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, intervalMs: config.antiEntropyIntervalMs },
     tombstoneGc: {

@@ -1,6 +1,8 @@
 /** Passes changed settings, certificates and tokens to a running node. */
+import { workerOf } from "../../core/model/ring/node-id.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
+import { settingsOfWorker } from "../config/worker-settings.ts";
 import type { Host } from "../runtime/host.ts";
 import { coreSettingsOf } from "./create-node.ts";
 
@@ -15,12 +17,14 @@ const ACCESS_FILES_INTERVAL_MS = 1_000;
 /** See `RunningNode.reload`. */
 export function reloadNode(
   { host, settings, socketEnv }: ReloadedNode,
-  { config, limits }: Pick<ResolvedSettings, "config" | "limits">,
+  next: ResolvedSettings,
 ): void {
+  const { config, limits, maxMemory } = settingsOfWorker(next, workerOf(host.id));
   // The transport and the gateways hold these objects, and read them on each use.
   Object.assign(settings.config, config);
   Object.assign(settings.limits, limits);
-  host.reconfigure({ ...coreSettingsOf(config), drainMs: limits.drainMs });
+  Object.assign(settings, { maxMemory });
+  host.reconfigure({ ...coreSettingsOf(settings), drainMs: limits.drainMs, maxMemory });
   checkAccessFiles(socketEnv);
 }
 

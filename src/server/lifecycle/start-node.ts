@@ -75,10 +75,10 @@ export interface RunningNode {
   readonly readiness: NodeReadiness;
   readonly restartGate: RestartGate;
   /**
-   * Applies new settings, which may differ from `settings` only in reloadable values. It also
+   * Applies new settings of the whole node, which may differ only in reloadable values. It also
    * checks the certificate and the token file for changes.
    */
-  reload(next: Pick<ResolvedSettings, "config" | "limits">): void;
+  reload(next: ResolvedSettings): void;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }

@@ -19,7 +19,7 @@ const EVICTED =
   "the node's memory for requests and replies is exhausted, and this connection held the most";
 
 export class BufferBudget {
-  readonly limitBytes: number;
+  limitBytes: number;
   usedBytes = 0;
   evictedCount = 0;
   readonly #accounts: Set<BufferAccount> = new Set();

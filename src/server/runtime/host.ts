@@ -344,9 +344,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** See `Node.reconfigure`. */
-  reconfigure(next: CoreSettings & Pick<HostDeps, "drainMs">): void {
+  reconfigure(next: CoreSettings & Pick<HostDeps, "drainMs" | "maxMemory">): void {
     this.requestTimeoutMs = next.config.requestTimeoutMs;
     this.#drainMs = next.drainMs;
+    this.memory.setLimit(next.maxMemory);
     this.#node.reconfigure(performance.now(), next);
     this.#tick.schedule();
   }

@@ -44,8 +44,9 @@ interface IndexMemory {
 }
 
 export class MemoryBudget {
-  readonly buffers: BufferBudget;
-  readonly #limitBytes: number;
+  readonly buffers: BufferBudget = new BufferBudget(0);
+  #limitBytes = 0;
+  readonly #valueBytesMax: number;
   readonly #heapLimitBytes: number = getHeapStatistics().heap_size_limit;
   readonly #engine: Engine;
   readonly #indexes: () => IndexMemory;
@@ -57,10 +58,15 @@ export class MemoryBudget {
     indexes: () => IndexMemory = () => ({ indexBytes: 0, indexHeapBytes: 0 }),
   ) {
     this.#indexes = indexes;
-    this.#limitBytes = limitBytes;
+    this.#valueBytesMax = valueBytesMax;
     this.#engine = engine;
-    const bufferBytes = Math.max(limitBytes * BUFFERS_SHARE, BUFFERED_VALUES_MIN * valueBytesMax);
-    this.buffers = new BufferBudget(Math.floor(bufferBytes));
+    this.setLimit(limitBytes);
+  }
+
+  setLimit(limitBytes: number): void {
+    this.#limitBytes = limitBytes;
+    const bufferBytesMin = BUFFERED_VALUES_MIN * this.#valueBytesMax;
+    this.buffers.limitBytes = Math.floor(Math.max(limitBytes * BUFFERS_SHARE, bufferBytesMin));
   }
 
   /** Whether the node no longer counts as a replica with space. */
