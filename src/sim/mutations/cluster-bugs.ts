@@ -6,6 +6,7 @@ import { SimulatedHost } from "../cluster/simulated-host.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
+import { hash32OfWords } from "../../core/base/hash.ts";
 
 /** Every fourth write also goes to n1, and nodes accept writes for keys that they do not own. */
 function strayCopies(): Undo {
@@ -33,7 +34,8 @@ function stateLeaksBetweenRuns(): Undo {
     (original) =>
       function (this: Peers, id) {
         calls++;
-        return original.call(this, id) * (calls % 3 === 0 ? 3 : 1);
+        // A periodic pattern would repeat itself in some pairs of runs.
+        return original.call(this, id) * (hash32OfWords([calls], 0) % 3 === 0 ? 3 : 1);
       },
   );
 }
