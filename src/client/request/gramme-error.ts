@@ -142,8 +142,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   STALE_EPOCH: "The layout has just changed, so retry the request",
   CONFLICT: "Read the key again and retry with its current version, or use transaction or update",
   DAMAGED:
-    "Read the key to repair it from the other replicas, then retry. If gramme locate shows no " +
-    "readable copy, run gramme repair --discard-damaged, and write the key again",
+    "A read repairs the key if any copy is readable. If gramme locate shows none, run " +
+    "gramme repair --discard-damaged, and write the key again",
   UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
   OUT_OF_MEMORY: "Delete keys, raise --max-memory, or add nodes",

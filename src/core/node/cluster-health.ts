@@ -175,7 +175,7 @@ class Assessment {
       return lacks(counts) && !lacks(reads);
     });
     if (unreadable.length === 0) return;
-    const nodes = unreadable.flatMap(({ ids }) => ids);
+    const nodes = unreadable.flatMap(({ ids }) => ids).sort();
     const message =
       `Reads of ${formatCount(unreadable.length, "key")} fail, because the copies on ` +
       `${formatNames(nodes)} are damaged.`;
@@ -244,11 +244,10 @@ class Assessment {
       add("refill-blocked", `cannot complete its refill from ${formatNames(refillBlockers)}`);
     }
     const progress = `is not ready: ${waits || "refilling"}`;
+    const isRecovering = member.usesLogs && member.recoveringLogs.length > 0;
     if (member.refilling.length > 0) add("refilling", progress);
-    else if (waits !== "") add("node-starting", progress);
-    if (member.usesLogs && member.recoveringLogs.length > 0) {
-      add("logs-recovering", "cannot vote on the logs of linearizable buckets yet");
-    }
+    else if (waits !== "" && !isRecovering) add("node-starting", progress);
+    if (isRecovering) add("logs-recovering", "cannot vote on the logs of linearizable buckets yet");
     if (damaged.length > 0) {
       add("rows-damaged", `has ${formatCount(damaged.length, "damaged row")}`, 0);
     }

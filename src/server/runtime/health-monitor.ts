@@ -27,6 +27,7 @@ export interface HealthMonitorDeps {
 }
 
 interface TrackedProblem {
+  /** Once the start is reported, this stays as it was then. */
   problem: Problem;
   readonly firstSeenAt: number;
   lastSeenAt: number;
@@ -188,11 +189,15 @@ export class HealthMonitor {
 
   #report({ problems }: ClusterHealth): void {
     const now = performance.now();
-    const isStartup = ({ code }: Problem): boolean => STARTUP_CODES.has(code);
-    if (!problems.some(isStartup)) this.#startupEndsAt = 0;
+    if (!problems.some(({ code }) => STARTUP_CODES.has(code))) this.#startupEndsAt = 0;
+    const isStartup = ({ code, nodes }: Problem): boolean =>
+      STARTUP_CODES.has(code) && !(code === "node-down" && this.#peers.has(nodes[0] as NodeId));
     for (const problem of problems) {
-      const tracked = this.#problems.get(problem.id) ?? { firstSeenAt: now, isReported: false };
-      this.#problems.set(problem.id, { ...tracked, problem, lastSeenAt: now });
+      const first = { problem, firstSeenAt: now, lastSeenAt: now, isReported: false };
+      const tracked = this.#problems.get(problem.id) ?? first;
+      tracked.lastSeenAt = now;
+      if (!tracked.isReported) tracked.problem = problem;
+      this.#problems.set(problem.id, tracked);
     }
     for (const [id, tracked] of this.#problems) {
       const { problem, firstSeenAt, lastSeenAt, isReported } = tracked;

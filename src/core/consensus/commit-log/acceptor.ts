@@ -106,6 +106,7 @@ export class LogAcceptor {
     }
     const next = { ballot, sequence, entry, previous };
     if (!this.#store.accept(partition, next, canUseReserve, done)) return "full";
+    this.#store.log(partition).acceptedAt = now;
     this.#onStored(now, partition, isNext ? entry.rows : [...previous.rows, ...entry.rows]);
     return undefined;
   }

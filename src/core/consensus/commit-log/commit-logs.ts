@@ -163,8 +163,8 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
    */
   unmergedSequence(now: Instant, partition: number): number {
     if (!this.#unsettled.has(partition)) return 0;
-    const { tail, isMerged, writtenAt } = this.#env.store.log(partition);
-    if (now >= writtenAt + MERGE_WAIT_MS_MAX) return 0;
+    const { tail, isMerged, acceptedAt } = this.#env.store.log(partition);
+    if (now >= acceptedAt + MERGE_WAIT_MS_MAX) return 0;
     return tail === undefined || isMerged || tail.entry.rows.length === 0 ? 0 : tail.sequence;
   }
 
@@ -241,7 +241,7 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
 
   #watch(now: Instant, partition: number): void {
     const log = this.#env.store.log(partition);
-    log.writtenAt = now;
+    log.writtenAt = log.acceptedAt = now;
     if (log.tail === undefined) return;
     this.#onLogged(now, partition, [...log.tail.previous.rows, ...log.tail.entry.rows]);
   }

@@ -54,6 +54,8 @@ export class PartitionLog {
   isDamaged = false;
   /** When a leader last stored something in the log. */
   writtenAt: Instant = 0;
+  /** When the tail was stored or loaded. A leader without a majority only renews promises. */
+  acceptedAt: Instant = 0;
   readonly promiseKey: Key;
   /** By the parity of the sequence. */
   readonly entryKeys: readonly Key[];
