@@ -103,7 +103,7 @@ test("grpc: a public address requires --grpc-allow-anonymous", async () => {
   const args = ["start", "--id", "n0", "--listen", "127.0.0.1:0"];
   const rejected = await gramme([...args, "--grpc", "0.0.0.0:0"]);
   assert.equal(rejected.code, 2);
-  assert.match(rejected.stderr, /could read and write all data.*--grpc-allow-anonymous/);
+  assert.match(rejected.stderr, /could read and write all data.*\n.*--grpc-allow-anonymous/);
   assert.equal((await gramme([...args, "--grpc-allow-anonymous"])).code, 2);
 });
 
