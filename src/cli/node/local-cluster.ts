@@ -8,10 +8,12 @@
 import { type AddressInfo, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { formatMember } from "../../server/config/member-settings.ts";
+import { errorMessage } from "../../server/disk/directory-error.ts";
 import { sendRequest } from "../shared/cluster.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -123,7 +125,10 @@ export class LocalCluster {
       for (const node of members) if (node !== first) await probe(node.address);
       return "";
     } catch (error) {
-      return `A test read has failed: ${error instanceof Error ? error.message : String(error)}`;
+      // The read needs every replica, so a node that is still starting is the likely cause.
+      const late = this.#nodes.filter(({ state }) => state !== "running");
+      const cause = GrammeError.is(error) && late.length > 0 ? error.code : errorMessage(error);
+      return `${describeLate(late)} A test read has failed: ${cause}`.trim();
     }
   }
 }
