@@ -94,7 +94,7 @@ import { SlowRequests } from "./slow-requests.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
-import { type GatedRequest, RequestGate } from "./request-gate.ts";
+import { type GatedRequest, RequestGate, LARGE_BYTES_MIN } from "./request-gate.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 import { TransactionWrites } from "./transaction-writes.ts";
 import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
@@ -121,13 +121,18 @@ export interface Requester {
   onHeld?(valueBytes: number, rowBytes: number): void;
 }
 
+/** The requests of a batch share this object, which saves each a clock reading and a number. */
+interface Arrival {
+  readonly at: number;
+}
+
 /** A request that the node has not responded to yet. It has either a requester or a callback. */
 interface OpenRequest extends GatedRequest {
   readonly requester: Requester | undefined;
   readonly requestId: number;
   readonly callback: OutcomeHandler | undefined;
   readonly client: RequestClient;
-  readonly arrivedAt: number;
+  readonly arrival: Arrival;
 }
 
 /** The host's own copy of a request, which gets its timestamp when its batch starts. */
@@ -266,8 +271,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #isDeviceFull = false;
   #lastShortage: Shortage | null = null;
   #localReadsEndAt: number | undefined = undefined;
-  /** The clock is read once for the requests of a batch. */
-  #batchArrivedAt: number | undefined = undefined;
+  #arrival: Arrival | undefined = undefined;
   /** The time of the node's current or last input. */
   #inputAt = 0;
   #stopped: { readonly reason: string } | undefined = undefined;
@@ -744,7 +748,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   onTickEnd(): void {
     this.#localReadsEndAt = undefined;
-    this.#batchArrivedAt = undefined;
+    this.#arrival = undefined;
     this.#drainCompletions();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
@@ -783,8 +787,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     waitsForCapacity: boolean,
     client: RequestClient,
   ): number {
-    const arrivedAt = (this.#batchArrivedAt ??= performance.now());
-    this.hotKeys.onRequest(arrivedAt, request);
+    const arrival = (this.#arrival ??= { at: performance.now() });
+    this.hotKeys.onRequest(arrival.at, request);
     const id = this.#open.nextId();
     const rowBytes = this.#rowLength(request.key);
     this.loadedBytes += rowBytes;
@@ -799,7 +803,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       requestId,
       callback,
       client,
-      arrivedAt,
+      arrival,
     };
     requester?.onHeld?.(request.value.length, rowBytes);
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
@@ -854,7 +858,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const batch = this.#batch;
     if (batch.length === 0) return;
     this.#batch = [];
-    this.#batchArrivedAt = undefined;
+    this.#arrival = undefined;
     if (this.#stopped !== undefined) return;
     // A timestamp from before a request arrived could order it before a write that preceded it.
     const wallMs = Date.now();
@@ -990,11 +994,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** `timing` is undefined if the request never reached the node. */
   #checkSlow(open: OpenRequest, outcome: Outcome, timing: RequestTiming | undefined): void {
-    const now = performance.now();
-    const elapsedMs = now - open.arrivedAt;
-    if (elapsedMs < this.log.slowMs) return;
     const { request, client } = open;
-    const cpuMs = timing === undefined ? 0 : now - Math.max(this.#inputAt, open.arrivedAt);
+    // The work for a small get or put cannot make it slow, so the time of the input suffices.
+    const isPlain = request.operation === "get" || request.operation === "put";
+    const isCheap = isPlain && open.bytes < LARGE_BYTES_MIN && timing !== undefined;
+    if (isCheap && this.#inputAt - open.arrival.at < this.log.slowMs) return;
+    const now = performance.now();
+    const elapsedMs = now - open.arrival.at;
+    if (elapsedMs < this.log.slowMs) return;
+    const cpuMs = timing === undefined ? 0 : now - Math.max(this.#inputAt, open.arrival.at);
     const slow = { request, client, outcome, elapsedMs, cpuMs, timing: timing ?? NO_WAITS };
     this.emit(this.slowRequests.add(slow));
   }

@@ -23,12 +23,19 @@ export interface MetricDescriptor {
 const SERIES_MAX = 4_096;
 const OTHER = "other";
 
+/** The series that differ only in their third label. Most uses need the one that was used last. */
+interface SeriesGroup<Series> {
+  readonly byThird: Map<string, Series>;
+  lastLabel: string;
+  last: Series;
+}
+
 abstract class MetricFamily<Series> implements MetricDescriptor {
   abstract readonly type: MetricType;
   readonly name: string;
   readonly help: string;
   readonly labels: readonly string[];
-  readonly #series: Map<string, Map<string, Map<string, Series>>> = new Map();
+  readonly #series: Map<string, Map<string, SeriesGroup<Series>>> = new Map();
   #count = 0;
 
   constructor(name: string, help: string, labels: readonly string[]) {
@@ -45,7 +52,7 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
     // increase.
     if (this.labels.length === 0 && this.type !== "gauge") this.seriesFor("", "", "");
     for (const [label1, bySecond] of this.#series) {
-      for (const [label2, byThird] of bySecond) {
+      for (const [label2, { byThird }] of bySecond) {
         for (const [label3, series] of byThird) {
           yield* this.linesOf(this.#formatLabels(label1, label2, label3), series);
         }
@@ -57,8 +64,13 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
   protected abstract linesOf(labels: string, seriesFor: Series): Iterable<string>;
 
   protected seriesFor(label1: string, label2: string, label3: string): Series {
-    const known = this.#series.get(label1)?.get(label2)?.get(label3);
-    if (known !== undefined) return known;
+    const group = this.#series.get(label1)?.get(label2);
+    if (group?.lastLabel === label3) return group.last;
+    const known = group?.byThird.get(label3);
+    if (group !== undefined && known !== undefined) {
+      group.lastLabel = label3;
+      return (group.last = known);
+    }
     const isFull = this.#count >= SERIES_MAX && label1 !== OTHER;
     if (isFull) return this.seriesFor(OTHER, label2 && OTHER, label3 && OTHER);
     return this.#add(label1, label2, label3);
@@ -72,10 +84,10 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
   #add(label1: string, label2: string, label3: string): Series {
     let bySecond = this.#series.get(label1);
     if (bySecond === undefined) this.#series.set(label1, (bySecond = new Map()));
-    let byThird = bySecond.get(label2);
-    if (byThird === undefined) bySecond.set(label2, (byThird = new Map()));
     const series = this.createSeries();
-    byThird.set(label3, series);
+    const group = bySecond.get(label2) ?? { byThird: new Map(), lastLabel: label3, last: series };
+    group.byThird.set(label3, series);
+    bySecond.set(label2, group);
     this.#count++;
     return series;
   }

@@ -22,6 +22,13 @@ test("registry: renders HELP and TYPE lines and escapes label values", () => {
   ]);
 });
 
+test("registry: series that differ only in their third label are counted apart", () => {
+  const registry = new MetricRegistry();
+  const counter = registry.counter("a_total", "With three", "a", "b", "c");
+  for (const third of "xyxxyzx") counter.add(1, "1", "2", third);
+  assert.deepEqual(registry.text().match(/c=.*/g), ['c="x"} 4', 'c="y"} 2', 'c="z"} 1']);
+});
+
 test("registry: histogram buckets are cumulative", () => {
   const registry = new MetricRegistry();
   const durations = registry.histogram("d_seconds", "How long", "of");
