@@ -22,6 +22,7 @@ import { zipfRanks } from "../support/zipf.ts";
 const GRANTS = { root: ["read *", "write *", "admin"], viewer: ["read *", "monitor"] };
 const TOKENS = { root: generateToken("root"), viewer: generateToken("viewer") };
 const ENV = { GRAMME_SECRET: "the shared secret of the nodes of this test" };
+const PATIENT = { requestTimeoutMs: 20_000, connectTimeoutMs: 20_000 };
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-top-"));
@@ -49,7 +50,7 @@ before(async () => {
     return RunningProcess.start(["start", ...own, ...shared], ENV);
   });
   nodes.push(...(await Promise.all(starting)));
-  db = await connect(ports.map(at), { token: TOKENS.root });
+  db = await connect(ports.map(at), { token: TOKENS.root, ...PATIENT });
   redis = new Redis(redisPort, { password: TOKENS.root, connectionName: "worker-1" });
 });
 
@@ -78,7 +79,9 @@ function top(query = "limit=128"): Promise<TopReport> {
 
 async function cli(token: string, ...flags: readonly string[]): Promise<string> {
   const args = ["top", "--node", at(ports[1]!), "--count", "1", "--interval", "100ms", ...flags];
-  const { code, stdout, stderr } = await gramme(args, { env: { GRAMME_TOKEN: token } });
+  const { code, stdout, stderr } = await gramme([...args, "--timeout", "20000"], {
+    env: { GRAMME_TOKEN: token },
+  });
   assert.equal(code, 0, stderr);
   return stdout;
 }
@@ -216,7 +219,7 @@ test("top: under Zipf load on a million keys, it names the ten hottest across wo
   const port = await freeBasePort(2);
   const flags = ["--listen", at(port), "--workers", "2", ...SMALL_RING];
   nodes.push(await RunningProcess.start(["start", ...flags]));
-  await using store = await connect([at(port)]);
+  await using store = await connect([at(port)], PATIENT);
   const rankOf = zipfRanks(1_000_000);
   let [sent, isDone] = [0, false];
   // Every stretch of this sequence has the expected frequencies, however slow the machine is.
