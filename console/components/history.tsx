@@ -51,6 +51,7 @@ export const TRAFFIC_CHARTS: readonly ChartSpec[] = [
   {
     title: "Latency",
     format: formatDuration,
+    steps: [0.05, 0.1, 0.2, 0.5, ...WHOLE_STEPS],
     lines: [
       ["p50", "p50Ms", "--node-2"],
       ["p95", "p95Ms", "--node-1"],
