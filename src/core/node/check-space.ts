@@ -7,6 +7,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../model/ring/node-id.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
+import { withBucketDefaults } from "../replication/coordinator/bucket-defaults.ts";
 import { resolveReplicaSet } from "../replication/coordinator/replica-set.ts";
 import type { Shortage } from "./condition.ts";
 
@@ -16,7 +17,9 @@ export function checkSpace(
   resolver: Parameters<typeof resolveReplicaSet>[3],
   full: ReadonlyMap<NodeId, Shortage>,
 ): Failed | undefined {
-  const set = resolveReplicaSet(layout, layout.partitioner.of(request.key), request, resolver);
+  const settings = layout.catalogue.of(request.key);
+  const resolved = settings === undefined ? request : withBucketDefaults(request, settings);
+  const set = resolveReplicaSet(layout, layout.partitioner.of(request.key), resolved, resolver);
   // The coordinator reports an invalid request.
   if ("kind" in set) return undefined;
   const { writeReplicas, quorumSets, writeNeeded } = set;
