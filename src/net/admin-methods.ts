@@ -121,9 +121,10 @@ interface AdminApi {
     readonly slowRequests: number;
   }) => MemberTopReport;
   "slow-requests.reset": (params: NoParams) => NoParams;
-  /** Returns the counts of each part, or none unless the member has all rows of the partitions. */
+  /** Returns the counts by bucket, or none unless the member has all rows of the partitions. */
   "keys.count": (params: {
-    readonly parts: readonly { readonly bucket: string; readonly partitions: readonly number[] }[];
+    readonly buckets: readonly string[];
+    readonly partitions: readonly number[];
   }) => { readonly counts: readonly KeyCounts[] };
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
@@ -428,9 +429,8 @@ const METHODS: {
   "keys.count": {
     permission: "admin",
     params: v.strictObject({
-      parts: list(
-        v.strictObject({ bucket: v.string(), partitions: list(COUNT, PARTITION_COUNT_MAX) }),
-      ),
+      buckets: list(v.string()),
+      partitions: list(COUNT, PARTITION_COUNT_MAX),
     }),
     result: v.object({ counts: list(v.object({ keys: COUNT, expiring: COUNT, ttlMs: AMOUNT })) }),
   },

@@ -446,9 +446,8 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
     "top.report": (values) => ({ keys: values.unsigned(), slowRequests: values.unsigned() }),
     "keys.count": (values) => ({
-      parts: values.list(() => {
-        return { bucket: values.text(), partitions: values.list(() => values.unsigned()) };
-      }),
+      buckets: values.list(() => values.text()),
+      partitions: values.list(() => values.unsigned()),
     }),
     "subscribers.report": (values) => ({
       node: values.textNamed("node"),

@@ -93,10 +93,9 @@ function createHandlers(host: Host): AdminHandlers {
       host.slowRequests.reset();
       return counted({});
     },
-    "keys.count": async ({ parts }) => {
-      const isComplete = parts.every(({ partitions }) => hasAllRows(host, partitions));
-      return { counts: isComplete ? await host.keySurveys.count(parts) : [] };
-    },
+    "keys.count": async ({ buckets, partitions }) => ({
+      counts: hasAllRows(host, partitions) ? await host.keySurveys.count(buckets, partitions) : [],
+    }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),
     "hints.drop": ({ target }) => counted(commandHints(host, "drop", target)),

@@ -5,7 +5,7 @@ import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { EngineReader } from "../../core/storage/engine.ts";
-import { KeySurveys } from "./key-survey.ts";
+import { KeySurveys, type SurveyedNode } from "./key-survey.ts";
 
 /** A store whose pages each take 20 ms on the mocked clock, and never end. */
 test("key survey: under load, it reads for a short burst and then waits for its share", async (t) => {
@@ -35,4 +35,11 @@ test("key survey: under load, it reads for a short burst and then waits for its 
   assert.ok(pages < 20, `it has read ${pages} pages`);
   assert.deepEqual(largeKeys, [{ bucket: "b", key: `${pages}`, bytes: pages }]);
   assert.equal(surveyedShare, pages / 100);
+});
+
+test("key survey: a count looks up each partition once, however many buckets it has", async (t) => {
+  const keyspaces = t.mock.fn(() => new Map());
+  const surveys = new KeySurveys({ rows: { keyspaces } } as unknown as SurveyedNode);
+  const counts = await surveys.count(["a", "b", "c"], [0, 1]);
+  assert.deepEqual([counts.map(({ keys }) => keys), keyspaces.mock.callCount()], [[0, 0, 0], 2]);
 });

@@ -88,24 +88,29 @@ export class KeySurveys {
   }
 
   /**
-   * Counts the plain keys of a bucket. The engine knows the current number of rows, and the survey
-   * knows which share of them is deleted, expired or expiring.
+   * Counts the plain keys of each bucket. The engine knows the current number of rows, and the
+   * survey knows which share of them is deleted, expired or expiring.
    */
   async count(
-    parts: readonly { readonly bucket: string; readonly partitions: readonly number[] }[],
+    buckets: readonly string[],
+    partitions: readonly number[],
   ): Promise<readonly KeyCounts[]> {
-    const rowsOf = (bucket: string, partition: number): number =>
-      this.#node.rows?.keyspaces(partition).get(keyspace(bucket, "plain"))?.keys ?? 0;
-    const hasRows = parts.some(({ bucket, partitions }) =>
-      partitions.some((partition) => rowsOf(bucket, partition) > 0),
-    );
-    const survey = hasRows ? await this.#latest() : undefined;
-    return parts.map(({ bucket, partitions }) => {
+    const names = buckets.map((bucket) => keyspace(bucket, "plain"));
+    const stored = names.map((): [partition: number, rows: number][] => []);
+    for (const partition of partitions) {
+      const spaces = this.#node.rows?.keyspaces(partition);
+      for (let at = 0; at < names.length; at++) {
+        const rows = spaces?.get(names[at]!)?.keys ?? 0;
+        if (rows > 0) stored[at]!.push([partition, rows]);
+      }
+    }
+    const survey = stored.some(({ length }) => length > 0) ? await this.#latest() : undefined;
+    return names.map((name, at) => {
       const counts = { keys: 0, expiring: 0, ttlMs: 0 };
-      for (const partition of partitions) {
-        const found = survey?.tallies.get(tallyName(partition, keyspace(bucket, "plain")));
+      for (const [partition, rows] of stored[at]!) {
+        const found = survey?.tallies.get(tallyName(partition, name));
         const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
-        const scale = rowsOf(bucket, partition) / tally.rows;
+        const scale = rows / tally.rows;
         counts.keys += Math.round(tally.live * scale);
         counts.expiring += Math.round(tally.expiring * scale);
         counts.ttlMs += tally.ttlMs * scale;

@@ -8,11 +8,6 @@ import type { RespServerState } from "../../session/session.ts";
 
 const NODE_TIMEOUT_MS = 500;
 
-interface Part {
-  readonly bucket: string;
-  readonly partitions: readonly number[];
-}
-
 /**
  * Omits a bucket if no replica of one of its partitions responds. Like `DBSIZE`, the cluster
  * listener counts only the partitions that this node coordinates.
@@ -25,38 +20,40 @@ export async function countKeys(
   const layout = server.layout();
   const totals = new Map(buckets.map((bucket) => [bucket, { keys: 0, expiring: 0, ttlMs: 0 }]));
 
-  const count = async (parts: readonly Part[], failed: readonly NodeId[]): Promise<void> => {
-    const byReplica = new Map<NodeId, Part[]>();
-    for (const { bucket, partitions } of parts) {
-      for (const [replica, its] of assignReplicas(server, partitions, failed)) {
-        const part = { bucket, partitions: its };
-        if (replica === undefined) totals.delete(bucket);
-        else byReplica.set(replica, [...(byReplica.get(replica) ?? []), part]);
-      }
+  const omit = (partitions: readonly number[]): void => {
+    for (const bucket of buckets) {
+      const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
+      if (only === undefined || partitions.includes(only)) totals.delete(bucket);
     }
-    await Promise.all(Array.from(byReplica, ([replica, its]) => ask(replica, its, failed)));
   };
-
-  const ask = async (replica: NodeId, parts: Part[], failed: readonly NodeId[]): Promise<void> => {
-    const result = await server.members.admin(replica, "keys.count", { parts }, NODE_TIMEOUT_MS);
+  const count = async (partitions: readonly number[], failed: readonly NodeId[]): Promise<void> => {
+    const assigned = assignReplicas(server, partitions, failed);
+    await Promise.all(
+      Array.from(assigned, async ([replica, its]) =>
+        replica === undefined ? omit(its) : ask(replica, its, failed),
+      ),
+    );
+  };
+  const ask = async (
+    replica: NodeId,
+    partitions: readonly number[],
+    failed: readonly NodeId[],
+  ): Promise<void> => {
+    const params = { buckets, partitions };
+    const result = await server.members.admin(replica, "keys.count", params, NODE_TIMEOUT_MS);
     const counts = "counts" in result ? result.counts : [];
-    if (counts.length !== parts.length) return count(parts, [...failed, replica]);
+    if (counts.length !== buckets.length) return count(partitions, [...failed, replica]);
     for (const [at, { keys, expiring, ttlMs }] of counts.entries()) {
-      const total = totals.get(parts[at]!.bucket);
+      const total = totals.get(buckets[at]!);
       if (total === undefined) continue;
       total.keys += keys;
       total.expiring += expiring;
       total.ttlMs += ttlMs;
     }
   };
-
-  const partitionsOf = (bucket: string): readonly number[] => {
-    const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
-    const all = only === undefined ? [...Array(layout.partitionCount).keys()] : [only];
-    return all.filter((partition) => isCoordinated?.(layout, partition) ?? true);
-  };
-  const parts = buckets.map((bucket) => ({ bucket, partitions: partitionsOf(bucket) }));
-  await count(parts, []);
+  const all = [...Array(layout.partitionCount).keys()];
+  const counted = all.filter((partition) => isCoordinated?.(layout, partition) ?? true);
+  if (buckets.length > 0) await count(counted, []);
   return totals;
 }
 
