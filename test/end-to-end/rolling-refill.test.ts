@@ -55,7 +55,7 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
       damagedAt: [],
       damagedKeys: [],
     });
-    assert.deepEqual([notReady, condition.quorum, condition.hasVote], [[], 2, true]);
+    assert.deepEqual([notReady, condition.w, condition.hasVote], [[], "quorum", true]);
   } finally {
     await Promise.all(nodes.map((node) => node.stop()));
   }

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../model/ring/balanced-placement.ts";
-import { holdersOf, TRANSFERRING } from "../model/ring/layout-change.ts";
-import type { Layout } from "../model/ring/layout.ts";
+import { holdersOf, MOVED, TRANSFERRING } from "../model/ring/layout-change.ts";
+import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import { planLayout } from "../model/ring/placement.ts";
 import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
-import { HEALTHY, type NodeCondition } from "./condition.ts";
+import { type DefaultLevel, HEALTHY, type NodeCondition } from "./condition.ts";
 import { lacksQuorum } from "./quorums.ts";
 
 type State = Partial<NodeCondition> | null;
@@ -90,7 +90,7 @@ test("cluster health: a moving partition also needs a quorum of its co-owners", 
   const ids = ["n0", "n1", "n2", "n3", "n4"].map(nodeId);
   const layout = { holders: () => holdersOf(ids.slice(0, 3), ids.slice(2), TRANSFERRING) };
   const lacks = (up: number): boolean =>
-    lacksQuorum(layout as unknown as Layout, 0, { needed: 2, counts: (id) => id < `n${up}` });
+    lacksQuorum(layout as unknown as Layout, 0, { level: 2, counts: (id) => id < `n${up}` });
   assert.deepEqual([lacks(3), lacks(4)], [true, false]);
 });
 
@@ -111,17 +111,72 @@ test("cluster health: a silent node that has connections is not reported as down
 
 test("cluster health: each region has its own quorum", () => {
   const regions = ["eu", "eu", "eu", "us", "us", "us"];
-  const inRegions = (up: string, quorum: number, isCut = false): string => {
+  const inRegions = (up: string, level: DefaultLevel, isCut = false): string => {
     const states = regions.map((region, at) => {
       const far = regions.flatMap((other, peer) => (other === region ? [] : [`n${peer}`]));
-      return up.includes(`${at}`) ? { quorum, ...(isCut && { disconnected: far }) } : null;
+      return up.includes(`${at}`)
+        ? { r: level, w: level, ...(isCut && { disconnected: far }) }
+        : null;
     });
     const health = assess(states, regions);
     return `${[...health.withoutLocalQuorum.values()].join()} ${summarize(health)}`;
   };
-  assert.equal(inRegions("0134", 4), "0,0 degraded, node-down n2, node-down n5");
-  assert.match(inRegions("0123", 4), /^0,16 unavailable, quorum-lost us,/);
-  assert.match(inRegions("012", 2), /^0,16 degraded, region-down us,/);
-  assert.match(inRegions("012", 4), /^0,16 unavailable, quorum-lost, region-down us,/);
-  assert.equal(inRegions("012345", 2, true), "0,0 degraded, link-down the regions eu and us");
+  assert.equal(inRegions("0134", "quorum"), "0,0 degraded, node-down n2, node-down n5");
+  assert.match(inRegions("0123", "quorum"), /^0,16 unavailable, quorum-lost us,/);
+  assert.match(inRegions("012", "local-quorum"), /^0,16 degraded, region-down us,/);
+  assert.match(inRegions("012", "quorum"), /^0,16 unavailable, quorum-lost, region-down us,/);
+  assert.equal(
+    inRegions("012345", "local-quorum", true),
+    "0,0 degraded, link-down the regions eu and us",
+  );
+});
+
+test("cluster health: each-quorum needs every region, however many replicas the others have", () => {
+  const regions = ["ap", "eu", "us"].flatMap((name) => [name, name, name]);
+  const states = regions.map((name): State => (name === "us" ? null : { w: "each-quorum" }));
+  assert.match(summarize(assess(states, regions)), /^unavailable, quorum-lost, region-down us,/);
+});
+
+test("cluster health: reads need only R replicas, and writes only W", () => {
+  const levels = (r: DefaultLevel, w: DefaultLevel, third: Partial<NodeCondition>): string =>
+    judge({ r, w }, { r, w }, { r, w, ...third });
+  assert.equal(levels("all", "one", { full: "disk" }), "degraded, disk-full n2");
+  assert.match(levels("all", "one", { refilling: ALL }), /^unavailable, quorum-lost/);
+  assert.equal(levels("one", "all", { refilling: ALL }), "degraded, refilling n2");
+  assert.match(levels("one", "all", { full: "disk" }), /^unavailable, writes-blocked/);
+  assert.match(levels("one", "all", { state: "stopping" }), /^unavailable, quorum-lost/);
+});
+
+test("cluster health: a partition that has moved to fewer replicas needs a smaller quorum", () => {
+  const nodes = ["n0", "n1", "n2"]
+    .map(nodeId)
+    .map((id) => ({ id, address: "", weight: 1, zone: "" }));
+  const head = { epoch: 1, clusterId: "test", partitionCount: 16, nodes };
+  const plan = (replicas: number): Layout =>
+    planLayout(balancedPlacement, { ...head, replicas }) as Layout;
+  const { strategy, replicas, regionReplicas, ownerIndexes } = plan(1);
+  const stages = new Uint8Array(16).fill(MOVED);
+  const members = { joining: [], leaving: [], lost: [] };
+  const change = {
+    strategy,
+    replicas,
+    regionReplicas,
+    ownerIndexes,
+    stages,
+    isPaused: false,
+    ...members,
+  };
+  const conditions = nodes.map(({ id }) => ({ ...HEALTHY, id }));
+  const health = assessCluster(new Layout({ ...plan(3).data, change }), conditions);
+  assert.equal(summarize(health), "healthy");
+});
+
+test("cluster health: a problem on every node does not multiply the passes over the partitions", (t) => {
+  const holders = t.mock.method(Layout.prototype, "holders");
+  const countLookups = (state: State): number => {
+    holders.mock.resetCalls();
+    assess(Array.from({ length: 30 }, () => state));
+    return holders.mock.callCount();
+  };
+  assert.ok(countLookups({ gcDelay: "is behind" }) <= countLookups({}) + ALL.length);
 });

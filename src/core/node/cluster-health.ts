@@ -7,14 +7,22 @@ import { formatCount } from "../base/format-count.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
-import type { NodeCondition } from "./condition.ts";
+import type { DefaultLevel, NodeCondition } from "./condition.ts";
 import { type Problem, PROBLEM_CODES, PROBLEM_KINDS, type ProblemCode } from "./problems.ts";
-import { lacksQuorum, partitionsWhere, type QuorumRule, Replicas } from "./quorums.ts";
+import {
+  defaultQuorum,
+  lacksQuorum,
+  levelsOf,
+  partitionsWhere,
+  type QuorumRule,
+  Replicas,
+} from "./quorums.ts";
 
 export interface ClusterHealth {
   readonly verdict: ClusterVerdict;
   /** The most severe first. */
   readonly problems: readonly Problem[];
+  /** The highest number of replicas that a request with the default R or W needs. */
   readonly quorum: number;
   /** The partitions in which some requests fail, in ascending order. */
   readonly unavailablePartitions: readonly number[];
@@ -63,6 +71,13 @@ export function damagedKeys(
   return [...keys.values()];
 }
 
+/** A partition must meet all of these rules. */
+type Rules = readonly QuorumRule[];
+
+function rulesOf(levels: readonly DefaultLevel[], counts: QuorumRule["counts"]): Rules {
+  return [...new Set(levels)].map((level) => ({ level, counts }));
+}
+
 class Assessment {
   readonly #layout: Layout;
   readonly #replicas: Replicas;
@@ -70,6 +85,8 @@ class Assessment {
   readonly #problems: Map<string, Problem> = new Map();
   readonly #unavailable: Set<number> = new Set();
   readonly #withoutLocalQuorum: Map<string, number> = new Map();
+  /** The partitions of each member. It is filled on first use. */
+  readonly #owned: Map<string, number[]> = new Map();
 
   constructor(layout: Layout, replicas: Replicas) {
     this.#layout = layout;
@@ -95,7 +112,7 @@ class Assessment {
     return {
       verdict: this.#verdict(problems[0]),
       problems,
-      quorum: this.#replicas.quorum,
+      quorum: Math.max(1, ...this.#replicas.all.map((each) => defaultQuorum(this.#layout, each))),
       unavailablePartitions: [...this.#unavailable].sort((one, other) => one - other),
       withoutLocalQuorum: this.#withoutLocalQuorum,
       states: this.#states,
@@ -115,13 +132,19 @@ class Assessment {
 
   /** Each partition is reported with the first rule that it fails. */
   #checkQuorums(): void {
-    const { quorum, reads, writes, votes, running } = this.#replicas;
-    const report = (code: ProblemCode, rule: QuorumRule, text: (where: string) => string): void => {
-      const partitions = this.#lacking(rule).filter((each) => !this.#unavailable.has(each));
+    const { all, runs, reads, writes, votes, running } = this.#replicas;
+    const report = (code: ProblemCode, rules: Rules, text: (where: string) => string): void => {
+      const partitions = this.#lacking(rules).filter((each) => !this.#unavailable.has(each));
       for (const partition of partitions) this.#unavailable.add(partition);
-      this.#addShortage(code, "", rule, partitions, text);
+      this.#addShortage(code, "", rules[0]!, partitions, text);
     };
-    report("quorum-lost", { needed: quorum, counts: reads }, (where) => {
+    const [r, w] = [levelsOf(all, "r"), levelsOf(all, "w")];
+    // Every replica that counts for reads is running, so a level of reads needs no second rule.
+    const storing = rulesOf(
+      w.filter((level) => !r.includes(level)),
+      runs,
+    );
+    report("quorum-lost", [...rulesOf(r, reads), ...storing], (where) => {
       return `Requests fail in ${where}, because too few replicas are usable.`;
     });
     const usesLogs =
@@ -129,17 +152,13 @@ class Assessment {
       this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
     if (usesLogs) {
       const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
-      report(
-        isLost ? "logs-lost" : "votes-lost",
-        { needed: "majority", counts: votes },
-        (where) => {
-          const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
-          return `Requests to linearizable buckets fail in ${where}, because ${cause}.`;
-        },
-      );
+      report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (where) => {
+        const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
+        return `Requests to linearizable buckets fail in ${where}, because ${cause}.`;
+      });
     }
-    const needed = usesLogs && 2 * quorum <= this.#layout.ownersEach ? "majority" : quorum;
-    report("writes-blocked", { needed, counts: writes }, (where) => {
+    if (running.every(({ full }) => full === null)) return;
+    report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (where) => {
       return `Writes fail in ${where}, because too few replicas have space.`;
     });
   }
@@ -149,8 +168,8 @@ class Assessment {
     const { reads, writes, running } = this.#replicas;
     const counts: QuorumRule["counts"] = (id, partition) => reads(id, partition) && writes(id);
     for (const region of layout.regions) {
-      const rule = { needed: "majority", region, counts } as const;
-      const partitions = this.#lacking(rule);
+      const rule = { level: "quorum", region, counts } as const;
+      const partitions = this.#lacking([rule]);
       this.#withoutLocalQuorum.set(region, partitions.length);
       if (layout.regions.length < 2 || !stays(layout, region)) continue;
       // Clients leave a region that is down as a whole, so only a partial failure affects requests.
@@ -167,11 +186,14 @@ class Assessment {
 
   /** A key is unreadable if its partition has no quorum without the damaged copies. */
   #checkDamage(): void {
-    const { quorum, reads, running, links } = this.#replicas;
+    const { all, reads, running, links } = this.#replicas;
+    const levels = levelsOf(all, "r");
     const unreadable = damagedKeys(this.#layout, running).filter(({ partition, ids }) => {
       const counts = (id: string): boolean => reads(id, partition) && !ids.includes(id);
       const lacks = (rule: QuorumRule["counts"]): boolean =>
-        lacksQuorum(this.#layout, partition, { needed: quorum, counts: rule, links });
+        levels.some((level) =>
+          lacksQuorum(this.#layout, partition, { level, counts: rule, links }),
+        );
       return lacks(counts) && !lacks(reads);
     });
     if (unreadable.length === 0) return;
@@ -262,9 +284,11 @@ class Assessment {
     if (gcDelay !== "") add("tombstones-waiting", gcDelay);
   }
 
-  #lacking(rule: QuorumRule): number[] {
-    const linked = { ...rule, links: this.#replicas.links };
-    return partitionsWhere(this.#layout, (each) => lacksQuorum(this.#layout, each, linked));
+  #lacking(rules: Rules): number[] {
+    const linked = rules.map((rule) => ({ ...rule, links: this.#replicas.links }));
+    return partitionsWhere(this.#layout, (partition) =>
+      linked.some((rule) => lacksQuorum(this.#layout, partition, rule)),
+    );
   }
 
   /** Adds a problem of these partitions, and blames their holders that do not count. */
@@ -294,17 +318,24 @@ class Assessment {
   ): void {
     const id = subject === "" ? code : `${code} ${subject}`;
     if (this.#problems.has(id)) return;
-    const layout = this.#layout;
     const nodes = new Set<string>([...new Set(members)].map(nodeOf));
-    const affected = new Set(
-      layout.nodes.map((each) => each.id).filter((each) => nodes.has(nodeOf(each))),
-    );
-    share ??=
-      partitionsWhere(layout, (each) => layout.owners(each).some((owner) => affected.has(owner)))
-        .length / layout.partitionCount;
+    share ??= this.#countPartitionsOn(nodes) / this.#layout.partitionCount;
     const { level, nextStep, alert } = PROBLEM_KINDS[code];
     const problem = { id, code, level, message, nodes: [...nodes].sort(), share, nextStep, alert };
     this.#problems.set(id, problem);
+  }
+
+  /** Every node may have a problem at once, so one pass over the partitions serves them all. */
+  #countPartitionsOn(nodes: ReadonlySet<string>): number {
+    const layout = this.#layout;
+    if (this.#owned.size === 0) {
+      for (const { id } of layout.nodes) this.#owned.set(id, []);
+      for (let partition = 0; partition < layout.partitionCount; partition++) {
+        for (const owner of layout.owners(partition)) this.#owned.get(owner)!.push(partition);
+      }
+    }
+    const members = layout.nodes.filter(({ id }) => nodes.has(nodeOf(id)));
+    return new Set(members.flatMap(({ id }) => this.#owned.get(id)!)).size;
   }
 
   #verdict(worst: Problem | undefined): ClusterVerdict {

@@ -6,6 +6,7 @@
 import { formatCount } from "../base/format-count.ts";
 import { nodeName } from "../model/ring/node-id.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
+import type { NodeConfig } from "../protocol/config.ts";
 import type { HintReport } from "../replication/handoff/admin.ts";
 import { hash32OfString } from "../base/hash.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -13,11 +14,14 @@ import type { Key } from "../model/ring/key.ts";
 /** The resource that a member lacks for writes that add data. */
 export type Shortage = "disk" | "memory";
 
+export type DefaultLevel = NodeConfig["r"];
+
 /** The facts that the core knows. */
 export interface CoreCondition {
   readonly id: string;
-  /** The number of replicas that a request with the default R or W needs. */
-  readonly quorum: number;
+  /** The levels of the requests that set none. */
+  readonly r: DefaultLevel;
+  readonly w: DefaultLevel;
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -59,7 +63,8 @@ export interface NodeCondition extends CoreCondition {
 
 /** A running member without any problem, in a cluster with three replicas. */
 export const HEALTHY: Omit<NodeCondition, "id"> = {
-  quorum: 2,
+  r: "quorum",
+  w: "quorum",
   disconnected: [],
   full: null,
   isDiskSlow: false,

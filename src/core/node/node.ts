@@ -101,7 +101,7 @@ import {
   keyHashOf,
   type Shortage,
 } from "./condition.ts";
-import { defaultQuorum, partitionsWhere } from "./quorums.ts";
+import { partitionsWhere } from "./quorums.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -516,7 +516,8 @@ export class Node {
     const backlogs = this.#handoff.execute(now, { kind: "list" }).targets.filter(isBacklog);
     return {
       id,
-      quorum: defaultQuorum(layout, this.#deps.config, id),
+      r: this.#deps.config.r,
+      w: this.#deps.config.w,
       disconnected: layout.nodes.flatMap((peer) =>
         peer.id === id || this.isConnected(peer.id) ? [] : [peer.id],
       ),

@@ -6,13 +6,12 @@ import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel } from "../model/ring/level.ts";
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { regionsOf } from "../model/ring/regions.ts";
-import type { NodeConfig } from "../protocol/config.ts";
 import { levelCount } from "../replication/coordinator/quorum.ts";
-import type { NodeCondition } from "./condition.ts";
+import type { DefaultLevel, NodeCondition } from "./condition.ts";
 
 export interface QuorumRule {
-  /** A number of replicas, or a majority of the owners. */
-  readonly needed: number | "majority";
+  /** Like a request, the rule applies it to the replicas that each partition has right now. */
+  readonly level: DefaultLevel;
   /** Counts only the replicas in this region. */
   readonly region?: string;
   readonly counts: (member: string, partition: number) => boolean;
@@ -26,6 +25,8 @@ export class Links {
   readonly isolated: ReadonlySet<string>;
   /** The pairs of nodes between which at least one connection is down. */
   readonly down: readonly (readonly [string, string])[];
+  /** Whether no connection is down, so that all coordinators reach the same replicas. */
+  readonly isComplete: boolean;
   readonly #missing: ReadonlyMap<string, ReadonlySet<string>>;
 
   constructor(running: readonly NodeCondition[]) {
@@ -41,6 +42,7 @@ export class Links {
       }
     }
     this.#missing = missing;
+    this.isComplete = [...missing.values()].every(({ size }) => size === 0);
     this.isolated = new Set(
       [...cut].filter(([, peers]) => cut.size > 2 && peers.size === cut.size - 1).map(([id]) => id),
     );
@@ -61,26 +63,43 @@ export class Links {
 
 /**
  * Any owner may coordinate a request, so each of them must reach a quorum. While the partition
- * moves, it must also reach a quorum of the co-owners.
+ * moves, it must also reach a quorum of the co-owners. Without `region`, a local level is met if
+ * any region meets it.
  */
 export function lacksQuorum(layout: Layout, partition: number, rule: QuorumRule): boolean {
-  const { needed, region, counts, links } = rule;
-  const holders = layout.holders(partition);
-  const isLocal = (id: NodeId): boolean => region === undefined || layout.regionOf(id) === region;
-  const [owners, coOwners] = [holders.owners.filter(isLocal), holders.coOwners.filter(isLocal)];
-  const sizeOf = ({ length }: readonly NodeId[]): number =>
-    needed === "majority" ? (length >> 1) + 1 : needed;
-  const hasQuorum = (coordinator?: NodeId): boolean => {
-    const reached = (ids: readonly NodeId[]): number =>
-      ids.filter((id) => counts(id, partition) && (links?.connects(coordinator!, id) ?? true))
-        .length;
+  const { level, region, counts, links } = rule;
+  const { owners, coOwners } = layout.holders(partition);
+  const within = (ids: readonly NodeId[], name: string | undefined): readonly NodeId[] =>
+    name === undefined ? ids : ids.filter((id) => layout.regionOf(id) === name);
+  const hasQuorumIn = (name: string | undefined, coordinator: NodeId | undefined): boolean => {
+    const reached = (ids: readonly NodeId[]): number => {
+      let count = 0;
+      for (const id of ids) {
+        if (counts(id, partition) && (!coordinator || links!.connects(coordinator, id))) count++;
+      }
+      return count;
+    };
+    const [own, next] = [within(owners, name), within(coOwners, name)];
+    // A region that is joining or leaving may lack one of the two sets.
+    const hasOwn =
+      own.length === 0
+        ? level === "each-quorum"
+        : reached(own) >= (levelCount(level, own.length) ?? Infinity);
     return (
-      reached(owners) >= sizeOf(owners) &&
-      reached(coOwners) >= Math.min(sizeOf(coOwners), coOwners.length)
+      hasOwn &&
+      (next.length === 0 || reached(next) >= (levelCount(level, next.length) ?? next.length))
     );
   };
-  if (links === undefined) return !hasQuorum();
-  const coordinators = owners.filter((id) => links.coordinates(id));
+  const hasQuorum = (coordinator?: NodeId): boolean => {
+    const isRegional = isLocalLevel(level) || level === "each-quorum";
+    if (!isRegional || region !== undefined || layout.regions.length < 2) {
+      return hasQuorumIn(region, coordinator);
+    }
+    const meets = (name: string): boolean => hasQuorumIn(name, coordinator);
+    return isLocalLevel(level) ? layout.regions.some(meets) : layout.regions.every(meets);
+  };
+  if (links === undefined || links.isComplete) return !hasQuorum();
+  const coordinators = within(owners, region).filter((id) => links.coordinates(id));
   return coordinators.length === 0 || !coordinators.every(hasQuorum);
 }
 
@@ -92,30 +111,30 @@ export function partitionsWhere(layout: Layout, test: (partition: number) => boo
   return partitions;
 }
 
-/** Returns the number of replicas that a request through `self` needs with the default R or W. */
-export function defaultQuorum(
-  layout: Layout,
-  config: Pick<NodeConfig, "r" | "w">,
-  self: NodeId,
-): number {
+/** Returns the distinct default levels of the members. Any request needs at least one replica. */
+export function levelsOf(conditions: readonly NodeCondition[], name: "r" | "w"): DefaultLevel[] {
+  return conditions.length === 0 ? ["one"] : [...new Set(conditions.map((each) => each[name]))];
+}
+
+/** Returns the number of replicas that a request through a member needs with its default R or W. */
+export function defaultQuorum(layout: Layout, { id, r, w }: NodeCondition): number {
   const regions = regionsOf(layout.nodes, layout);
-  const countOf = (level: NodeConfig["r"]): number => {
-    const own = regions.filter(({ name }) => name === layout.regionOf(self));
+  const countOf = (level: DefaultLevel): number => {
+    const own = regions.filter(({ name }) => name === layout.regionOf(id as NodeId));
     const parts = isLocalLevel(level) ? own : level === "each-quorum" ? regions : [layout];
     return parts.reduce(
       (sum, { ownersEach }) => sum + (levelCount(level, ownersEach) ?? ownersEach),
       0,
     );
   };
-  return Math.max(countOf(config.r), countOf(config.w));
+  return Math.max(countOf(r), countOf(w));
 }
 
 /** Says what each member counts for, from the conditions of those that have responded. */
 export class Replicas {
   readonly running: readonly NodeCondition[];
   readonly links: Links;
-  /** The highest default quorum of any member. */
-  readonly quorum: number;
+  readonly all: readonly NodeCondition[];
   readonly #byId: ReadonlyMap<string, NodeCondition>;
   readonly #refilling: ReadonlyMap<string, ReadonlySet<number>>;
   readonly #recovering: ReadonlyMap<string, ReadonlySet<number>>;
@@ -124,7 +143,7 @@ export class Replicas {
     const running = conditions.filter(({ state }) => state === "running");
     this.running = running;
     this.links = new Links(running);
-    this.quorum = Math.max(1, ...conditions.map(({ quorum }) => quorum));
+    this.all = conditions;
     this.#byId = new Map(conditions.map((each) => [each.id, each]));
     this.#refilling = new Map(running.map((each) => [each.id, new Set(each.refilling)]));
     this.#recovering = new Map(running.map((each) => [each.id, new Set(each.recoveringLogs)]));
@@ -134,11 +153,13 @@ export class Replicas {
     return this.#byId.get(member);
   }
 
+  readonly runs = (member: string): boolean => this.#refilling.has(member);
+
   readonly reads = (member: string, partition: number): boolean =>
     this.#refilling.get(member)?.has(partition) === false;
 
   readonly writes = (member: string): boolean =>
-    this.#refilling.has(member) && this.get(member)!.full === null;
+    this.runs(member) && this.get(member)!.full === null;
 
   readonly votes = (member: string, partition: number): boolean =>
     this.#recovering.get(member)?.has(partition) === false;

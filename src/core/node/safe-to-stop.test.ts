@@ -27,7 +27,7 @@ test("safe to stop: needs a quorum of the other replicas and a majority of the v
     "only 1 of 3 layout voters would remain",
   ]);
   assert.deepEqual(reasons({}, {}, { hasVote: false }), ["only 1 of 3 layout voters would remain"]);
-  assert.deepEqual(reasons({ quorum: 3 }, {}, {}), ["16 partitions would have no quorum"]);
+  assert.deepEqual(reasons({ w: "all" }, {}, {}), ["16 partitions would have no quorum"]);
 });
 
 test("safe to stop: protects the last copy, hints in memory and the source of a refill", () => {

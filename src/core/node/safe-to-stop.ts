@@ -2,8 +2,8 @@
 import { allVoters } from "../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
-import type { NodeCondition } from "./condition.ts";
-import { lacksQuorum, partitionsWhere, type QuorumRule, Replicas } from "./quorums.ts";
+import type { DefaultLevel, NodeCondition } from "./condition.ts";
+import { lacksQuorum, levelsOf, partitionsWhere, type QuorumRule, Replicas } from "./quorums.ts";
 import { formatCount } from "../base/format-count.ts";
 
 export interface StopVerdict {
@@ -21,8 +21,13 @@ export function checkSafeToStop(
   // All workers of a node stop together.
   const node = nodeOf(member);
   const remaining = new Replicas(conditions.filter(({ id }) => nodeOf(id) !== node));
-  const quorum = Math.max(1, ...conditions.map((each) => each.quorum));
-  const reasons = partitionReasons(layout, node, remaining, quorum);
+  // Linearizable buckets need a majority, however low R and W are.
+  const levels = new Set([
+    ...levelsOf(conditions, "r"),
+    ...levelsOf(conditions, "w"),
+    "quorum",
+  ] as const);
+  const reasons = partitionReasons(layout, node, remaining, [...levels]);
   const voters: readonly string[] = allVoters(layout.voters);
   const voting = remaining.running.filter(({ id, hasVote }) => hasVote && voters.includes(id));
   if (voters.includes(node) && 2 * voting.length <= voters.length) {
@@ -43,18 +48,14 @@ function partitionReasons(
   layout: Layout,
   node: NodeId,
   remaining: Replicas,
-  quorum: number,
+  levels: readonly DefaultLevel[],
 ): string[] {
   const { links } = remaining;
   const counts: QuorumRule["counts"] = (id, partition) =>
     defectOf(remaining, id, partition) === undefined;
-  // Linearizable buckets need a majority, however low R and W are.
-  const rules: QuorumRule[] = [
-    { needed: quorum, counts, links },
-    { needed: "majority", counts, links },
-  ];
+  const rules = levels.map((level): QuorumRule => ({ level, counts, links }));
   if (layout.regions.length > 1) {
-    rules.push({ needed: "majority", region: layout.regionOf(node), counts, links });
+    rules.push({ level: "quorum", region: layout.regionOf(node), counts, links });
   }
   const causes = new Set<string>();
   let [withoutCopy, withoutQuorum] = [0, 0];

@@ -12,12 +12,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
-import {
-  defaultQuorum,
-  lacksQuorum,
-  partitionsWhere,
-  type QuorumRule,
-} from "../../core/node/quorums.ts";
+import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/quorums.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Host } from "../runtime/host.ts";
@@ -110,11 +105,13 @@ export class NodeReadiness {
     const { host, config } = this.#deps;
     const layout = host.layout();
     const counts = (id: string): boolean => !missing.includes(id);
-    const rule: QuorumRule =
+    const rules: readonly QuorumRule[] =
       layout.regions.length < 2
-        ? { needed: defaultQuorum(layout, config, host.id), counts }
-        : { needed: "majority", region: layout.regionOf(host.id), counts };
-    return partitionsWhere(layout, (each) => lacksQuorum(layout, each, rule)).length === 0;
+        ? [config.r, config.w].map((level) => ({ level, counts }))
+        : [{ level: "quorum", region: layout.regionOf(host.id), counts }];
+    return rules.every((rule) => {
+      return partitionsWhere(layout, (each) => lacksQuorum(layout, each, rule)).length === 0;
+    });
   }
 }
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId, workerOf } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { RestartGate } from "./restart-gate.ts";
@@ -106,4 +106,27 @@ test("restart gate: pods that are all deleted stop within seconds, with any sign
       }
     }
   }
+});
+
+test("restart gate: a pod counts as full if any of its workers is", async () => {
+  const nodes = ["db-0", "db-1", "db-2"].map((name) => {
+    return { id: nodeId(name), address: "", weight: 1, zone: "", workers: 2 };
+  });
+  const head = { epoch: 1, clusterId: "shop", replicas: 3, partitionCount: 16, nodes };
+  const layout = planLayout(balancedPlacement, head) as Layout;
+  const [own, ...others] = layout.nodes.map(({ id }): NodeCondition => {
+    return { ...HEALTHY, id, full: workerOf(id) === 1 ? "memory" : null };
+  });
+  const gate = new RestartGate({
+    layout: () => layout,
+    fetchMembers: async () => [own!, ...others],
+    now: () => 0,
+  });
+  const logged: string[] = [];
+  await gate.wait({
+    isRestarting: () => true,
+    sleep: async () => false,
+    log: (line) => logged.push(line),
+  });
+  assert.deepEqual([others.length, logged], [5, []]);
 });

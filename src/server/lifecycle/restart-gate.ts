@@ -11,7 +11,7 @@
  * is waiting, or that it is the last one. See docs/internals/decisions/0035-statefulset-scaling.md.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, nodeName } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { checkSafeToStop } from "../../core/node/safe-to-stop.ts";
 
@@ -93,11 +93,12 @@ function temporaryReasons(
 ): readonly string[] {
   const members = [own, ...others];
   const healthy = layout.nodes.map(({ id }): NodeCondition => {
-    const { quorum, volatileHints } = members.find((member) => member.id === id) ?? own;
-    return { ...HEALTHY, id, quorum, volatileHints };
+    const { r, w, volatileHints } = members.find((member) => member.id === id) ?? own;
+    return { ...HEALTHY, id, r, w, volatileHints };
   });
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
-  const judged = own.full === null ? members : members.map((each) => ({ ...each, full: null }));
+  const isFull = members.some(({ id, full }) => full !== null && nodeOf(id) === nodeOf(own.id));
+  const judged = isFull ? members.map((each) => ({ ...each, full: null })) : members;
   const { reasons } = checkSafeToStop(layout, own.id, judged);
   return reasons.filter((reason) => !lasting.includes(reason));
 }

@@ -7,9 +7,11 @@
  *
  * The conditions of a healthy cluster do not change, so it sends almost no messages for this.
  */
+import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
 import { assessCluster, type ClusterHealth } from "../../core/node/cluster-health.ts";
 import type { NodeCondition, Shortage } from "../../core/node/condition.ts";
@@ -58,9 +60,11 @@ const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
 
 const NAMES = v.array(v.string());
 const PARTITIONS = v.array(v.number());
+const LEVEL = v.union([v.picklist(NAMED_LEVELS), v.number()]);
 const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
-  quorum: v.number(),
+  r: LEVEL,
+  w: LEVEL,
   disconnected: NAMES,
   full: v.nullable(v.picklist(["disk", "memory"])),
   isDiskSlow: v.boolean(),
@@ -158,7 +162,8 @@ export class HealthMonitor {
   receive(from: NodeId, { id, isRequest, json }: ConditionMessage): void {
     const condition = parseCondition(json);
     if (condition?.id !== from || this.#deps.layout().node(from) === undefined) return;
-    this.#peers.set(from, condition);
+    // A repeated condition keeps its identity, so that the cluster is not assessed again.
+    if (!isDeepStrictEqual(condition, this.#peers.get(from))) this.#peers.set(from, condition);
     if (condition.full === null) this.fullPeers.delete(from);
     else this.fullPeers.set(from, condition.full);
     if (!isRequest) return this.#polls.get(id)?.(from);
@@ -168,9 +173,13 @@ export class HealthMonitor {
 
   /** The peer may have restarted, so its last condition no longer counts. */
   onPeerConnected(peer: NodeId): void {
+    this.#forget(peer);
+    this.checkSoon();
+  }
+
+  #forget(peer: NodeId): void {
     this.#peers.delete(peer);
     this.fullPeers.delete(peer);
-    this.checkSoon();
   }
 
   #schedule(delayMs: number): void {
@@ -181,10 +190,12 @@ export class HealthMonitor {
   #check(): void {
     this.#isUrgent = false;
     this.#schedule(CHECK_MS);
-    const health = this.assess();
-    for (const peer of this.#connected()) if (!this.#peers.has(peer)) this.#send(peer, 0, true);
+    const layout = this.#deps.layout();
+    for (const peer of this.#peers.keys()) if (layout.node(peer) === undefined) this.#forget(peer);
     // All workers of a node write to one log.
-    if (workerOf(this.#deps.self) === 0) this.#report(health);
+    if (workerOf(this.#deps.self) === 0) this.#report(this.assess());
+    else this.#refresh();
+    for (const peer of this.#connected()) if (!this.#peers.has(peer)) this.#send(peer, 0, true);
   }
 
   #report({ problems }: ClusterHealth): void {

@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8Encode } from "../../core/base/utf8.ts";
+import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
+import { planLayout } from "../../core/model/ring/placement.ts";
+import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
+import { HealthMonitor } from "./health-monitor.ts";
+
+function layoutOf(...names: readonly string[]): Layout {
+  const nodes = names.map((name) => ({ id: nodeId(name), address: "", weight: 1, zone: "" }));
+  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
+  return planLayout(balancedPlacement, head) as Layout;
+}
+
+/** Returns the monitor of n0. */
+function monitorOf(layout: () => Layout): HealthMonitor {
+  return new HealthMonitor({
+    self: nodeId("n0"),
+    layout,
+    condition: () => ({ ...HEALTHY, id: "n0" }),
+    isConnected: () => true,
+    send: () => {},
+    emit: () => {},
+  });
+}
+
+function tell(monitor: HealthMonitor, id: string, facts: Partial<NodeCondition>): void {
+  const json = utf8Encode(JSON.stringify({ ...HEALTHY, id, ...facts }));
+  monitor.receive(nodeId(id), { kind: "condition", id: 0, isRequest: false, json });
+}
+
+test("health monitor: assesses the cluster again only if a condition has changed", () => {
+  const layout = layoutOf("n0", "n1");
+  const monitor = monitorOf(() => layout);
+  tell(monitor, "n1", {});
+  const first = monitor.assess();
+  tell(monitor, "n1", {});
+  assert.equal(monitor.assess(), first);
+  tell(monitor, "n1", { isDiskSlow: true });
+  assert.equal(monitor.assess().verdict.level, "degraded");
+});
+
+test("health monitor: forgets a full node once it has been removed", (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  let layout = layoutOf("n0", "n1");
+  const monitor = monitorOf(() => layout);
+  monitor.start();
+  tell(monitor, "n1", { full: "disk" });
+  t.mock.timers.tick(1_000);
+  assert.equal(monitor.fullPeers.size, 1);
+  layout = layoutOf("n0");
+  t.mock.timers.tick(1_000);
+  assert.equal(monitor.fullPeers.size, 0);
+  monitor.stop();
+});
