@@ -154,7 +154,8 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
 test("gateways: gRPC requires a token and enforces its grants", async () => {
   const gateway = await GrpcGateway.listen({ listen: "0.0.0.0:0", tokens });
   const node = await startStandaloneNode();
-  gateway.serve(node);
+  const damagedKeys = ["sessions/secret"];
+  gateway.serve({ ...node, status: () => ({ ...node.status(), damagedKeys }) });
   const baseUrl = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const codeOf = async (call: (options: CallOptions) => Promise<unknown>, caller?: Caller) => {
     const failed = await call(authHeaders(caller)).then(
@@ -197,8 +198,14 @@ test("gateways: gRPC requires a token and enforces its grants", async () => {
       const admin = createClient(Admin, transport);
       const getStats = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
       assert.equal(await codeOf(getStats, "shop"), Code.PermissionDenied);
-      assert.equal(await codeOf(getStats, "root"), undefined);
-      assert.equal(await codeOf(getStats, "monitor"), undefined);
+      for (const caller of ["monitor", "root"] as const) {
+        const { status } = await admin.getStats({}, authHeaders(caller));
+        assert.deepEqual(status?.["damagedKeys"], caller === "root" ? damagedKeys : []);
+      }
+      const describe = (options: CallOptions): Promise<unknown> =>
+        admin.describeCluster({}, options);
+      assert.equal(await codeOf(describe, "shop"), Code.PermissionDenied);
+      assert.equal(await codeOf(describe, "monitor"), undefined);
       const repair = (options: CallOptions): Promise<unknown> => admin.repair({}, options);
       assert.equal(await codeOf(repair, "monitor"), Code.PermissionDenied);
       assert.equal(await codeOf(() => createClient(Health, transport).check({})), undefined);

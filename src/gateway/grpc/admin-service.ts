@@ -8,6 +8,7 @@ import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { withoutKeys } from "../../core/node/status.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
   applyLayout,
@@ -17,7 +18,7 @@ import {
   startRepair,
 } from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
-import { adminCallerOf } from "./call-auth.ts";
+import { adminCallerOf, isAdminCall } from "./call-auth.ts";
 import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
 
@@ -30,16 +31,17 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       const isReady = reasons.length === 0;
       return { isReady, reasons: [...reasons], node, version, uptimeMs: roundToBigInt(uptimeMs) };
     },
-    getStats: async () => {
+    getStats: async (_request, call) => {
       const status = backend.runningOverlay?.status() ?? (await backend.monitor.ownStatus());
       const { bytes, openRequests } = status;
       const { keys, hints } = "keys" in status ? status : { keys: status.records, hints: 0 };
+      const visible = "keys" in status && !isAdminCall(call) ? withoutKeys(status) : status;
       return {
         keys: roundToBigInt(keys),
         bytes: roundToBigInt(bytes),
         inFlightRequests: openRequests,
         hints: roundToBigInt(hints),
-        status: JSON.parse(JSON.stringify(status)) as JsonObject,
+        status: JSON.parse(JSON.stringify(visible)) as JsonObject,
       };
     },
     describeCluster: async () => {

@@ -31,17 +31,25 @@ const AUTH_REQUIREMENTS: ReadonlyMap<string, AuthRequirement> = new Map([
   [Admin.typeName, "admin"],
   [`${Admin.typeName}/GetHealth`, "monitor"],
   [`${Admin.typeName}/GetStats`, "monitor"],
-  [`${Admin.typeName}/GetSummary`, "monitor"],
+  [`${Admin.typeName}/DescribeCluster`, "monitor"],
   [`${Admin.typeName}/GetCluster`, "monitor"],
   [Replica.typeName, "admin"],
 ]);
 /** The default denies everything, so a call that skipped authentication cannot reach the store. */
 const GUARD: ContextKey<ScopeGuard> = createContextKey(DENY_ALL, { description: "guard" });
+const IS_ADMIN: ContextKey<() => boolean> = createContextKey((): boolean => false, {
+  description: "admin",
+});
 const REMOTE: ContextKey<string> = createContextKey("", { description: "remote" });
 const TRACE: ContextKey<unknown> = createContextKey(undefined, { description: "trace" });
 
 export function guardOf({ values }: Pick<HandlerContext, "values">): ScopeGuard {
   return withClient(values.get(GUARD), { protocol: "grpc", address: values.get(REMOTE) });
+}
+
+/** Whether the caller has the `admin` grant, in a method that does not require it. */
+export function isAdminCall({ values }: Pick<HandlerContext, "values">): boolean {
+  return values.get(IS_ADMIN)();
 }
 
 /** Returns the node and the client of an admin call. */
@@ -63,14 +71,18 @@ export function traceparentOf({ values }: Pick<HandlerContext, "values">): strin
 export function authInterceptor(authenticator: Authenticator): Interceptor {
   return (next) => async (request) => {
     const { service, method, header, contextValues } = request;
+    const authorization = header.get("authorization") ?? undefined;
     const guard = authenticator.authenticate(
-      header.get("authorization") ?? undefined,
+      authorization,
       AUTH_REQUIREMENTS.get(`${service.typeName}/${method.name}`) ??
         AUTH_REQUIREMENTS.get(service.typeName) ??
         "token",
       { protocol: "grpc", address: contextValues.get(REMOTE), command: method.name },
     );
     contextValues.set(GUARD, guard).set(TRACE, header.get("traceparent"));
+    contextValues.set(IS_ADMIN, () =>
+      authenticator.grantsOf(authorization).grants.includes("admin"),
+    );
     return next(request);
   };
 }
