@@ -154,8 +154,11 @@ async function checkMixedCluster(cluster: Cluster, next: string): Promise<void> 
   const supported = await cluster.statuses(({ formatMax }) => formatMax);
   assert.deepEqual(supported, [NEXT_FORMAT, NEXT_FORMAT, FORMAT_MAX]);
   for (const index of NODES) {
-    const { totals } = await cluster.get<ClusterView>(index, "cluster");
-    assert.equal(totals.availability, 1, `the view of n${index}`);
+    // A poll waits only 1 s for each member, which a busy machine can exceed.
+    await eventually(`the view of n${index} has all members`, async () => {
+      const { totals } = await cluster.get<ClusterView>(index, "cluster");
+      assert.equal(totals.availability, 1);
+    });
   }
   for (const cli of [CLI, next]) {
     const { stdout, stderr } = await cluster.run(cli, "status");
