@@ -1,6 +1,7 @@
 /** A temporary namespace that enforces Pod Security `restricted`, for a release named gramme. */
 import assert from "node:assert/strict";
 import { nodeName } from "#src/core/model/ring/node-id.ts";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { eventually } from "../support/eventually.ts";
 import { printOutput, run } from "./command.ts";
@@ -31,7 +32,7 @@ interface StatefulSet {
 
 interface ClusterStatus {
   readonly nodes: readonly { readonly state: string }[];
-  readonly change: unknown;
+  readonly cluster: Pick<ClusterView, "change">;
 }
 
 export const NODE_PODS = "--selector=app.kubernetes.io/component=node";
@@ -119,10 +120,10 @@ export class Namespace {
     await this.#untilReady(count);
     await poll(`the cluster has ${count} members`, async () => {
       const json = await this.gramme("status", "--json", "--timeout=10s");
-      const { nodes, change } = JSON.parse(json) as ClusterStatus;
+      const { nodes, cluster } = JSON.parse(json) as ClusterStatus;
       const states = nodes.map(({ state }) => state);
       assert.deepEqual(states, new Array(count).fill("running"));
-      assert.equal(change, null);
+      assert.equal(cluster.change, null);
     });
   }
 
