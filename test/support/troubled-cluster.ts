@@ -24,9 +24,10 @@ export class TroubledCluster {
     const disks = new SmallDisks();
     const addresses = (await freePorts(6)).map(at);
     const [http, grpc] = [addresses.slice(0, 3), addresses.slice(3)];
+    let nodes: DurableCluster | undefined;
     try {
       const mounts = [0, 1, 2].map((index) => disks.mount(`n${index}`));
-      const nodes = await DurableCluster.start({
+      nodes = await DurableCluster.start({
         args: [...SMALL_LOG, ...args],
         ownArgs: (index) => ["--http", http[index]!, "--grpc", grpc[index]!],
         dirOf: (index) => join(mounts[index]!, "data"),
@@ -38,6 +39,7 @@ export class TroubledCluster {
       await cluster.probe();
       return cluster;
     } catch (error) {
+      await nodes?.end();
       disks.release();
       throw error;
     }
