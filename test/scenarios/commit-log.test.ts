@@ -325,3 +325,28 @@ test("commit log: a leader turns to a replica that has returned when the other o
   dropMessages(sim, ({ kind }, _to, from) => from === second && kind !== "membership");
   assert.equal(run(first, { kind: "get", key: "{0}unread" }).status, "ok");
 });
+
+test("commit log: competing leaders leave each other time to reach another region", () => {
+  const { sim, client, first, second, put, check } = started({
+    nodes: 6,
+    regions: ["eu", "eu", "eu", "us", "us", "us"],
+    regionDelayMs: 100,
+    connections: { timeoutMs: 500 },
+  });
+  sim.runFor(3_000);
+  assert.equal(put(first, "1"), "ok");
+  sim.network.partition([first], [second]);
+  sim.runFor(2_000);
+  let answered = 0;
+  for (let count = 0; count < 100; count++) {
+    for (const node of [first, second]) {
+      client.send({ kind: "get", key: KEY }, node, {}, ({ status }) => {
+        if (status === "ok") answered++;
+      });
+    }
+    sim.runFor(100);
+  }
+  sim.runFor(10_000);
+  assert.ok(answered >= 40, `${answered} of 200 reads were answered`);
+  check();
+});

@@ -37,6 +37,8 @@ import { RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
 import { Voters } from "./voters.ts";
 
 const BACKOFF_MS = { min: 8, max: 256 };
+/** A new leader needs this many rounds to answer a read, so a contender must wait that long. */
+const TAKEOVER = { rounds: 4, msMax: 1_000 };
 /** The backoff starts from zero again after this time without a failure. */
 const CONTENTION_MS = 1_000;
 /** How long a leader refuses to add data after a quorum had no space for an entry. */
@@ -69,6 +71,8 @@ export class Leader implements TermOwner, DeadlineTarget {
   #waiters: Waiter[] = [];
   #unresolved: SentEntry | undefined = undefined;
   #highestSeen: Ballot = NO_BALLOT;
+  /** The time that the last election has taken. */
+  #roundMs = 0;
   #failures = 0;
   #failedAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -189,9 +193,11 @@ export class Leader implements TermOwner, DeadlineTarget {
 
   #backOff(now: Instant): void {
     const { random, deadlines } = this.#env;
-    this.#failures = now - this.#failedAt > CONTENTION_MS ? 0 : this.#failures + 1;
+    const takeoverMs = Math.min(Math.ceil(TAKEOVER.rounds * this.#roundMs), TAKEOVER.msMax);
+    this.#failures = now - this.#failedAt > CONTENTION_MS + takeoverMs ? 0 : this.#failures + 1;
     this.#failedAt = now;
-    const delayMs = Math.min(BACKOFF_MS.min << Math.min(this.#failures, 16), BACKOFF_MS.max);
+    const doubledMs = Math.min(BACKOFF_MS.min << Math.min(this.#failures, 16), BACKOFF_MS.max);
+    const delayMs = Math.max(doubledMs, takeoverMs);
     const retryAt = this.#failures === 0 ? now : now + delayMs / 2 + random.integer(delayMs);
     deadlines.set(this.#deadline, retryAt);
   }
@@ -227,7 +233,8 @@ export class Leader implements TermOwner, DeadlineTarget {
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
     this.#inherited = tail ?? { sequence: 1, entry: NO_ENTRY, previous: NO_ENTRY };
-    this.#term = new Term(this.#env, this, request.ballot, voters, now - startedAt);
+    this.#roundMs = now - startedAt;
+    this.#term = new Term(this.#env, this, request.ballot, voters, this.#roundMs);
     this.#term.complete(now, this.#inherited);
   }
 }
