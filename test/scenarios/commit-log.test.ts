@@ -350,3 +350,18 @@ test("commit log: competing leaders leave each other time to reach another regio
   assert.ok(answered >= 40, `${answered} of 200 reads were answered`);
   check();
 });
+
+test("commit log: a client in another region stays with a leader whose election outlasts a request", () => {
+  const { sim, client, first } = started({
+    nodes: 5,
+    replicas: 2,
+    regions: ["eu", "us", "eu", "us", "eu"],
+    regionDelayMs: 100,
+    config: { requestTimeoutMs: 900 },
+  });
+  sim.runFor(3_000);
+  const { layout } = sim;
+  const distant = sim.members.filter((id) => layout.regionOf(id) !== layout.regionOf(first));
+  const read = client.run({ kind: "get", key: KEY }, distant.at(-1)!);
+  assert.equal(read?.status, "ok");
+});

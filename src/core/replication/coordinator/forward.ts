@@ -175,7 +175,9 @@ export class ForwardOperation extends CoordinatorOperation {
       );
       return this.#finish(now, this.#rejection ?? none);
     }
-    this.env.liveness.onTimeout(current, now - this.#sentAt);
+    // An election can outlast the request. The next replica would only start another one.
+    if (this.#isDistantLeader(current)) this.env.liveness.onAbandoned(current, now - this.#sentAt);
+    else this.env.liveness.onTimeout(current, now - this.#sentAt);
     const { operation } = this.admitted.request;
     const code = isReadOnly(operation) ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
     const detail = `the request was forwarded to replica ${current}, which did not respond in time`;
@@ -206,11 +208,15 @@ export class ForwardOperation extends CoordinatorOperation {
       needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
     } = admitted;
     // A distant leader would lose its ballot to a replica that merely has not waited for the pong.
-    const isDistantLeader =
-      request.mode === "linearizable" &&
-      env.layout().regionOf(target) !== env.layout().regionOf(env.self);
+    const isDistantLeader = this.#isDistantLeader(target);
     if (!needsIndex && !this.#needsSingleCoordinator && !isDistantLeader) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
+  }
+
+  #isDistantLeader(target: NodeId): boolean {
+    const { env, admitted } = this;
+    if (admitted.request.mode !== "linearizable") return false;
+    return env.layout().regionOf(target) !== env.layout().regionOf(env.self);
   }
 
   #onPingLost(now: Instant, replica: number): void {
