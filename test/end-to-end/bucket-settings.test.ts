@@ -103,7 +103,9 @@ test("settings: a change to or from linearizable keeps the keys", async () => {
   await using db = await connect(dev.addresses);
   const bucket = db.bucket("switched", text);
   await bucket.put("k", "0");
-  for (const [step, mode] of (["linearizable", "lww", "linearizable", null] as const).entries()) {
+  // Only some reads use the replicas that have the last write in their log and not in their rows.
+  const round = ["linearizable", "lww", "linearizable", null] as const;
+  for (const [step, mode] of [...round, ...round, ...round].entries()) {
     await bucket.configure({ mode });
     assert.equal(await bucket.get("k"), `${step}`, `in mode ${mode}`);
     await bucket.put("k", `${step + 1}`);

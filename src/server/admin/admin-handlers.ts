@@ -359,12 +359,23 @@ async function changeCatalogue(
   }
 }
 
-/** Returns the node's epoch once it has reached `epoch`, or after a bounded wait. */
+/**
+ * Returns the node's epoch once it has reached `epoch`, or after a bounded wait. It also waits for
+ * the last entries of the commit logs to reach the rows, because a bucket that is no longer
+ * linearizable is read from the rows alone.
+ */
 async function awaitEpoch(host: Host, epoch: number): Promise<number> {
   const endsAt = performance.now() + ADOPTION_WAIT_MS;
-  while (host.layout().epoch < epoch && host.state === "running" && performance.now() < endsAt) {
-    await sleep(ADOPTION_POLL_MS);
-  }
+  const until = async (isDone: () => boolean): Promise<void> => {
+    while (host.state === "running" && !isDone() && performance.now() < endsAt) {
+      await sleep(ADOPTION_POLL_MS);
+    }
+  };
+  await until(() => host.layout().epoch >= epoch);
+  const unmerged = (partition: number): number =>
+    host.logs.unmergedSequence(performance.now(), partition);
+  const entries = Array.from({ length: host.layout().partitionCount }, (_, at) => unmerged(at));
+  await until(() => entries.every((sequence, at) => sequence === 0 || unmerged(at) !== sequence));
   return host.layout().epoch;
 }
 
