@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Queue, Worker } from "bullmq";
+import { type Job, Queue, Worker } from "bullmq";
 import { Redis, ReplyError } from "ioredis";
 import { Random } from "#src/core/base/random.ts";
 import { grammeJson } from "../support/cli.ts";
@@ -258,16 +258,20 @@ test("linearizable: no job is lost or taken twice at once under kills and partit
     return { connection: { host: "127.0.0.1", port: firstPort + node } };
   };
 
-  // BullMQ takes a job again once its lock has expired, which is long after the job has ended.
-  const [running, done, overlaps] = [new Set<number>(), new Set<number>(), [] as number[]];
-  const run = async ({ data }: { data: number }): Promise<void> => {
-    if (running.has(data)) overlaps.push(data);
-    running.add(data);
+  // BullMQ takes a job again once its lock has expired. A worker that waits for its connection
+  // may start the first delivery only then, so the times of the runs prove nothing.
+  const stalls = { lockDuration: 6_000, stalledInterval: 1_000, maxStalledCount: 20 };
+  const deliveries: { data: number; attempt: number; askedAt: number; startedAt: number }[] = [];
+  const done = new Set<number>();
+  const run = async ({
+    data,
+    attemptsStarted: attempt,
+    processedOn,
+  }: Job<number>): Promise<void> => {
+    deliveries.push({ data, attempt, askedAt: processedOn!, startedAt: Date.now() });
     await sleep(200);
-    running.delete(data);
     done.add(data);
   };
-  const stalls = { lockDuration: 6_000, stalledInterval: 1_000, maxStalledCount: 20 };
   const options = { ...stalls, concurrency: 8, runRetryDelay: 200 };
   const workers = NODES.map((node) => {
     return new Worker<number>("mail", run, { ...connectionTo(node), ...options }).on(
@@ -344,7 +348,16 @@ test("linearizable: no job is lost or taken twice at once under kills and partit
   isTaking = false;
   await Promise.all(takers);
   const taken = await withConnection(0, (redis) => redis.lrange("taken", 0, -1));
-  assert.deepEqual(overlaps, []);
+  const takenWhileLocked = deliveries.filter((later) =>
+    deliveries.some((first) => {
+      if (first === later || first.data !== later.data || first.attempt > later.attempt)
+        return false;
+      return (
+        first.attempt === later.attempt || later.startedAt < first.askedAt + stalls.lockDuration
+      );
+    }),
+  );
+  assert.deepEqual(takenWhileLocked, []);
   assert.ok(added.length > 20 && pushed.length > 20);
   for (const jobs of [delivered, taken]) assert.equal(new Set(jobs).size, jobs.length);
   assert.deepEqual(
