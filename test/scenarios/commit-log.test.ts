@@ -365,3 +365,19 @@ test("commit log: a client in another region stays with a leader whose election 
   const read = client.run({ kind: "get", key: KEY }, distant.at(-1)!);
   assert.equal(read?.status, "ok");
 });
+
+test("commit log: a waiting write does not plan from a row that was damaged meanwhile", () => {
+  const { sim, client, first, second, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  for (const node of sim.nodes) sim.node(node).slowDisk(20);
+  const statuses: string[] = [];
+  for (const value of ["2", "3"]) {
+    client.send({ kind: "put", key: KEY, value }, first, {}, ({ status }) => statuses.push(status));
+    sim.runFor(5);
+  }
+  assert.ok(sim.node(first).damage(client.keyOf(KEY)));
+  sim.runFor(5_000);
+  assert.deepEqual(statuses, ["ok", "ok"]);
+  assert.deepEqual(get(second), ["3"]);
+  check();
+});

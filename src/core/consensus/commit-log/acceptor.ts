@@ -21,6 +21,8 @@ export interface ChosenRows {
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean;
   /** Merges the changes that this node has planned from its current rows. */
   storeChosen(partition: number, changes: readonly RowChange[]): boolean;
+  /** Counts the changes that were not merged, because their row is damaged. */
+  readonly skippedChanges: number;
 }
 
 export type Respond = (now: Instant, response: AcceptorResponse) => void;
@@ -72,6 +74,11 @@ export class LogAcceptor {
       changes === undefined
         ? this.#rows.mergeChosen(partition, log.tail!.entry.rows, true)
         : this.#rows.storeChosen(partition, changes));
+  }
+
+  /** See `ChosenRows.skippedChanges`. */
+  get skippedChanges(): number {
+    return this.#rows.skippedChanges;
   }
 
   /** Merges a chosen entry before the log forgets the one before it. */

@@ -364,6 +364,7 @@ export class Term implements LogTerm, DeadlineTarget {
       for (const change of proposal.changes) changes.push(change);
       this.#release(proposal);
     }
+    const { skippedChanges } = env.acceptor;
     const isMerged = env.acceptor.onChosen(
       this.#owner.partition,
       this.isLeading ? changes : undefined,
@@ -371,8 +372,9 @@ export class Term implements LogTerm, DeadlineTarget {
     for (const node of entry.rows.length === 0 ? [] : this.voters.nodes) {
       if (!env.isUp(node)) env.storeHint(now, entry.rows, node);
     }
-    if (!isMerged) {
-      env.onFull(now);
+    if (!isMerged) env.onFull(now);
+    // A waiting plan may have read a row before it was damaged, and would not see this entry.
+    if (!isMerged || (this.isLeading && env.acceptor.skippedChanges > skippedChanges)) {
       this.end(now);
     }
     for (const proposal of proposals) proposal.done(now, "chosen", sequence, accepted);

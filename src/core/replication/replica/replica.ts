@@ -165,6 +165,8 @@ export class Replica {
   #lastRow: RowRead = undefined;
   /** Whether the disk has rejected the last write of `storeRows`. Its waiter learns that later. */
   wasRejected = false;
+  /** See `ChosenRows.skippedChanges`. */
+  skippedChanges = 0;
 
   constructor(deps: ReplicaDeps) {
     this.#identity = deps.identity;
@@ -384,7 +386,10 @@ export class Replica {
     for (const change of changes) {
       const { key, delta, isMinted } = change;
       const merged = this.#merge(partition, change);
-      if (merged === "damaged") continue;
+      if (merged === "damaged") {
+        this.skippedChanges++;
+        continue;
+      }
       if (typeof merged === "string") return false;
       for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
         this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
