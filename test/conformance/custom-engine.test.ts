@@ -195,6 +195,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     });
     const bucket = db.bucket("b", json(), { mode });
     await bucket.put("k", 1);
+    // The row of a linearizable put is read from memory until the next write has been stored.
+    await db.put("other", "v");
     isFailing = true;
     await assert.rejects(bucket.clear(), { name: "GrammeError" });
     assert.match((await failure).message, /keys could not be listed: the device is gone/);

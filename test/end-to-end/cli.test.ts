@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, text } from "gramme/client";
 import { Dev, gramme } from "../support/cli.ts";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 
 let dev: Dev;
 before(async () => {
@@ -185,8 +186,8 @@ test("cli: batch rejects invalid input and reports failed puts", async () => {
 });
 
 test("cli: status lists every node", async () => {
-  const { nodes, summary, ...cluster } = await dev.json(["status"]);
-  assert.equal((summary as { availability: number }).availability, 1);
+  const { nodes, cluster: view, ...cluster } = await dev.json(["status"]);
+  assert.equal((view as ClusterView).totals.availability, 1);
   assert.deepEqual(cluster, {
     clusterId: "gramme",
     epoch: 1,
@@ -194,7 +195,6 @@ test("cli: status lists every node", async () => {
     virtualNodes: 0,
     replicas: 3,
     partitions: 256,
-    change: null,
   });
   const list = nodes as readonly Record<string, unknown>[];
   assert.deepEqual(

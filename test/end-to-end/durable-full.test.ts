@@ -12,8 +12,12 @@ import { GrammeError, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
 import { withRetries } from "../support/durable-load.ts";
-import { DISK_BYTES, skipReason, SMALL_LOG, SmallDisks } from "../support/small-disks.ts";
+import { DISK_BYTES, MIB, skipReason, SmallDisks } from "../support/small-disks.ts";
 
+const SMALL_LOG = [
+  ...["--set", `storage.segmentBytes=${MIB / 2}`],
+  ...["--set", `storage.reserveBytes=${MIB}`],
+];
 const VALUE = "x".repeat(20_000);
 const DELETED_OF_TEN = 8;
 const FREE_SPACE_WITHIN_MS = 100_000;

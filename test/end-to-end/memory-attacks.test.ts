@@ -32,7 +32,7 @@ async function assertServing({ ports, token }: AttackTarget): Promise<void> {
   redis.end(`AUTH ${token}\r\nSET small 1\r\n`);
   assert.equal((await redis.toArray()).join(""), "+OK\r\n+OK\r\n");
 
-  const url = `http://127.0.0.1:${ports.http}/v1/kv/default/small`;
+  const url = `http://127.0.0.1:${ports.http}/v1/kv/db0/small`;
   const response = await fetch(url, { headers: { authorization, connection: "close" } });
   assert.equal(await response.text(), "1");
 

@@ -18,7 +18,7 @@ import { RateLimiterRedis } from "rate-limiter-flexible";
 import { createStorage } from "unstorage";
 import redisDriver from "unstorage/drivers/redis";
 import { pythonWith, redisProgram } from "../support/programs.ts";
-import { RedisCluster, SHARDED } from "../support/redis-cluster.ts";
+import { RedisCluster } from "../support/redis-cluster.ts";
 import { eventually } from "../support/eventually.ts";
 
 interface Lock {
@@ -38,7 +38,7 @@ const python = pythonWith("redis", "python3-redis");
 const tools = redisProgram("redis-benchmark");
 const KEYS = Array.from({ length: 12 }, (_, index) => `k${index}`);
 
-const cluster = await RedisCluster.start(SHARDED);
+const cluster = await RedisCluster.start();
 after(() => cluster[Symbol.asyncDispose]());
 const [port = 0] = cluster.ports;
 const [slotPort = 0] = cluster.slotPorts;
@@ -164,6 +164,9 @@ async function scripts(key: string): Promise<void> {
 async function commandLine(): Promise<void> {
   const cli = async (...args: string[]): Promise<string> => (await run("redis-cli", args)).stdout;
   assert.equal(await cli("-c", "-p", `${slotPort}`, "SET", "motto", "hello"), "OK\n");
+  assert.equal(await cli("-c", "-3", "-p", `${slotPort}`, "GET", "motto"), "hello\n");
+  // The two listeners use different buckets.
+  assert.equal(await cli("-p", `${port}`, "SET", "motto", "hello"), "OK\n");
   assert.equal(await cli("-3", "-p", `${port}`, "GET", "motto"), "hello\n");
   assert.equal(await cli("-p", `${port}`, "--scan", "--pattern", "mot*"), "motto\n");
   assert.match(await cli("-p", `${port}`, "--memkeys"), /Biggest string found/);

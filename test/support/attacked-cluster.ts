@@ -19,7 +19,10 @@ export interface AttackedCluster extends AttackTarget, AsyncDisposable {
 }
 
 const READY_WITHIN_MS = 60_000;
-const GRANTS = { narrow: ["read default/*", "write default/*"], root: ["admin", "read *"] };
+const GRANTS = {
+  narrow: ["read default/*", "write default/*", "read db0/*", "write db0/*"],
+  root: ["admin", "read *"],
+};
 
 export async function startAttackedCluster(
   maxMemory: string,

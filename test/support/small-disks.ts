@@ -4,13 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-const MIB = 1024 * 1024;
+export const MIB: number = 1024 * 1024;
 export const DISK_BYTES: number = 5 * MIB;
-/** The arguments with which a log fits on such a disk. */
-export const SMALL_LOG: readonly string[] = [
-  ...["--set", `storage.segmentBytes=${MIB / 2}`],
-  ...["--set", `storage.reserveBytes=${MIB}`],
-];
 
 export class SmallDisks {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-full-"));

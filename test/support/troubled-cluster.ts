@@ -6,7 +6,7 @@ import { GrammeError, text } from "gramme/client";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { DurableCluster } from "./durable-cluster.ts";
 import { at, freePorts } from "./ports.ts";
-import { DISK_BYTES, SMALL_LOG, SmallDisks } from "./small-disks.ts";
+import { DISK_BYTES, SmallDisks } from "./small-disks.ts";
 
 export const FRAGILE_KEY = "fragile";
 const FRAGILE_VALUE = "a value that the disk will damage";
@@ -28,7 +28,13 @@ export class TroubledCluster {
     try {
       const mounts = [0, 1, 2].map((index) => disks.mount(`n${index}`));
       nodes = await DurableCluster.start({
-        args: [...SMALL_LOG, ...args],
+        args: [
+          "--set",
+          "storage.reserveBytes=1MiB",
+          "--set",
+          "storage.segmentBytes=512KiB",
+          ...args,
+        ],
         ownArgs: (index) => ["--http", http[index]!, "--grpc", grpc[index]!],
         dirOf: (index) => join(mounts[index]!, "data"),
       });

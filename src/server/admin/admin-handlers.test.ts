@@ -15,7 +15,7 @@ import type { Host } from "../runtime/host.ts";
 import { createAdminHandlers, createSuspendedAdminHandlers } from "./admin-handlers.ts";
 
 function handlersOf(host: Partial<Host>): AdminHandlers {
-  return createAdminHandlers(host as Host);
+  return createAdminHandlers({ emit: () => {}, ...host } as Host);
 }
 
 test("admin handlers: a long hint report keeps the targets with the most keys", async () => {
