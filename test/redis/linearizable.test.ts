@@ -349,13 +349,12 @@ test("linearizable: no job is lost or taken twice at once under kills and partit
   await Promise.all(takers);
   const taken = await withConnection(0, (redis) => redis.lrange("taken", 0, -1));
   const takenWhileLocked = deliveries.filter((later) =>
-    deliveries.some((first) => {
-      if (first === later || first.data !== later.data || first.attempt > later.attempt)
-        return false;
-      return (
-        first.attempt === later.attempt || later.startedAt < first.askedAt + stalls.lockDuration
-      );
-    }),
+    deliveries
+      .filter((first) => first !== later && first.data === later.data)
+      .some(({ attempt, askedAt }) => {
+        const isLocked = later.startedAt < askedAt + stalls.lockDuration;
+        return attempt === later.attempt || (attempt < later.attempt && isLocked);
+      }),
   );
   assert.deepEqual(takenWhileLocked, []);
   assert.ok(added.length > 20 && pushed.length > 20);
