@@ -27,7 +27,7 @@ import { BaseChecker } from "./base-checker.ts";
 import { decodeBinaryString } from "../../core/base/bytes.ts";
 import type { LogEntry } from "../../core/consensus/commit-log/messages.ts";
 
-const STEPS_MAX = 20_000;
+const STEPS_MAX = 200_000;
 
 /** A scope is a prefix of the names of cells. */
 type Access =
