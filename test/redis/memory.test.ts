@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Key } from "#src/core/model/ring/key.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { TransactionWrites } from "#src/server/runtime/transaction-writes.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
@@ -71,6 +72,12 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
 test("memory: commands that compute large values take turns, and keep their order", async (t) => {
   await using node = await serve({});
   const whenRoom = t.mock.method(TransactionWrites.prototype, "whenRoom");
+  // A commit in memory can end before the next command starts, and then no command has to wait.
+  const onFinished = Reflect.get(TransactionWrites.prototype, "onFinished");
+  function finishLate(this: TransactionWrites, key: Key): void {
+    setTimeout(() => onFinished.call(this, key), 100);
+  }
+  t.mock.method(TransactionWrites.prototype, "onFinished", finishLate);
   const keys = ["a", "b", "c", "d", "e"];
   const runs = keys.map((key) => node.run([`SETRANGE ${key} 9000000 x`, `APPEND ${key} y`]));
   for (const lengths of await Promise.all(runs)) {
