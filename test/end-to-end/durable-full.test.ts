@@ -101,7 +101,11 @@ async function verifyFull(
   await cluster.startAll();
   await verifyRows(cluster, rows);
   for (const index of cluster.indices) {
-    assert.doesNotMatch(cluster.stderrOf(index), /damaged|were lost|new identity|error/);
+    // The only expected error is the problem that full disks cause.
+    const log = cluster
+      .stderrOf(index)
+      .replaceAll(/^.*"problem-started".*replicas have space.*/gm, "");
+    assert.doesNotMatch(log, /damaged|were lost|new identity|error/);
   }
 }
 
