@@ -8,6 +8,7 @@ import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { plainOrOwnKey } from "#src/core/model/ring/key.ts";
+import { recordBytesOf } from "#src/core/replication/replica/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
 const KEY = "{0}a";
@@ -379,5 +380,28 @@ test("commit log: a waiting write does not plan from a row that was damaged mean
   sim.runFor(5_000);
   assert.deepEqual(statuses, ["ok", "ok"]);
   assert.deepEqual(get(second), ["3"]);
+  check();
+});
+
+test("commit log: a late repair of a damaged row does not hide an entry that the row has missed", () => {
+  const { sim, client, first, second, third, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  const key = client.keyOf(KEY);
+  const record = recordBytesOf(sim.row(first, key) as Uint8Array).slice();
+  assert.ok(sim.node(second).damage(key));
+  const stopDropping = dropMessages(sim, (_, to) => to === third);
+  assert.equal(put(first, "2"), "ok");
+  sim.runFor(800);
+  const repair = { kind: "read-repair", epoch: 1, gcEpoch: 1_000, key, record } as const;
+  sim.network.send(sim.nodes.indexOf(first), sim.nodes.indexOf(second), repair);
+  assert.ok(sim.runUntil(() => !sim.node(second).isDamaged(key), { within: 100 }));
+  sim.node(first).crash();
+  stopDropping();
+  sim.runFor(1_000);
+  assert.notDeepEqual(get(third), ["1"]);
+  sim.node(first).restart();
+  sim.runFor(20_000);
+  assert.deepEqual(get(third), ["2"]);
   check();
 });

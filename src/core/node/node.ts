@@ -784,6 +784,7 @@ export class Node {
           this.#collections.onRow(this.#now, partition, key, DAMAGED, DAMAGED);
         }
       },
+      onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
         this.#coordinator.openKeys.onRow(key);

@@ -174,8 +174,9 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   /**
-   * Call this before a damaged row is replaced by the copy of a single replica, which may lack a
-   * chosen entry. The rows of the partition then count again only once they are refilled.
+   * Call this before a damaged row is replaced by a copy that may lack a chosen entry: that of a
+   * single replica, or one that may be older than an entry that the row has missed. The rows of the
+   * partition then count again only once they are refilled.
    */
   onRowLost(now: Instant, partition: number): void {
     const { store, layout, self, send } = this.#env;

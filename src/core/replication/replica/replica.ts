@@ -96,6 +96,8 @@ export interface ReplicaDeps {
   readonly hasLostKeys: (partition: number) => boolean;
   /** Called when a row turns out to be unreadable. */
   readonly onDamaged?: (partition: number, key: Key) => void;
+  /** Called before the repair of a damaged row into which a log entry could not be merged. */
+  readonly onRowLost?: (partition: number) => void;
   /**
    * Called just before a row is replaced or removed. For a write of several rows, it is called for
    * each of them before any is stored.
@@ -156,6 +158,9 @@ export class Replica {
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
   readonly #onDamaged: ReplicaDeps["onDamaged"];
+  readonly #onRowLost: ReplicaDeps["onRowLost"];
+  /** The damaged rows that lack a log entry. A repair that was read before it lacks it too. */
+  readonly #rowsWithoutEntry: Set<Key> = new Set();
   readonly #pending: IdTable<Pending> = new IdTable();
   readonly #unpersisted: UnpersistedDots;
   /** The keys whose next dot is in a commit log, and not in the row yet. */
@@ -181,6 +186,7 @@ export class Replica {
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
     this.#onDamaged = deps.onDamaged;
+    this.#onRowLost = deps.onRowLost;
   }
 
   /** The number of pending writes whose completion needs action. */
@@ -410,9 +416,15 @@ export class Replica {
         return this.#persist(rowId, wrapRecord(0, bytes), undefined, undefined, canUseReserve);
       }
       const delta = decodeRecord(bytes);
-      return (
-        !delta || this.storeChosen(partition, [{ key, delta, isMinted: false }], canUseReserve)
+      if (delta === undefined) return true;
+      const { skippedChanges } = this;
+      const isStored = this.storeChosen(
+        partition,
+        [{ key, delta, isMinted: false }],
+        canUseReserve,
       );
+      if (this.skippedChanges > skippedChanges) this.#rowsWithoutEntry.add(key);
+      return isStored;
     });
   }
 
@@ -428,6 +440,9 @@ export class Replica {
         ? this.#startEpoch(rowId.key, "damaged")?.epoch
         : this.#reservedAfter(rowId.key, row, incoming.record);
     if (reserved === undefined) return false;
+    if (loaded === DAMAGED && this.#rowsWithoutEntry.delete(rowId.key)) {
+      this.#onRowLost?.(rowId.partition);
+    }
     const joined = row.record.join(incoming.record);
     const changes = joined !== row.record || reserved !== row.reservedEpoch;
     if (changes || loaded === DAMAGED) {
