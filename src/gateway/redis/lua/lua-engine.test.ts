@@ -1,7 +1,7 @@
 /** Tests the sandbox and the limits. test/redis/lua-against-redis.test.ts tests the language. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { ErrorReply, type RespReply } from "../resp/reply.ts";
 import { loadLuaEngine, type ScriptHost } from "./lua-engine.ts";
 
@@ -94,10 +94,15 @@ test("lua: more runs than sandboxes interleave, and each gets its own replies", 
 });
 
 test("lua: a run that has waited too long for a sandbox does not start", async () => {
-  const busy = Array.from({ length: 16 }, () =>
-    run("redis.call('x')", { call: () => sleep(20, 1) }),
-  );
-  await assert.rejects(run("return 1", { timeMsMax: 1 }), /waited more than 2 ms/);
+  let release!: (reply: number) => void;
+  const released = new Promise<number>((resolve) => (release = resolve));
+  const busy = Array.from({ length: 16 }, () => run("redis.call('x')", { call: () => released }));
+  const queued = run("return 1", { timeMsMax: 1 });
+  // A timer counts from the start of its turn of the event loop, so it could fire too early.
+  const queuedAt = performance.now();
+  while (performance.now() < queuedAt + 3) await nextTurn();
+  release(1);
+  await assert.rejects(queued, /waited more than 2 ms/);
   await Promise.all(busy);
   assert.equal(await run("return 1"), 1);
 });
