@@ -57,7 +57,7 @@ request:
   valueBytesMax: 16 MiB
 
 storage:
-  # The engines are log, lmdb and level.
+  # The engines are log, rocksdb and lmdb.
   engine: log
   # Only "always" syncs each write to disk before it is acknowledged.
   sync: always

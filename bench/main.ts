@@ -18,6 +18,7 @@ import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from ".
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
+import { benchLarge } from "./large/steps.ts";
 import { benchLua } from "./lua.ts";
 import { benchMicro, type MicroResult } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
@@ -61,6 +62,8 @@ const { values, positionals } = parseArgs({
     members: { type: "string", default: "100,10000,1000000" },
     churn: { type: "string", default: "600" },
     backlog: { type: "string", default: "200" },
+    "large-keys": { type: "string", default: "20000000" },
+    "large-dir": { type: "string" },
     baseline: { type: "string" },
     "cpu-prof": { type: "string" },
     "no-redis": { type: "boolean", default: false },
@@ -104,6 +107,9 @@ switch (name) {
     break;
   case "changes":
     await changes();
+    break;
+  case "large":
+    await large(positionals.slice(1));
     break;
   case "refill":
     await refill();
@@ -308,6 +314,12 @@ async function openConsole(): Promise<void> {
   }
   console.log(formatConsole(results));
   record("console", results);
+}
+
+async function large(steps: readonly string[]): Promise<void> {
+  const options = { keys: Number(values["large-keys"]), seconds: Number(values.seconds ?? 20) };
+  const results = await benchLarge(steps, { ...options, dir: values["large-dir"] });
+  record("large", results);
 }
 
 async function refill(): Promise<void> {

@@ -94,11 +94,11 @@ export class NodeProcess {
     return this.#redisPort;
   }
 
-  /** Resolves when the node logs that it is ready. */
-  start(): Promise<void> {
-    const child = spawn(process.execPath, [...this.#execArgs, this.#cli, "start", ...this.#args], {
-      stdio: ["ignore", "inherit", "pipe", "ipc"],
-    });
+  /** Resolves when the node logs that it is ready. `wrapper` is a command that runs the node. */
+  start(wrapper: readonly string[] = []): Promise<void> {
+    const node = [process.execPath, ...this.#execArgs, this.#cli, "start", ...this.#args];
+    const [program, ...args] = [...wrapper, ...node];
+    const child = spawn(program!, args, { stdio: ["ignore", "inherit", "pipe", "ipc"] });
     this.#child = child;
     return new Promise((resolve, reject) => {
       const late = (): void => reject(new Error(`${this.id} did not become ready in time`));

@@ -2,7 +2,8 @@
 #
 #     docker build --file deploy/Dockerfile --tag gramme:local .
 #
-# Both images need Node.js 20.19 or later and a shell. The build image also needs npm and tar.
+# Both images need a shell, the same C library (glibc or musl), and Node.js 22.18 or later, except
+# 23. The build image also needs npm and tar.
 ARG BUILD_IMAGE=node:24-slim
 ARG RUN_IMAGE=node:24-slim
 
@@ -14,12 +15,17 @@ COPY . .
 RUN mkdir /packed && npm pack --loglevel warn --pack-destination /packed
 
 # `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
+# RocksDB is an optional peer dependency. npm selects its binary for the C library of this image.
 WORKDIR /opt/gramme
 RUN cat /packed/*.tgz \
     | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
     | tar --extract --file - --strip-components 1 --no-same-owner \
   && cp /source/package-lock.json /source/.npmrc . \
   && npm ci --omit dev --ignore-scripts --no-audit \
+  && rocksdb=@harperfast/rocksdb-js \
+  && version=$(node --print "require('./package.json').peerDependencies['$rocksdb']") \
+  && npm pkg delete "peerDependencies.$rocksdb" "peerDependenciesMeta.$rocksdb" \
+  && npm install --omit dev --ignore-scripts --no-audit "$rocksdb@$version" \
   && rm package-lock.json .npmrc \
   && chmod 755 dist/bin/gramme.js
 
@@ -31,10 +37,17 @@ RUN mkdir -p /usr/local/bin /var/lib/gramme \
   && ln -s /opt/gramme/dist/bin/gramme.js /usr/local/bin/gramme \
   && chmod 644 /opt/gramme/healthcheck.mjs \
   && chown 1000:1000 /var/lib/gramme
+# This fails the build if the Node.js or the C library of this image cannot load RocksDB.
+RUN cd /opt/gramme && node --input-type=module --eval 'import "@harperfast/rocksdb-js"'
 
 # Kubernetes can enforce runAsNonRoot only for a numeric user.
 USER 1000:1000
-ENV GRAMME_DATA_DIR=/var/lib/gramme
+# `--memory` overrides both variables.
+ENV GRAMME_DATA_DIR=/var/lib/gramme GRAMME_ENGINE=rocksdb
+# The threads that read rows from the disk in parallel.
+ENV UV_THREADPOOL_SIZE=16
+# Under a memory limit of 512 MiB, V8 would choose 1 MiB, and collect garbage all the time.
+ENV NODE_OPTIONS=--max-semi-space-size=16
 WORKDIR /var/lib/gramme
 # A node writes nowhere else, so the root file system can be read-only.
 VOLUME /var/lib/gramme

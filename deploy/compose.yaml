@@ -9,6 +9,7 @@ x-node: &node
   pull_policy: never
   command:
     - start
+    - --engine=rocksdb
     - --peers=gramme-0=gramme-0:7400,gramme-1=gramme-1:7400,gramme-2=gramme-2:7400
     - --listen=0.0.0.0:7400
     - --allow-insecure

@@ -58,10 +58,12 @@ export const fileEngine: StorageEngine = {
         apply(line);
       },
 
-      keys({ gt, lt, reverse, limit }) {
-        const [low, high] = [toHex(gt), toHex(lt)];
-        const keys = [...rows.keys()].filter((key) => key > low && key < high).sort();
-        return (reverse ? keys.reverse() : keys).slice(0, limit).map(fromHex);
+      entries({ gte, lt, reverse, limit }) {
+        const [low, high] = [toHex(gte), toHex(lt)];
+        const keys = [...rows.keys()].filter((key) => key >= low && key < high).sort();
+        return (reverse ? keys.reverse() : keys)
+          .slice(0, limit)
+          .map((key) => ({ key: fromHex(key), value: fromHex(rows.get(key)!) }));
       },
 
       close: () => file.close(),

@@ -30,14 +30,14 @@ const SIMULATION_SUITE = [
   // Most of the time of these files goes into thousands of random inputs or into whole runs.
   /^test\/(cluster\/chaos|fuzz\/decoders)\./,
   /^src\/core\/(wire\/fuzz|model\/(causality\/record|crdt\/collection|ring\/placement))\.test\./,
-  /^src\/core\/replication\/(replica\/amnesia|anti-entropy\/(anti-entropy|partition-trees))\./,
+  /^src\/core\/replication\/(replica\/amnesia|anti-entropy\/(anti-entropy|recent-writes))\./,
   /^src\/(app-sim\/check|sim\/playground\/player|sim\/runner\/(full-)?run)\./,
 ];
 /** The long suite: tests that start many processes, or need programs other than Node.js. */
 const LONG_SUITE = [
   /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
   /^test\/(adapters\/keyv|chaos\/chaos)\./,
-  /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
+  /^test\/conformance\/((log|lmdb|file|custom)-engine\.|rocksdb-)/,
   /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,
   /^test\/redis\/(keyspace-events|pubsub|socket-io|three-nodes|transactions)\./,
   /^test\/redis\/stream-/,

@@ -10,6 +10,7 @@ import {
   findLockedHosts,
   findLooseVersions,
   findMissingPlatforms,
+  findOtherPeerVersions,
   findUndeniedScripts,
 } from "./tidy/manifest.ts";
 import * as shape from "./tidy/shape.ts";
@@ -254,6 +255,13 @@ test("manifest: versions are exact", () => {
   for (const version of ["^1.2.3", "~1.2.3", "1.2", "*", "latest", ">=1.0.0", "file:../a"]) {
     assert.equal(findLooseVersions({ dependencies: { a: version } }).length, 1, version);
   }
+});
+
+test("manifest: a script installs the declared version of a peer dependency", () => {
+  const count = (install: string): number =>
+    findOtherPeerVersions({ peerDependencies: { "@a/b": "1.2.3" }, scripts: { install } }).length;
+  const commands = ["@a/b@1.2.3", "other@1", "@a/b@1.2.30", "@a/b"].map((each) => `npm i ${each}`);
+  assert.deepEqual(commands.map(count), [0, 0, 1, 1]);
 });
 
 test("manifest: runtime packages have no install scripts, and the lock file names no host", () => {

@@ -41,6 +41,7 @@ export type { TlsSettings } from "./server/config/tls-settings.ts";
 export type {
   EngineChange,
   EngineDatabase,
+  EngineEntry,
   EngineKeyRange,
   StorageEngine,
 } from "./server/disk/engines/storage-engine.ts";

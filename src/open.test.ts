@@ -17,7 +17,7 @@ test("open: requires exactly one kind of store and rejects invalid options", asy
     [{ memory: true, dataDir: "x" }, /exactly one of/],
     [{ memory: true, engine: "log" }, /unknown option engine for open/],
     [{ dataDir: "" }, /dataDir: must be a path/],
-    [{ dataDir: "x", engine: "paper" }, /storage\.engine: must be log, lmdb or level/],
+    [{ dataDir: "x", engine: "paper" }, /storage\.engine: must be log, rocksdb or lmdb/],
     [
       { dataDir: "x", engine: "lmdb", sync: "never" },
       /storage\.sync: the engine lmdb always syncs/,
@@ -78,7 +78,7 @@ test("open: a context is valid only for its own store and key", async () => {
   await assert.rejects(db.put("another", 2, { context }), { code: "CONTEXT_INVALID" });
 });
 
-for (const engine of ["log", "lmdb", "level"] as const) {
+for (const engine of ["log", "lmdb"] as const) {
   test(`open: data and contexts survive reopening a directory with the ${engine} engine`, async (t) => {
     const dir = temporaryDirectory(t);
     let context: Context | undefined;

@@ -260,6 +260,7 @@ spec:
               value: gramme-headless.$(POD_NAMESPACE).svc.cluster.local
             - { name: GRAMME_CONFIG, value: /etc/gramme/config/gramme.yaml }
             - { name: GRAMME_DATA_DIR, value: /var/lib/gramme }
+            - { name: GRAMME_ENGINE, value: rocksdb }
             - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
           ports:
             - { name: grpc, containerPort: 7490 }

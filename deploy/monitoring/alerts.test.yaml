@@ -170,22 +170,18 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: gramme_memory_row_bytes{job="gramme", instance="db0"}
-        values: 85x30
-      - series: gramme_memory_row_bytes{job="gramme", instance="db1"}
-        values: 75x30
-      - series: gramme_memory_row_limit_bytes{job="gramme", instance="db0"}
-        values: 100x30
-      - series: gramme_memory_row_limit_bytes{job="gramme", instance="db1"}
-        values: 100x30
+      - series: gramme_problems{job="gramme", instance="db0", code="memory-low"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="memory-low"}
+        values: 0x30
     alert_rule_test:
       - { alertname: GrammeMemoryNearLimit, eval_time: 14m, exp_alerts: [] }
       - alertname: GrammeMemoryNearLimit
         eval_time: 15m
         exp_alerts:
-          - exp_labels: { severity: warning, job: gramme, instance: db0 }
+          - exp_labels: { severity: warning, job: gramme }
             exp_annotations:
-              summary: db0 uses more than 80% of its memory for rows.
+              summary: A node is running out of memory for its keys.
               runbook: docs/reference/alerts.md#grammememorynearlimit
 
   - interval: 1m
@@ -467,7 +463,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: gramme }
             exp_annotations:
-              summary: A node is out of memory, and stores no more data.
+              summary: A node is out of memory, and stores no new keys.
               runbook: docs/reference/alerts.md#grammeoutofmemory
 
   - interval: 1m

@@ -124,11 +124,11 @@ groups:
   - name: gramme-resources
     rules:
       - alert: GrammeMemoryNearLimit
-        expr: gramme_memory_row_bytes / gramme_memory_row_limit_bytes > 0.8
+        expr: max by (namespace, job) (gramme_problems{code="memory-low"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses more than 80% of its memory for rows."
+          summary: "A node is running out of memory for its keys."
           runbook: docs/reference/alerts.md#grammememorynearlimit
 
       - alert: GrammeOutOfMemory
@@ -136,7 +136,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A node is out of memory, and stores no more data."
+          summary: "A node is out of memory, and stores no new keys."
           runbook: docs/reference/alerts.md#grammeoutofmemory
 
       - alert: GrammeDiskSpaceLow

@@ -23,7 +23,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/cli": [
     "*",
     "dev",
-    "bench overlay",
+    "bench overlay convert",
     "node backup inspect cluster security sim",
     "kv",
     "shared",
@@ -71,7 +71,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
   ["src/net/", /^@opentelemetry\/api$/],
   ["src/server/config/", /^yaml$/],
-  ["src/server/disk/", /^(lmdb|classic-level)$/],
+  ["src/server/disk/", /^(lmdb|@harperfast\/rocksdb-js)$/],
 ];
 
 /** These layers are deterministic, so they import no packages and no Node.js modules. */

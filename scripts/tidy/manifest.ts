@@ -10,6 +10,8 @@ export interface Manifest {
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly optionalDependencies?: Readonly<Record<string, string>>;
+  readonly peerDependencies?: Readonly<Record<string, string>>;
+  readonly scripts?: Readonly<Record<string, string>>;
   readonly allowScripts?: Readonly<Record<string, boolean>>;
 }
 
@@ -44,6 +46,20 @@ export function findMissingEntryPoints(
     .map(({ entryPoint, target }) =>
       about("package.json", `"${entryPoint}" points to ${target}, which does not exist`),
     );
+}
+
+/** A script that installs a peer dependency for the tests must install the declared version. */
+export function findOtherPeerVersions({
+  peerDependencies = {},
+  scripts = {},
+}: Manifest): Finding[] {
+  return Object.entries(scripts).flatMap(([script, command]) =>
+    Object.entries(peerDependencies)
+      .filter(([name]) => command.includes(`${name}@`) || command.split(" ").includes(name))
+      .map(([name, version]) => `${name}@${version}`)
+      .filter((expected) => !command.split(" ").includes(expected))
+      .map((expected) => about("package.json", `the script "${script}" must install ${expected}`)),
+  );
 }
 
 export function findLooseVersions(manifest: Manifest): Finding[] {

@@ -17,6 +17,10 @@ import {
 } from "./shared/ignored-input.ts";
 import { addSubcommand } from "./shared/subcommands.ts";
 
+// Disk reads run in the thread pool, whose four threads would limit a node on a slow disk. This
+// takes effect unless the pool has already started, as it has in Node.js 20.
+process.env["UV_THREADPOOL_SIZE"] ??= "16";
+
 type DefineCommand = (command: Command) => void;
 
 interface CommandEntry {
@@ -176,6 +180,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       name: "inspect",
       summary: "Examine the data directory of a stopped node",
       load: async () => (await import("./inspect/inspect.ts")).defineInspect,
+    },
+    {
+      name: "convert",
+      summary: "Move the data of a stopped node to another storage engine",
+      load: async () => (await import("./convert/convert.ts")).defineConvert,
     },
   ],
   Security: [

@@ -35,28 +35,41 @@ export function testDatabase(name: string, load: () => Promise<StorageEngine>): 
       ]);
       assert.deepEqual(plain(database.get(one)), bytes(3, 3));
       assert.equal(database.get(other), undefined);
+      if (database.getLater !== undefined) {
+        assert.deepEqual(plain(await database.getLater(one)), bytes(3, 3));
+        assert.equal(await database.getLater(other), undefined);
+      }
       assert.deepEqual(plain(first), bytes(1, 1), "an array that get returned was modified");
     }));
 
-  void test(`${name}: keys returns a range in byte order, in both directions`, () =>
+  void test(`${name}: entries returns a range in byte order, in both directions`, () =>
     withDatabase(async (database) => {
       const sorted = [[0], [0, 0], [0, 0, 1], [0, 255], [1], [0x7f], [0x80], [255], [255, 0]];
       const all = sorted.map((key) => bytes(...key));
       const deleted = bytes(2);
       await database.write(
-        [deleted, ...all.toReversed()].map((key) => ({ type: "put", key, value: bytes(1) })),
+        [deleted, ...all.toReversed()].map((key) => ({ type: "put", key, value: key })),
       );
       await database.write([{ type: "del", key: deleted }]);
-      for (const gt of [...all, deleted]) {
+      for (const gte of [...all, deleted]) {
         for (const lt of [...all, bytes(255, 255)]) {
+          if (Buffer.compare(gte, lt) >= 0) continue;
           const inside = all.filter(
-            (key) => Buffer.compare(key, gt) > 0 && Buffer.compare(key, lt) < 0,
+            (key) => Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lt) < 0,
           );
           for (const reverse of [false, true]) {
             for (const limit of [1, 2, 100]) {
-              const found = await database.keys({ gt, lt, reverse, limit });
+              const found = database.entries({ gte, lt, reverse, limit });
+              await database.prefetch?.({ gte, lt, reverse, limit });
               const expected = (reverse ? inside.toReversed() : inside).slice(0, limit);
-              assert.deepEqual(found.map(plain), expected);
+              assert.deepEqual(
+                found.map(({ key }) => plain(key)),
+                expected,
+              );
+              assert.deepEqual(
+                found.map(({ value }) => plain(value)),
+                expected,
+              );
             }
           }
         }

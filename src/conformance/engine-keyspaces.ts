@@ -19,8 +19,8 @@ import { assertScanned, bytes, type OpenHarness, scanInSlices, statsOf } from ".
 const PARTITION = 3;
 const BUCKETS = ["a", "a-b", "b"];
 const KEYSPACES = BUCKETS.flatMap((bucket) => [`${bucket}/`, `${bucket},/`, `${bucket}#/`]);
-/** The chunk keys of these collections are around and above the key limit of LMDB. */
-const LONG_NAMES = [1937, 1938, 1969, 1970, 4096].map((length) => "x".repeat(length));
+/** The chunk keys of these collections are around the lengths at which keys are split. */
+const LONG_NAMES = [1789, 1791, 1792, 1793, 3591, 4096].map((length) => "x".repeat(length));
 
 export function testKeyspaces(name: string, open: OpenHarness): void {
   void test(`${name}: ranges, keyspace scans and keyspace totals match a model`, async () => {

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Random } from "../core/base/random.ts";
 import { USER_KEY_BYTES_MAX, type Key } from "../core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
+import { testIndexes } from "./engine-indexes.ts";
 import { testKeyspaces } from "./engine-keyspaces.ts";
 import { testRemovalIsDurable, testRemoval } from "./engine-removal.ts";
 import {
@@ -32,6 +33,7 @@ export function testEngine(name: string, createEngine: EngineFactory): void {
   testScan(name, open);
   testScanWhileWriting(name, open);
   testKeyspaces(name, open);
+  testIndexes(name, open);
   testAgainstModel(name, open);
   testInterleaved(name, open);
   testClosing(name, open);
@@ -312,7 +314,7 @@ function testReopening(name: string, open: OpenHarness): void {
     let harness = await open();
     const rows = new Map<Key, Uint8Array>();
     const most = "x".repeat(USER_KEY_BYTES_MAX - 1);
-    for (const length of [1, 500, 1900, 1960, 1975, 1976, 1977, 1978, 2000, 4000, 4095]) {
+    for (const length of [1, 500, 1787, 1788, 1789, 1790, 1791, 2000, 3589, 3590, 4095]) {
       for (const end of ["a", "b", "\xff"]) rows.set(key(most.slice(0, length) + end), bytes(1));
     }
     for (const round of [1, 2]) {

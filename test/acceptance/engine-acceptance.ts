@@ -15,7 +15,7 @@ import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { withRetries } from "../support/durable-load.ts";
 import { until } from "../support/local-cluster.ts";
 
-export type EngineName = "memory" | "log" | "lmdb" | "level";
+export type EngineName = "memory" | "log" | "lmdb" | "rocksdb";
 
 const LEVELS = ["one", "quorum", "all"] as const;
 /** Writing to all replicas ensures that the next coordinator has seen the write. */

@@ -349,6 +349,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["repair --wait --no-wait"],
   ],
   [
+    "test/end-to-end/cli-convert",
+    "convert: a damaged store needs --skip-damaged",
+    ["convert --engine --skip-damaged --json"],
+  ],
+  [
     "test/end-to-end/cli-inspect",
     "inspect: reports every field for an intact store",
     ["inspect --check --keys --limit"],

@@ -11,6 +11,7 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { open, text, type OpenOptions, type Store } from "gramme";
 import { until } from "../support/local-cluster.ts";
+import { enginePackage } from "../support/programs.ts";
 
 const KEYS = 200;
 const WRITERS = 4;
@@ -63,28 +64,32 @@ const ENGINES: readonly (readonly [string, (dir: string) => OpenOptions])[] = [
   ["memory", () => ({ memory: true })],
   ["log", (dir) => ({ dataDir: dir, ...LOG_SIZES })],
   ["lmdb", (dir) => ({ dataDir: dir, engine: "lmdb" })],
-  ["level", (dir) => ({ dataDir: dir, engine: "level" })],
+  ["rocksdb", (dir) => ({ dataDir: dir, engine: "rocksdb" })],
 ];
 
 for (const [engine, optionsIn] of ENGINES) {
-  test(`storage ${engine}: concurrent writes, reads and compaction match a reference map`, async (t) => {
-    const dir = directory(t);
-    const expected = new Map<string, string>();
-    const store = await open(optionsIn(dir));
-    for (let round = 0; round < 1 || (engine === "log" && !isCompacted(dir)); round++) {
-      assert.ok(round < ROUNDS_MAX, "no segment was ever compacted");
-      await work(store, expected);
-      await check(store, expected);
-      // Compaction yields to requests. The pause lets it start, and it continues into the next
-      // round.
-      if (engine === "log") await new Promise((rested) => setTimeout(rested, REST_MS));
-    }
-    await store.close();
-    if (engine === "memory") return;
-    const again = await open(optionsIn(dir));
-    await check(again, expected);
-    await again.close();
-  });
+  test(
+    `storage ${engine}: concurrent writes, reads and compaction match a reference map`,
+    enginePackage(engine),
+    async (t) => {
+      const dir = directory(t);
+      const expected = new Map<string, string>();
+      const store = await open(optionsIn(dir));
+      for (let round = 0; round < 1 || (engine === "log" && !isCompacted(dir)); round++) {
+        assert.ok(round < ROUNDS_MAX, "no segment was ever compacted");
+        await work(store, expected);
+        await check(store, expected);
+        // Compaction yields to requests. The pause lets it start, and it continues into the next
+        // round.
+        if (engine === "log") await new Promise((rested) => setTimeout(rested, REST_MS));
+      }
+      await store.close();
+      if (engine === "memory") return;
+      const again = await open(optionsIn(dir));
+      await check(again, expected);
+      await again.close();
+    },
+  );
 }
 
 /** Counts this process's syncs: explicit calls, and writes to files opened with O_DSYNC. */

@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { SipKey } from "#src/core/base/siphash.ts";
-import { wrapRecord } from "#src/core/replication/replica/row.ts";
+import { wrapRecord } from "#src/core/storage/row.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { PartitionHolders } from "#src/core/model/ring/layout-change.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";

@@ -39,5 +39,5 @@ export const nonAtomic: StorageEngine = modifiedEngine((database) => {
 });
 
 export const forwardOnly: StorageEngine = modifiedEngine((database) => ({
-  keys: (range) => database.keys({ ...range, reverse: false }),
+  entries: (range) => database.entries({ ...range, reverse: false }),
 }));

@@ -7,9 +7,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { json, open, type StorageEngine } from "gramme";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
+import { openOrdered } from "#src/conformance/engine-source.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
-import { KeyListEngine } from "#src/server/disk/engines/key-list-engine.ts";
+import { parseKey } from "#src/server/disk/engines/database-keys.ts";
 import { fileEngine } from "../../examples/file-engine.ts";
 import { modifiedEngine } from "./broken-engines.ts";
 
@@ -90,10 +91,11 @@ test("rejects invalid engines and settings without printing the engine", async (
 
 test("open fails if the database breaks the contract, and then releases the directory", async () => {
   const dataDir = temporaryDirectory();
-  const outside = Uint8Array.of(0);
+  const outside = Uint8Array.of(254);
   for (const [override, message] of [
     [{ get: async () => undefined }, /get must synchronously return/],
-    [{ keys: () => [outside] }, /outside the range/],
+    [{ entries: () => [{ key: outside, value: outside }] }, /outside the range/],
+    [{ entries: undefined }, /has no entries method/],
     [{ write: undefined }, /has no write method/],
   ] as const) {
     const engine = modifiedEngine(() => override as never);
@@ -145,12 +147,12 @@ test("a key whose read failed is still listed and counted correctly", async () =
   const [written, removed] = [keyOf("b", "written"), keyOf("b", "removed")];
   const storage = modifiedEngine((database) => ({
     get: (key) => {
-      if (key[2] === "b".charCodeAt(0)) throw new Error("unreadable");
+      if (parseKey(Buffer.from(key).toString("latin1")).isRow) throw new Error("unreadable");
       return database.get(key);
     },
   }));
   const { engine } = await engineOnDisk(
-    (directory) => KeyListEngine.open(storage, directory),
+    (directory) => openOrdered(storage, directory),
     temporaryDirectory(),
     { completed: () => {}, failed: (problem) => assert.fail(problem) },
   );
@@ -172,7 +174,7 @@ test("a failed first open does not bind the directory to that engine", async () 
 });
 
 /** Returns an engine whose reads or writes throw while `shouldFail` returns true. */
-function failingEngine(method: "get" | "write", shouldFail: () => boolean): StorageEngine {
+function failingEngine(method: "entries" | "write", shouldFail: () => boolean): StorageEngine {
   return modifiedEngine((database) => ({
     [method]: (argument: never) => {
       if (shouldFail()) throw new Error("the device is gone");
@@ -184,13 +186,11 @@ function failingEngine(method: "get" | "write", shouldFail: () => boolean): Stor
 for (const mode of ["overwrite", "linearizable"] as const) {
   test(`${mode}: clear fails and the node stops if the keys are unreadable`, async () => {
     let isFailing = false;
-    const problems: string[] = [];
     let onFatal!: (error: Error) => void;
     const failure = new Promise<Error>((resolve) => (onFatal = resolve));
     await using db = await open({
       dataDir: temporaryDirectory(),
-      engine: failingEngine("get", () => isFailing),
-      onEvent: (event) => event.kind === "storage-read-failed" && problems.push(event.problem),
+      engine: failingEngine("entries", () => isFailing),
       onFatal,
     });
     const bucket = db.bucket("b", json(), { mode });
@@ -199,37 +199,29 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     await db.put("other", "v");
     isFailing = true;
     await assert.rejects(bucket.clear(), { name: "GrammeError" });
-    assert.match((await failure).message, /keys could not be listed: the device is gone/);
-    assert.deepEqual(problems, ["the device is gone"]);
+    assert.match((await failure).message, /range of rows is unreadable \(the device is gone\)/);
   });
 }
 
-test("a scan reports a gap after each failed read, and the key list is then repaired", async () => {
-  let failures = 0;
-  const storage = failingEngine("get", () => failures-- > 0);
-  const { engine } = await engineOnDisk(
-    (directory) => KeyListEngine.open(storage, directory),
-    temporaryDirectory(),
-    { completed: () => onCompleted(), failed: (problem) => assert.fail(problem) },
-  );
-  let onCompleted = (): void => {};
-  const entries = ["a", "b"].map((name) => ({ key: keyOf("b", name), row: Buffer.of(1) }));
-  for (const token of [1, 2]) {
-    engine.write(
-      entries.map((entry) => ({ partition: 1, ...entry })),
-      token,
-    );
-    await new Promise<void>((resolve) => {
-      onCompleted = resolve;
-      engine.flush();
-    });
-    failures = 1;
-    assert.equal(engine.scan(1, undefined, 9).hasGap, true);
-    await new Promise((resolve) => setImmediate(resolve));
-    const { entries: found, hasGap } = engine.scan(1, undefined, 9);
-    assert.deepEqual([found.length, hasGap], [2, undefined]);
+test("an unreadable row is reported once as an event, and the node keeps running", async () => {
+  const dataDir = temporaryDirectory();
+  const engine = modifiedEngine((database) => ({
+    get: (key) => {
+      if (Buffer.from(key).includes("unreadable")) throw new Error("the sector is gone");
+      return database.get(key);
+    },
+  }));
+  const problems: string[] = [];
+  await using db = await open({
+    dataDir,
+    engine,
+    onEvent: (event) => event.kind === "storage-read-failed" && problems.push(event.problem),
+  });
+  for (const key of ["unreadable 1", "unreadable 2"]) {
+    await assert.rejects(db.get(key, { retries: 0 }), { code: "DAMAGED" });
   }
-  await new Promise<void>((closed) => engine.close(closed));
+  await db.put("k", 1);
+  assert.deepEqual([await db.get("k"), problems], [1, ["the sector is gone"]]);
 });
 
 for (const kind of ["dataDir", "node"] as const) {

@@ -1,5 +1,5 @@
 /**
- * Opens the log engine on real files through the same interface as the LMDB and LevelDB engines.
+ * Opens the log engine on real files through the same interface as the RocksDB and LMDB engines.
  */
 import type { SyncKind } from "#src/core/storage/engine.ts";
 import { openEngine } from "#src/server/disk/open-engine.ts";

@@ -4,9 +4,12 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { halfSipHash } from "#src/core/base/half-siphash.ts";
 import { Random } from "#src/core/base/random.ts";
+import { createEntry } from "#src/core/model/causality/context.ts";
+import { deleteDelta } from "#src/core/model/causality/record.ts";
 import { type Key, keyOf, orderedPrefix } from "#src/core/model/ring/key.ts";
 import { SMALL_ROW_BYTES } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
+import { encodeRow } from "#src/core/storage/row.ts";
 import { testEngine } from "#src/conformance/engine.ts";
 
 const HASH_SECRET = { high: 1, low: 2 };
@@ -173,4 +176,23 @@ test("memory engine: the scan order of a keyspace is unrelated to that of earlie
   const first = fillAndClear();
   const shared = fillAndClear().filter((key) => first.includes(key));
   assert.ok(shared.length < 30, `${shared.length} of the first 100 keys are the same`);
+});
+
+test("memory engine: a scan of due rows finds those that compaction moves meanwhile", () => {
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
+  const row = encodeRow(0, deleteDelta([createEntry({ high: 1, low: 2, epoch: 1 }, 1)])).slice();
+  const write = (key: Key, value: Uint8Array | undefined): unknown =>
+    engine.write([{ partition: 0, key, row: value }], 1);
+  const keys = Array.from({ length: 20_000 }, (_, index) => keyOf("b", `${index}`.padEnd(300)));
+  for (const key of keys) write(key, row);
+  const unseen = new Set(keys);
+  for (let due = engine.scanDue(undefined, 64); due.length > 0;) {
+    for (const { key } of due) if (unseen.delete(key)) write(key, undefined);
+    // These removals leave sparse slabs ahead of the scan.
+    for (const key of keys.slice(unseen.size, unseen.size + 256).filter((_, at) => at % 4 > 0)) {
+      if (unseen.delete(key)) write(key, undefined);
+    }
+    due = engine.scanDue(due.at(-1), 64);
+  }
+  assert.equal(unseen.size, 0);
 });

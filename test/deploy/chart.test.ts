@@ -289,6 +289,19 @@ test("chart: adds variables, volumes and sidecars to the pod of a node", helm, a
   assert.match(output, /^workers +2 /m);
 });
 
+test(
+  "chart: persistence.engine selects the engine, which is RocksDB by default",
+  helm,
+  async () => {
+    const engineOf = async (...args: string[]): Promise<string | undefined> => {
+      const { env } = find(await render(...args), "StatefulSet").spec.template.spec.containers[0]!;
+      return env.find(({ name }) => name === "GRAMME_ENGINE")?.value;
+    };
+    assert.equal(await engineOf(), "rocksdb");
+    assert.equal(await engineOf("--set=persistence.engine=log"), "log");
+  },
+);
+
 test("chart: opens a port for each worker, and keeps their number", helm, async (t) => {
   const installed = await render("--set=workers=2,config.redis.cluster=0.0.0.0:6380");
   const ports = JSON.stringify(find(installed, "NetworkPolicy")).match(/(?<="port":)\d+/g)!;
@@ -421,6 +434,9 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["config.workers=2", /config.workers is managed by the chart/],
     ["podLabels.app\\.kubernetes\\.io/name=db", /selects its pods by the label/],
     ["extraEnv[0].name=GRAMME_DATA_DIR", /GRAMME_DATA_DIR is managed by the chart/],
+    ["extraEnv[0].name=GRAMME_ENGINE", /GRAMME_ENGINE is managed by the chart/],
+    ["config.storage.engine=log", /set persistence.engine instead/],
+    ["persistence.engine=memory", /engine.* must be one of/],
     ["backup.enabled=true", /requires backup.claimName/],
   ] as const) {
     // The message of the error starts with the command, which contains the values.
@@ -442,4 +458,15 @@ test("image and Compose file: a node accepts their arguments", async () => {
   const [, ...composeArgs] = compose["x-node"].command;
   const env = { GRAMME_ID: "gramme-2" };
   assert.match(await gramme(["config", "check", ...composeArgs], { env }), /^gramme-2 can start/);
+});
+
+test("image: its variables select RocksDB, and allow a node with --memory", async (t) => {
+  const lines = readFileSync("deploy/Dockerfile", "utf8").match(/(?<=^ENV ).*/gm)!;
+  const pairs = lines.flatMap((line) => line.split(" ")).map((pair) => pair.split(/=(.*)/));
+  const env = Object.fromEntries(pairs) as Record<string, string>;
+  assert.equal(env["GRAMME_ENGINE"], "rocksdb");
+  const [port] = await freePorts(1);
+  const node = await RunningProcess.start(["start", "--memory", `--listen=${at(port!)}`], env);
+  t.after(() => node.stop());
+  assert.match(await gramme(["status", `--node=${at(port!)}`]), /1 of 1 nodes up/);
 });

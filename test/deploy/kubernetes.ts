@@ -86,7 +86,8 @@ export function testTls(name: string, image: Image): Promise<void> {
 /** Lowers the memory limit below what the stored rows need, and then raises it again. */
 export function testMemoryLimit(name: string, image: Image): Promise<void> {
   return Namespace.with(name, async (namespace) => {
-    await install(namespace, image);
+    // RocksDB would need far more keys to fill the memory.
+    await install(namespace, image, "--set=persistence.engine=log");
     await step("store 100,000 keys", async () => {
       await untilSettledWithoutCrash(namespace, 3);
       const node = ["node", "--input-type=module", "--eval", FILL_SCRIPT];

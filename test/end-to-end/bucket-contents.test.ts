@@ -10,6 +10,7 @@ import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts
 import { connect, open, text } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
+import { enginePackage } from "../support/programs.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-contents-"));
@@ -35,29 +36,33 @@ async function fill(name: string): Promise<void> {
   await dev.json(["put", "-b", name, "-m", "linearizable", "lock", "1"]);
 }
 
-for (const engine of ["log", "lmdb", "level"] as const) {
-  test(`contents: ${engine} lists, counts and drops one bucket after a restart`, async () => {
-    const options = { dataDir: join(dir, engine), engine };
-    const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
-    {
-      await using store = await open(options);
-      for (const name of ["a", "ab"]) {
-        await Promise.all(keys.map((key) => store.bucket(name).put(key, 1)));
+for (const engine of ["log", "lmdb", "rocksdb"] as const) {
+  test(
+    `contents: ${engine} lists, counts and drops one bucket after a restart`,
+    enginePackage(engine),
+    async () => {
+      const options = { dataDir: join(dir, engine), engine };
+      const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
+      {
+        await using store = await open(options);
+        for (const name of ["a", "ab"]) {
+          await Promise.all(keys.map((key) => store.bucket(name).put(key, 1)));
+        }
       }
-    }
-    await using store = await open(options);
-    const bucket = store.bucket("a");
-    const listed: unknown[] = [];
-    for (let scan = bucket.keys({ limit: 7 }); !scan.isDone;) {
-      listed.push(...(await scan.toArray()));
-      scan = bucket.keys({ limit: 7, cursor: scan.cursor });
-    }
-    assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
-    assert.equal(await bucket.count({ prefix: "k1" }), 13);
-    assert.equal(await bucket.drop(), 30);
-    assert.deepEqual([await bucket.count(), await store.bucket("ab").count()], [0, 30]);
-    await assert.rejects(bucket.drop({ prefix: "k" } as never), { code: "INVALID_ARGUMENT" });
-  });
+      await using store = await open(options);
+      const bucket = store.bucket("a");
+      const listed: unknown[] = [];
+      for (let scan = bucket.keys({ limit: 7 }); !scan.isDone;) {
+        listed.push(...(await scan.toArray()));
+        scan = bucket.keys({ limit: 7, cursor: scan.cursor });
+      }
+      assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
+      assert.equal(await bucket.count({ prefix: "k1" }), 13);
+      assert.equal(await bucket.drop(), 30);
+      assert.deepEqual([await bucket.count(), await store.bucket("ab").count()], [0, 30]);
+      await assert.rejects(bucket.drop({ prefix: "k" } as never), { code: "INVALID_ARGUMENT" });
+    },
+  );
 }
 
 test("contents: the CLI counts a bucket, and drops its keys and settings once confirmed", async () => {

@@ -93,10 +93,10 @@ const CHECKS: Record<string, Check> = {
   },
 
   async transactions(bucket, { sharded }, rival) {
-    const take = (from: Bucket<unknown>, seat: number): Promise<boolean> =>
+    const take = (from: Bucket<unknown>, place: number): Promise<boolean> =>
       from.transaction(async (tx) => {
         if ((await tx.range({ prefix: ["hall", "seat"] }).toArray()).length >= 2) return false;
-        tx.put(["hall", "seat", seat], "taken");
+        tx.put(["hall", "seat", place], "taken");
         tx.counter(["hall", "sold"]).add(1);
         return true;
       });

@@ -8,6 +8,7 @@ import { after, test } from "node:test";
 import { CLI, Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { freeBasePort } from "../support/ports.ts";
+import { enginePackage } from "../support/programs.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "gramme-cli-backup-"));
@@ -125,10 +126,10 @@ for (const [engine, args] of [
   });
 }
 
-test("backup: restores across storage engines", async () => {
+test("backup: restores across storage engines", enginePackage("rocksdb"), async () => {
   const path: readonly (readonly [engine: string, nodes: number])[] = [
     ["lmdb", 3],
-    ["level", 1],
+    ["rocksdb", 1],
     ["log", 1],
     ["lmdb", 1],
   ];

@@ -320,9 +320,9 @@ test("inspect: reports a corrupt identity, a copied directory and another engine
   assert.equal((await inspected(copy, 0)).identity["isOriginalDirectory"], false);
   for (const file of ["identity-0", "identity-1"]) corrupt(join(dir, file), 20);
   assert.equal((await inspected(dir, 6)).identity["state"], "damaged");
-  fs.renameSync(join(copy, "log"), join(copy, "level"));
+  fs.renameSync(join(copy, "log"), join(copy, "rocksdb"));
   const other = await inspected(copy, 0);
-  assert.equal(other.engine, "level");
+  assert.equal(other.engine, "rocksdb");
   assert.equal(other.log, null);
   assert.equal((await gramme(["inspect", copy, "--check"])).code, 2);
 });

@@ -8,6 +8,7 @@ import { type OverlayStatus, openOverlay, text } from "gramme";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { enginePackage } from "../support/programs.ts";
 
 const SMALL_RESERVE = ["--set", "storage.reserveBytes=65536"];
 
@@ -50,72 +51,87 @@ async function sample(http: string, series: string): Promise<number> {
   return Number(lines.find((line) => line.startsWith(`${series} `))?.slice(series.length));
 }
 
-test("overlay: values and node ids survive a kill of every node", async (context) => {
-  const nodes = new Nodes(context);
-  const ports = await freePorts(6);
-  const [listens, https] = [ports.slice(0, 3).map(at), ports.slice(3).map(at)];
-  const engines = [SMALL_RESERVE, ["--engine", "lmdb"], ["--engine", "level", "--sync", "always"]];
-  const startAll = async (seeds: readonly string[]): Promise<readonly OverlayStatus[]> => {
-    for (const [index, flags] of engines.entries()) {
-      await nodes.start(["--listen", listens[index]!, "--http", https[index]!, ...flags, ...seeds]);
-    }
-    return eventually("the nodes know each other", async () => {
-      const statuses = await Promise.all(https.map(fetchStatus));
-      assert.deepEqual(
-        statuses.map(({ contacts }) => contacts),
-        [2, 2, 2],
-      );
-      return statuses;
-    });
-  };
-  const before = await startAll(["--seeds", listens[0]!]);
-  assert.deepEqual(
-    before.map(({ storage }) => storage?.engine),
-    ["log", "lmdb", "level"],
-  );
-  assert.ok(existsSync(join(nodes.dir, ".gramme", `overlay-${ports[0]}`, "log")));
-
-  await using writer = await openOverlay({ seeds: listens });
-  await writer.put("deleted", "value", { w: 3 });
-  await writer.delete("deleted");
-  const carts = writer.bucket("carts", text, { mode: "siblings" });
-  for (const item of ["book", "pen"]) await carts.put("alice", item);
-  // The nodes are killed while other writes are in progress.
-  const acknowledged: string[] = [];
-  let killed: Promise<void> | undefined;
-  const write = async (worker: number): Promise<void> => {
-    for (let index = 0; killed === undefined; index++) {
-      const key = `${worker} ${index}`;
-      try {
-        await writer.put(key, key, { retries: 0 });
-      } catch (error) {
-        if (killed === undefined) throw error;
-        return;
+test(
+  "overlay: values and node ids survive a kill of every node",
+  enginePackage("rocksdb"),
+  async (context) => {
+    const nodes = new Nodes(context);
+    const ports = await freePorts(6);
+    const [listens, https] = [ports.slice(0, 3).map(at), ports.slice(3).map(at)];
+    const engines = [
+      SMALL_RESERVE,
+      ["--engine", "lmdb"],
+      ["--engine", "rocksdb", "--sync", "always"],
+    ];
+    const startAll = async (seeds: readonly string[]): Promise<readonly OverlayStatus[]> => {
+      for (const [index, flags] of engines.entries()) {
+        await nodes.start([
+          "--listen",
+          listens[index]!,
+          "--http",
+          https[index]!,
+          ...flags,
+          ...seeds,
+        ]);
       }
-      if (acknowledged.push(key) === 100) killed = nodes.killAll();
-    }
-  };
-  await Promise.all(Array.from({ length: 8 }, (_, worker) => write(worker)));
-  await killed;
-  await writer.close();
+      return eventually("the nodes know each other", async () => {
+        const statuses = await Promise.all(https.map(fetchStatus));
+        assert.deepEqual(
+          statuses.map(({ contacts }) => contacts),
+          [2, 2, 2],
+        );
+        return statuses;
+      });
+    };
+    const before = await startAll(["--seeds", listens[0]!]);
+    assert.deepEqual(
+      before.map(({ storage }) => storage?.engine),
+      ["log", "lmdb", "rocksdb"],
+    );
+    assert.ok(existsSync(join(nodes.dir, ".gramme", `overlay-${ports[0]}`, "log")));
 
-  // Without seeds, the nodes find each other through their stored addresses.
-  const after = await startAll([]);
-  assert.deepEqual(
-    after.map(({ id }) => id),
-    before.map(({ id }) => id),
-  );
-  assert.ok(
-    after.every(({ records, storage }) => records > 0 && !/discarded/.test(storage!.findings)),
-  );
-  await using reader = await openOverlay({ seeds: listens });
-  assert.deepEqual(await reader.getMany(acknowledged), acknowledged);
-  assert.equal(await reader.get("deleted"), undefined);
-  const cart = await reader.bucket("carts", text, { mode: "siblings" }).getSiblings("alice");
-  assert.deepEqual(cart.values.toSorted(), ["book", "pen"]);
-  const locked = await gramme(["overlay", "start", "--data-dir", after[0]!.storage!.dir]);
-  assert.match(locked.stderr, /is in use by/);
-});
+    await using writer = await openOverlay({ seeds: listens });
+    await writer.put("deleted", "value", { w: 3 });
+    await writer.delete("deleted");
+    const carts = writer.bucket("carts", text, { mode: "siblings" });
+    for (const item of ["book", "pen"]) await carts.put("alice", item);
+    // The nodes are killed while other writes are in progress.
+    const acknowledged: string[] = [];
+    let killed: Promise<void> | undefined;
+    const write = async (worker: number): Promise<void> => {
+      for (let index = 0; killed === undefined; index++) {
+        const key = `${worker} ${index}`;
+        try {
+          await writer.put(key, key, { retries: 0 });
+        } catch (error) {
+          if (killed === undefined) throw error;
+          return;
+        }
+        if (acknowledged.push(key) === 100) killed = nodes.killAll();
+      }
+    };
+    await Promise.all(Array.from({ length: 8 }, (_, worker) => write(worker)));
+    await killed;
+    await writer.close();
+
+    // Without seeds, the nodes find each other through their stored addresses.
+    const after = await startAll([]);
+    assert.deepEqual(
+      after.map(({ id }) => id),
+      before.map(({ id }) => id),
+    );
+    assert.ok(
+      after.every(({ records, storage }) => records > 0 && !/discarded/.test(storage!.findings)),
+    );
+    await using reader = await openOverlay({ seeds: listens });
+    assert.deepEqual(await reader.getMany(acknowledged), acknowledged);
+    assert.equal(await reader.get("deleted"), undefined);
+    const cart = await reader.bucket("carts", text, { mode: "siblings" }).getSiblings("alice");
+    assert.deepEqual(cart.values.toSorted(), ["book", "pen"]);
+    const locked = await gramme(["overlay", "start", "--data-dir", after[0]!.storage!.dir]);
+    assert.match(locked.stderr, /is in use by/);
+  },
+);
 
 test("overlay: a node serves probes, metrics and values over HTTP", async (context) => {
   const nodes = new Nodes(context);

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text } from "gramme/client";
 import { Dev } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 
 const QUICK = ["--set", "tombstones.gcIntervalMs=200", "--set", "tombstones.gcEpochMs=100"];
 const KEYS = 50;
@@ -77,7 +78,8 @@ test("tombstones: stay while a member is down, and status names that member", as
     await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.collected === 1));
     const before = await nodesOf(dev);
     await dev.killNode("n2");
-    for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
+    // The client may send a delete to n2 before it notices that the connection is lost.
+    for (let n = 0; n < KEYS; n++) await eventually("a delete", () => texts.delete(`k${n}`));
     await new Promise((later) => setTimeout(later, 3_000));
     const nodes = await nodesOf(dev);
     assert.ok(nodes.every(({ keys }) => keys === undefined || keys >= KEYS));

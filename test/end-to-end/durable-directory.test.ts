@@ -26,6 +26,7 @@ import {
 } from "../support/cli.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
+import { enginePackage } from "../support/programs.ts";
 
 const root = mkdtempSync(join(tmpdir(), "gramme-directory-"));
 /** A failed test leaves its nodes running, and they would keep this process alive. */
@@ -84,28 +85,32 @@ class Solo {
   }
 }
 
-for (const engine of ["log", "lmdb", "level"]) {
-  test(`durable: ${engine}: status reports how the previous run ended`, async () => {
-    const solo = await Solo.of(`boots-${engine}`);
-    const first = await solo.start("--engine", engine);
-    const { dir, sync, boot, findings } = await solo.storage();
-    assert.deepEqual([dir, sync, boot, findings], [solo.dir, "always", "first", ""]);
-    assert.equal((await solo.run("put", "key", "value")).code, 0);
-    assert.equal(await first.stop(), 0);
-    assert.match(first.log, /has created a new store\.$/m);
+for (const engine of ["log", "lmdb", "rocksdb"]) {
+  test(
+    `durable: ${engine}: status reports how the previous run ended`,
+    enginePackage(engine),
+    async () => {
+      const solo = await Solo.of(`boots-${engine}`);
+      const first = await solo.start("--engine", engine);
+      const { dir, sync, boot, findings } = await solo.storage();
+      assert.deepEqual([dir, sync, boot, findings], [solo.dir, "always", "first", ""]);
+      assert.equal((await solo.run("put", "key", "value")).code, 0);
+      assert.equal(await first.stop(), 0);
+      assert.match(first.log, /has created a new store\.$/m);
 
-    const second = await solo.start("--engine", engine);
-    assert.equal((await solo.storage())["boot"], "clean");
-    assert.equal((await solo.run("get", "key")).stdout, "value\n");
-    await second.stop("SIGKILL");
-    assert.match(second.log, /after a clean shutdown\.$/m);
+      const second = await solo.start("--engine", engine);
+      assert.equal((await solo.storage())["boot"], "clean");
+      assert.equal((await solo.run("get", "key")).stdout, "value\n");
+      await second.stop("SIGKILL");
+      assert.match(second.log, /after a clean shutdown\.$/m);
 
-    const third = await solo.start("--engine", engine);
-    assert.equal((await solo.storage())["boot"], "unclean");
-    assert.match(third.log, /did not shut down cleanly.* No action is needed\.$/m);
-    assert.equal((await solo.run("get", "key")).stdout, "value\n");
-    assert.equal(await third.stop("SIGINT"), 0);
-  });
+      const third = await solo.start("--engine", engine);
+      assert.equal((await solo.storage())["boot"], "unclean");
+      assert.match(third.log, /did not shut down cleanly.* No action is needed\.$/m);
+      assert.equal((await solo.run("get", "key")).stdout, "value\n");
+      assert.equal(await third.stop("SIGINT"), 0);
+    },
+  );
 }
 
 async function startDev(
@@ -189,7 +194,7 @@ test("durable: a mismatched node, cluster, layout or engine is rejected without 
     [["--partitions", "64"], /of 256 partitions.*of 64 partitions/],
     [["--placement", "ring"], /placed balanced.*placed ring/],
     [["--engine", "lmdb"], /was written by the log engine, but the settings specify lmdb/],
-    [["--engine", "level"], /was written by the log engine, but the settings specify level/],
+    [["--engine", "rocksdb"], /was written by the log engine, but the settings specify rocksdb/],
   ];
   for (const [args, expectedError] of cases) {
     const { code, stdout, stderr } = await solo.failToStart(...args);

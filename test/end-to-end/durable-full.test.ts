@@ -10,21 +10,28 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
+import { noise } from "../support/corrupt-files.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
 import { withRetries } from "../support/durable-load.ts";
+import { enginePackage } from "../support/programs.ts";
 import { DISK_BYTES, MIB, skipReason, SmallDisks } from "../support/small-disks.ts";
 
-const SMALL_LOG = [
-  ...["--set", `storage.segmentBytes=${MIB / 2}`],
-  ...["--set", `storage.reserveBytes=${MIB}`],
-];
-const VALUE = "x".repeat(20_000);
+const RESERVE = ["--set", `storage.reserveBytes=${MIB}`];
+/** `fitsBytes` is the least data that the disk must accept. RocksDB leaves over 16 MiB free. */
+const ENGINES = {
+  log: {
+    args: [...RESERVE, "--set", `storage.segmentBytes=${MIB / 2}`],
+    diskBytes: DISK_BYTES,
+    fitsBytes: DISK_BYTES / 2,
+  },
+  rocksdb: { args: [...RESERVE, "--engine", "rocksdb"], diskBytes: 40 * MIB, fitsBytes: 8 * MIB },
+};
+const VALUE = noise("full", 20_000);
 const DELETED_OF_TEN = 8;
 const FREE_SPACE_WITHIN_MS = 100_000;
 const REJECTIONS = 10;
-const AGAIN = 50;
 
-const skip = skipReason();
+const mountSkip = skipReason();
 
 /** The number of nodes, and whether they are killed while their disks are full. */
 const CASES: readonly { readonly isKilled: boolean; readonly count: number }[] = [
@@ -33,19 +40,53 @@ const CASES: readonly { readonly isKilled: boolean; readonly count: number }[] =
   { isKilled: false, count: 1 },
 ];
 
-for (const { isKilled, count } of CASES) {
-  const how = isKilled ? "killed and restarted" : "left running";
+for (const [engine, { args, diskBytes, fitsBytes }] of Object.entries(ENGINES)) {
+  const skip = mountSkip || enginePackage(engine).skip;
+  for (const { isKilled, count } of CASES) {
+    const how = isKilled ? "killed and restarted" : "left running";
+    test(
+      `durable: ${engine}: ${count} full disks, ${how}: no data is lost, and deletes free space`,
+      { skip },
+      async (t) => {
+        const disks = new SmallDisks();
+        try {
+          const mounts = Array.from({ length: count }, (_, index) =>
+            disks.mount(`n${index}`, diskBytes),
+          );
+          const dirOf = (index: number): string => join(mounts[index]!, "data");
+          const cluster = await DurableCluster.start({ count, args, dirOf });
+          try {
+            await verifyFull(cluster, isKilled, fitsBytes, t);
+          } finally {
+            await cluster.end();
+          }
+        } finally {
+          disks.release();
+        }
+      },
+    );
+  }
+
   test(
-    `durable: ${count} full disks, ${how}: no data is lost, and deletes free space`,
+    `durable: ${engine}: a burst larger than the disk and reserve is partly rejected`,
     { skip },
-    async (t) => {
+    async () => {
       const disks = new SmallDisks();
       try {
-        const mounts = Array.from({ length: count }, (_, index) => disks.mount(`n${index}`));
-        const dirOf = (index: number): string => join(mounts[index]!, "data");
-        const cluster = await DurableCluster.start({ count, args: SMALL_LOG, dirOf });
+        const dir = join(disks.mount("n0", diskBytes), "data");
+        const cluster = await DurableCluster.start({ count: 1, args, dirOf: () => dir });
         try {
-          await verifyFull(cluster, isKilled, t);
+          await using store = await cluster.connect();
+          const bucket = store.bucket("full", text);
+          const rows: Rows = new Map();
+          await Promise.allSettled(
+            Array.from({ length: (2 * diskBytes) / VALUE.length }, async (_, index) => {
+              await bucket.put(`key ${index}`, VALUE, { retries: 0, timeoutMs: 20_000 });
+              rows.set(`key ${index}`, VALUE);
+            }),
+          );
+          assert.ok(rows.size > 0);
+          await verifyRows(cluster, rows);
         } finally {
           await cluster.end();
         }
@@ -56,37 +97,38 @@ for (const { isKilled, count } of CASES) {
   );
 }
 
-test("durable: a burst larger than the disk and reserve is partly rejected", { skip }, async () => {
-  const disks = new SmallDisks();
-  try {
-    const dir = join(disks.mount("n0"), "data");
-    const cluster = await DurableCluster.start({ count: 1, args: SMALL_LOG, dirOf: () => dir });
+test(
+  "durable: rocksdb: the flush of a large write buffer does not fill the disk",
+  { skip: mountSkip || enginePackage("rocksdb").skip },
+  async (t) => {
+    const disks = new SmallDisks();
     try {
-      await using store = await cluster.connect();
-      const bucket = store.bucket("full", text);
-      const rows: Rows = new Map();
-      await Promise.allSettled(
-        Array.from({ length: (2 * DISK_BYTES) / VALUE.length }, async (_, index) => {
-          await bucket.put(`key ${index}`, VALUE, { retries: 0, timeoutMs: 20_000 });
-          rows.set(`key ${index}`, VALUE);
-        }),
-      );
-      assert.ok(rows.size > 0);
-      await verifyRows(cluster, rows);
+      const dir = join(disks.mount("n0", 170 * MIB), "data");
+      const args = ["--engine", "rocksdb", "--max-memory", "512MiB"];
+      const cluster = await DurableCluster.start({ count: 1, args, dirOf: () => dir });
+      try {
+        await verifyRows(cluster, await fill(cluster, 16 * MIB, t));
+      } finally {
+        await cluster.end();
+      }
     } finally {
-      await cluster.end();
+      disks.release();
     }
-  } finally {
-    disks.release();
-  }
-});
+  },
+);
 
 async function verifyFull(
   cluster: DurableCluster,
   isKilled: boolean,
+  fitsBytes: number,
   t: TestContext,
 ): Promise<void> {
-  const rows = await fill(cluster, t);
+  const rows = await fill(cluster, fitsBytes, t);
+  if (isKilled) {
+    // RocksDB moves the rows from its log into table files when it starts.
+    await cluster.kill(...cluster.indices);
+    await cluster.startAll();
+  }
   await verifyRows(cluster, rows);
   await deleteMost(cluster, rows);
   await verifyRows(cluster, rows);
@@ -112,30 +154,32 @@ async function verifyFull(
 /** The expected value of each key, or `undefined` for a deleted key. */
 type Rows = Map<string, string | undefined>;
 
-/** Writes until the disk is full and ten puts have been rejected. */
-async function fill(cluster: DurableCluster, t: TestContext): Promise<Rows> {
+/** Writes until the disk is full and has rejected ten puts and the command. */
+async function fill(cluster: DurableCluster, fitsBytes: number, t: TestContext): Promise<Rows> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
   const rows: Rows = new Map();
   const rejections: GrammeError[] = [];
-  for (let count = 0; rejections.length < REJECTIONS; count++) {
-    const value = `${count} ${VALUE}`;
+  let command = { code: 0 as number | null, stderr: "" };
+  // RocksDB compacts a full disk, which can free some space again.
+  for (let count = 0; command.code === 0; count++) {
+    const value = noise(`${count}`, VALUE.length);
     try {
       await bucket.put(`key ${count}`, value, { retries: 0, timeoutMs: 5_000 });
       rows.set(`key ${count}`, value);
     } catch (error) {
       assert.ok(GrammeError.is(error), String(error));
-      rejections.push(error);
+      if (rejections.push(error) % REJECTIONS !== 0) continue;
+      command = await gramme(["put", `key ${count}`, VALUE, "--node", cluster.addresses[0]!]);
     }
   }
-  assert.ok(rows.size * VALUE.length > DISK_BYTES / 2, `only ${rows.size} values fit`);
+  assert.ok(rows.size * VALUE.length > fitsBytes, `only ${rows.size} values fit`);
   assert.ok(
     rejections.every(({ code }) => code !== "UNAVAILABLE"),
     "a full node must not be reported as unavailable",
   );
   t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${rejections[0]!.message}`);
-  const args = ["put", "key", VALUE, "--node", cluster.addresses[0]!];
-  const { code, stderr } = await gramme(args);
+  const { code, stderr } = command;
   assert.equal(code, 3, stderr);
   assert.match(stderr, /DISK_FULL/);
   t.diagnostic(`exit code ${code}: ${stderr.trim()}`);
@@ -164,16 +208,17 @@ async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {
   }
 }
 
-/** Returns how long writes kept failing, in milliseconds. */
+/** Writes half of the keys again. Returns how long writes kept failing, in milliseconds. */
 async function writeAgain(cluster: DurableCluster, rows: Rows): Promise<number> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
   const startedAt = performance.now();
   let waitedMs = 0;
-  for (const key of [...rows.keys()].slice(0, AGAIN)) {
+  for (const key of [...rows.keys()].slice(0, rows.size / 2)) {
+    const value = noise(`${key} again`, VALUE.length);
     for (;;) {
       try {
-        await bucket.put(key, VALUE);
+        await bucket.put(key, value);
         break;
       } catch (error) {
         waitedMs = Math.round(performance.now() - startedAt);
@@ -181,7 +226,7 @@ async function writeAgain(cluster: DurableCluster, rows: Rows): Promise<number> 
         await sleep(50);
       }
     }
-    rows.set(key, VALUE);
+    rows.set(key, value);
   }
   return waitedMs;
 }

@@ -10,6 +10,7 @@ import { Random } from "#src/core/base/random.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { Ledger } from "../support/durable-ledger.ts";
 import { Load } from "../support/durable-load.ts";
+import { enginePackage } from "../support/programs.ts";
 import { FIRST_SEED } from "../support/seeds.ts";
 
 /** Set CRASH_CYCLES for more cycles. */
@@ -20,7 +21,7 @@ const DOWN_MS_MAX = 100;
 const STARTING_MS_MAX = 400;
 
 /** Small segments, so that sealing and compaction run constantly. */
-const LOG = [...SMALL_RESERVE, "--set", "storage.segmentBytes=262144"];
+const LOG = ["--set", "storage.segmentBytes=262144"];
 
 test("durable: the ledger accepts exactly the possible read results", () => {
   const ledger = new Ledger();
@@ -46,18 +47,23 @@ for (const [engine, sync, args] of [
   ["log", "interval", [...LOG, "--set", "storage.syncIntervalMs=50"]],
   ["log", "never", LOG],
   ["lmdb", "always", []],
-  ["level", "always", []],
-  ["level", "never", []],
+  ["rocksdb", "always", []],
+  ["rocksdb", "interval", ["--set", "storage.syncIntervalMs=50"]],
+  ["rocksdb", "never", []],
 ] as const) {
-  test(`durable: ${engine}, sync ${sync}: no data is lost in ${CYCLES} kill cycles`, async (t) => {
-    const flags = ["--engine", engine, "--sync", sync, ...args];
-    const cluster = await DurableCluster.start({ args: flags });
-    try {
-      await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${FIRST_SEED}`), t);
-    } finally {
-      await cluster.end();
-    }
-  });
+  test(
+    `durable: ${engine}, sync ${sync}: no data is lost in ${CYCLES} kill cycles`,
+    enginePackage(engine),
+    async (t) => {
+      const flags = ["--engine", engine, "--sync", sync, ...SMALL_RESERVE, ...args];
+      const cluster = await DurableCluster.start({ args: flags });
+      try {
+        await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${FIRST_SEED}`), t);
+      } finally {
+        await cluster.end();
+      }
+    },
+  );
 }
 
 async function killAndVerify(

@@ -117,11 +117,21 @@ test("grpc: equal replicas have equal trees, and a write changes one branch", as
   const { partition } = await replicas[0]!.get({ key: Buffer.from("a") });
   const trees = (): Promise<{ root: bigint; branches: bigint[] }[]> =>
     Promise.all(replicas.map((replica) => replica.getTree({ partition })));
-  await eventually("the trees are built", async () => void (await trees()));
   const [before] = await trees();
   await dev.run(["put", "a", "1"]);
   const [one, other] = await trees();
   assert.deepEqual(one, other);
   assert.notEqual(one!.root, before!.root);
   assert.equal(one!.branches.filter((sum, index) => sum !== before!.branches[index]).length, 1);
+});
+
+test("grpc: the only replica of a partition has a tree too", async (t) => {
+  const port = await freeBasePort(1);
+  const dev = await Dev.start(["--memory", "--grpc-port", `${port}`], 1);
+  t.after(() => dev.stop());
+  const replica = createClient(Replica, createGrpcTransport({ baseUrl: `http://${at(port)}` }));
+  const { partition } = await replica.get({ key: Buffer.from("a") });
+  const before = await replica.getTree({ partition });
+  await dev.run(["put", "a", "1"]);
+  assert.notEqual((await replica.getTree({ partition })).root, before.root);
 });

@@ -28,7 +28,7 @@ async function statusOf(cluster: TroubledCluster, path: string, index = 0): Prom
 }
 
 /** Omits what changes between two queries, and the notices, which come and go. */
-function factsOf(view: ClusterView): object {
+function summaryOf(view: ClusterView): object {
   const { verdict, epoch, quorum, unavailablePartitions, linksDown, regions, change } = view;
   const problems = view.problems.filter(({ level }) => level !== "notice");
   const nodes = view.nodes.map(({ id, address, state }) => [id, address, state]);
@@ -64,11 +64,11 @@ function expectVerdict(
     }
     const described = await admin.describeCluster({});
     assert.equal(described.level, level);
-    assert.deepEqual(factsOf(described.cluster as unknown as ClusterView), factsOf(view));
+    assert.deepEqual(summaryOf(described.cluster as unknown as ClusterView), summaryOf(view));
     const { code, stdout } = await cli(cluster, "status", "--check", "--json");
     assert.deepEqual(
-      factsOf((JSON.parse(stdout) as { cluster: ClusterView }).cluster),
-      factsOf(view),
+      summaryOf((JSON.parse(stdout) as { cluster: ClusterView }).cluster),
+      summaryOf(view),
     );
     assert.equal(code, EXIT_CODES[level]);
     return view;

@@ -6,7 +6,7 @@ import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { isMarkedRow } from "#src/core/replication/replica/row.ts";
+import { isMarkedRow } from "#src/core/storage/row.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";

@@ -8,7 +8,7 @@ import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { plainOrOwnKey } from "#src/core/model/ring/key.ts";
-import { recordBytesOf } from "#src/core/replication/replica/row.ts";
+import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
 const KEY = "{0}a";

@@ -1,7 +1,7 @@
 /** Values with a TTL expire on every node at the right time, however they were replicated. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isDeadRow } from "#src/core/replication/replica/row.ts";
+import { isDeadRow } from "#src/core/storage/row.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Partition } from "#src/sim/cluster/network.ts";

@@ -91,8 +91,8 @@ test("injected bugs: detects hint files that omit removals", () => {
     HintWriter.prototype,
     "add",
     (original) =>
-      function (this: HintWriter, partition, key, offset, length) {
-        if (length !== REMOVED_LENGTH) original.call(this, partition, key, offset, length);
+      function (this: HintWriter, partition, key, offset, length, summary) {
+        if (length !== REMOVED_LENGTH) original.call(this, partition, key, offset, length, summary);
       },
   );
   assert.match(caughtWith("removals not hinted", undo), /missing|never written/);

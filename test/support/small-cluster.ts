@@ -26,10 +26,11 @@ import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/replication/anti-entropy/config.ts";
-import { decodeRow } from "#src/core/replication/replica/row.ts";
+import { decodeRow } from "#src/core/storage/row.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/replication/tombstone-gc/config.ts";
 import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
+import { NOT_CACHED, RowCache } from "#src/core/storage/row-cache.ts";
 
 export interface Envelope {
   readonly from: string;
@@ -77,12 +78,16 @@ class Member {
   /** The result that the disk returns for subsequent writes. */
   disk: DiskWriteResult = "durable";
   isDiskHeld = false;
+  /** Set by `slowDownReads`. */
+  #cache: RowCache | undefined = undefined;
+  readonly #loads: (() => void)[] = [];
 
   constructor(cluster: SmallCluster, name: string, layout: Layout, options: ClusterOptions) {
     this.name = name;
     this.#cluster = cluster;
     this.#engine = new MemoryEngine({ completed: () => {}, failed: () => {} }, { high: 1, low: 2 });
     const config = { ...DEFAULT_CONFIG, ...OWNERS_ONLY, ...options.config };
+    const isSlow = (): boolean => this.#cache !== undefined;
     this.node = new Node({
       id: nodeId(name),
       actor: { high: name.charCodeAt(0), low: -1 },
@@ -100,16 +105,39 @@ class Member {
       random: new Random(name),
       rows: {
         get: (partition, key) => this.row(partition, key),
+        get isSlow() {
+          return isSlow();
+        },
+        loadRow: (partition, key, token) => this.#loadRow(partition, key, token),
         scan: (...args) => this.#engine.scan(...args),
         range: (...args) => this.#engine.range(...args),
         keyspaces: (partition) => this.#engine.keyspaces(partition),
+        tree: (partition) => this.#engine.tree(partition),
+        hasDamagedRows: (partition) =>
+          [...this.#damaged].some((key) => layout.partitioner.of(key) === partition),
+        scanLeaves: (...args) => this.#engine.scanLeaves(...args),
+        scanDue: (...args) => this.#engine.scanDue(...args),
       },
       effects: this.#effects(),
     });
   }
 
   row(partition: number, key: Key): RowRead {
-    return this.#damaged.has(key) ? DAMAGED : this.#engine.get(partition, key);
+    if (this.#damaged.has(key)) return DAMAGED;
+    const cached = this.#cache === undefined ? NOT_CACHED : this.#cache.get(partition, key);
+    return cached === NOT_CACHED ? this.#engine.get(partition, key) : cached;
+  }
+
+  /** Makes the node load its rows from now on. Only `finishLoads` ends a load. */
+  slowDownReads(): void {
+    this.#cache = new RowCache(Infinity, (token) =>
+      this.node.loaded(this.#cluster.now, this.#cluster.now, [token]),
+    );
+  }
+
+  /** Ends the oldest loads, each with the row that the key had when the load started. */
+  finishLoads(count: number = Infinity): void {
+    for (const finish of this.#loads.splice(0, count)) finish();
   }
 
   damage(key: Key): void {
@@ -165,6 +193,14 @@ class Member {
     );
   }
 
+  #loadRow(partition: number, key: Key, token: number | undefined): boolean {
+    const cache = this.#cache!;
+    return cache.load(partition, key, token, (load) => {
+      const row = this.row(partition, key);
+      this.#loads.push(() => cache.finishLoad(load, row));
+    });
+  }
+
   #effects(): Effects<Message, CoreEvent> {
     return {
       send: (to, message) => this.#cluster.transit.push({ from: this.name, to, message }),
@@ -174,7 +210,10 @@ class Member {
       persist: (writes, token) => {
         this.#completions.push([token, this.disk]);
         if (this.disk === "full") return false;
-        for (const { key } of writes) this.#damaged.delete(key);
+        for (const { key } of writes) {
+          this.#damaged.delete(key);
+          this.#cache?.onWrite(key);
+        }
         return this.#engine.write(writes, token);
       },
     };

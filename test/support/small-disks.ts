@@ -11,10 +11,10 @@ export class SmallDisks {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-full-"));
   readonly #mounted: string[] = [];
 
-  mount(name: string): string {
+  mount(name: string, bytes: number = DISK_BYTES): string {
     const path = join(this.root, name);
     mkdirSync(path);
-    execFileSync("mount", ["-t", "tmpfs", "-o", `size=${DISK_BYTES}`, "tmpfs", path], {
+    execFileSync("mount", ["-t", "tmpfs", "-o", `size=${bytes}`, "tmpfs", path], {
       stdio: "pipe",
     });
     this.#mounted.push(path);

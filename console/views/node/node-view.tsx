@@ -54,7 +54,7 @@ export function NodeView() {
   return (
     <>
       <ProblemsCard problems={cluster.problems.filter(({ nodes }) => nodes.includes(node.id))} />
-      <Facts cluster={cluster} node={node} />
+      <Properties cluster={cluster} node={node} />
       {node.stats && <Resources stats={node.stats} />}
       {node.stats && <History id={node.id} />}
       <EventLog
@@ -67,7 +67,7 @@ export function NodeView() {
   );
 }
 
-function Facts({ cluster, node }: NodeProps) {
+function Properties({ cluster, node }: NodeProps) {
   const { id, state, stats, lastSeenMs } = node;
   const cutOff = cluster.linksDown.filter((pair) => pair.includes(id)).flat();
   const backlog = cluster.hints.find(({ target }) => target === id);
@@ -76,18 +76,20 @@ function Facts({ cluster, node }: NodeProps) {
   const top = <a href={hrefOf("top", { node: id })}>Hot keys and slow requests</a>;
   return (
     <Card title="Details" actions={isAdmin && top}>
-      <dl class="facts">
-        <Fact label="State">
+      <dl class="properties">
+        <Property label="State">
           <NodeState state={state} /> {state === "up" && <MemberWarning id={id} />}
-        </Fact>
+        </Property>
         {stats === null && lastSeenMs !== null && (
-          <Fact label="Last seen">{formatAgo(lastSeenMs)}</Fact>
+          <Property label="Last seen">{formatAgo(lastSeenMs)}</Property>
         )}
-        <Fact label="Address">{node.address}</Fact>
-        <Fact label={node.region === "" ? "Zone" : "Region"}>{locationOf(node) || "–"}</Fact>
-        <Fact label="Weight">{node.weight}</Fact>
-        {stats && <Fact label="Version">{stats.version}</Fact>}
-        {stats && <Fact label="Uptime">{formatDuration(stats.uptimeMs)}</Fact>}
+        <Property label="Address">{node.address}</Property>
+        <Property label={node.region === "" ? "Zone" : "Region"}>
+          {locationOf(node) || "–"}
+        </Property>
+        <Property label="Weight">{node.weight}</Property>
+        {stats && <Property label="Version">{stats.version}</Property>}
+        {stats && <Property label="Uptime">{formatDuration(stats.uptimeMs)}</Property>}
       </dl>
       {cutOff.length > 0 && (
         <p>
@@ -116,7 +118,7 @@ function Facts({ cluster, node }: NodeProps) {
   );
 }
 
-function Fact(props: { readonly label: string; readonly children: ComponentChildren }) {
+function Property(props: { readonly label: string; readonly children: ComponentChildren }) {
   return (
     <div>
       <dt class="muted">{props.label}</dt>

@@ -81,6 +81,9 @@ clusterDomain: cluster.local
 
 # See docs/how-to/size-a-node.md, also before you change the size.
 persistence:
+  # The storage engine: rocksdb, log, or lmdb if you add it to the image. A pod does not start on
+  # the volume of another engine. See docs/how-to/change-the-storage-engine.md.
+  engine: rocksdb
   size: 10Gi
   # Empty selects the default storage class.
   storageClass: ""

@@ -92,8 +92,8 @@ export class RepairRun {
       await this.#poll();
       for (; done < this.requested - this.remaining; done++) progress.step(this.#extra);
       progress.update(this.#extra);
-      const state = `${this.remaining} ${this.keysMoved} ${this.#isBuilding}`;
-      if (state !== before || this.#isBuilding) progressedAt = performance.now();
+      const state = `${this.remaining} ${this.keysMoved} ${this.#isRefilling}`;
+      if (state !== before || this.#isRefilling) progressedAt = performance.now();
       before = state;
       this.#isStalled = performance.now() - progressedAt > STALLED_MS;
       if (this.#isStalled) break;
@@ -112,9 +112,9 @@ export class RepairRun {
     return true;
   }
 
-  /** Building a Merkle tree reads every row and can take arbitrarily long, so it is not a stall. */
-  get #isBuilding(): boolean {
-    return this.nodes.some(({ remaining }) => "building" in remaining);
+  /** A refill copies every row and can take arbitrarily long, so it is not a stall. */
+  get #isRefilling(): boolean {
+    return this.nodes.some(({ remaining }) => "refilling" in remaining);
   }
 
   async #poll(): Promise<void> {

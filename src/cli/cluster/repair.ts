@@ -213,8 +213,8 @@ function reasonOf(state: PairState, peer: string): string {
   switch (state) {
     case "down":
       return `${peer} is unreachable`;
-    case "building":
-      return "one replica is still building its Merkle tree";
+    case "refilling":
+      return "one replica is still refilling the partition";
     case "busy":
       return `${peer} is busy with other rounds`;
     case "unstable":

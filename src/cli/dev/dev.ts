@@ -76,7 +76,7 @@ export function defineDev(command: Command): void {
         .env("GRAMME_DATA_DIR")
         .default(DIR_DEFAULT),
     )
-    .addOption(new Option("--memory", "store all data in memory").conflicts("engine"))
+    .option("--memory", "store all data in memory")
     .option("--detach", "return when the cluster is ready, and keep it running in the background")
     .option("--stop", "stop the running cluster that has this --base-port");
   httpPortFlag(command);
@@ -95,7 +95,9 @@ export function defineDev(command: Command): void {
   command.action(async (flags: DevFlags) => {
     if (flags.stop) return stop(command, flags.basePort);
     if (flags.detach && !isBackgroundProcess()) return runInBackground(flags.basePort);
-    if (flags.memory) rejectFlags(command, ["--data-dir"], "has no effect with --memory");
+    if (flags.memory) {
+      rejectFlags(command, ["--data-dir", "--engine"], "has no effect with --memory");
+    }
     const consolePort = consolePortOf(flags);
     const dataDir = flags.memory === true ? undefined : flags.dataDir;
     const members = membersOf(flags);

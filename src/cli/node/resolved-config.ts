@@ -142,6 +142,10 @@ export async function readSettings(
     const entry = override && inFile ? { ...override, overridden: inFile } : (override ?? inFile);
     if (entry !== undefined) configured.set(setting.name, entry);
   }
+  // The container image sets the variable of the engine, and must also run a node in memory.
+  if (command.getOptionValue("memory") && command.getOptionValueSource("engine") === "env") {
+    configured.delete("storage.engine");
+  }
   return configured;
 }
 

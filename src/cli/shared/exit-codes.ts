@@ -7,7 +7,7 @@
  *     3  unavailable: too few nodes, or overload      13  sim: a required event never occurred
  *     4  the outcome of a write is unknown            70  a bug in this program
  *     5  a directory is unusable, or its disk failed
- *     6  inspect, backup, verify, restore, repair: corruption found
+ *     6  inspect, convert, backup, verify, restore, repair: corruption found
  *     7  version conflict
  *     8  status --check: the cluster is degraded
  *

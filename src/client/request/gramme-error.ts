@@ -146,7 +146,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "gramme repair --discard-damaged, and write the key again",
   UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
-  OUT_OF_MEMORY: "Delete keys, raise --max-memory, or add nodes",
+  OUT_OF_MEMORY:
+    "Delete keys, raise --max-memory, add nodes, or run gramme convert --engine rocksdb",
   DISK_FULL: "Delete keys, enlarge the volumes, or add nodes",
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",

@@ -261,7 +261,8 @@ class Assessment {
     const waits = member.waitsFor.join("; ");
     if (member.state === "waiting") return add("restore-check", `is waiting: ${waits}`);
     if (full === "disk") add("disk-full", "has a full disk, and stores no more data");
-    if (full === "memory") add("memory-full", "is out of memory, and stores no more data");
+    if (full === "memory") add("memory-full", "is out of memory, and stores no new keys");
+    else if (member.isMemoryLow) add("memory-low", "is running out of memory for its keys");
     if (refillBlockers.length > 0) {
       add("refill-blocked", `cannot complete its refill from ${formatNames(refillBlockers)}`);
     }

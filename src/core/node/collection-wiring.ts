@@ -8,7 +8,7 @@ import { clientRequest } from "../protocol/requests.ts";
 import { Collections } from "../replication/collections/collections.ts";
 import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
-import { isMarkedRow, recordBytesOf } from "../replication/replica/row.ts";
+import { isMarkedRow, recordBytesOf } from "../storage/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
@@ -31,6 +31,7 @@ export function createCollections(
     ...node,
     self: deps.id,
     config,
+    job: node.scheduler.job("scans"),
     isConnected: node.isUp,
     expiryCutoffMs: () => expiryCutoffMs(wallMs()),
     lastCutoffMs: () => Math.floor(expiryCutoffMs(node.coordinator().wall.lastReadingMs)),
@@ -46,6 +47,7 @@ export function createCollections(
             replica().reportDamage(partition, key);
             return { key, record: row };
           }),
+        keyspaces: (partition) => rows.keyspaces(partition).keys(),
         hasLostKeys: node.hasLostKeys,
         merge: (partition, key, record) => mergeCopy(partition, key, record) === "merged",
       },

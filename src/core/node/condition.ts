@@ -1,6 +1,6 @@
 /**
  * What a member can do right now, as far as it knows itself. Every judgment of health starts from
- * these facts. A member sends them to its peers when they change, so they name no key, and they
+ * these fields. A member sends them to its peers when they change, so they name no key, and they
  * stay the same while nothing is wrong.
  */
 import { formatCount } from "../base/format-count.ts";
@@ -16,7 +16,7 @@ export type Shortage = "disk" | "memory";
 
 export type DefaultLevel = NodeConfig["r"];
 
-/** The facts that the core knows. */
+/** The fields that the core knows. */
 export interface CoreCondition {
   readonly id: string;
   /** The levels of the requests that set none. */
@@ -57,6 +57,8 @@ export interface NodeCondition extends CoreCondition {
   readonly isWaitingToStop: boolean;
   /** The number of hints that a stop would lose, because the member has no data directory. */
   readonly volatileHints: number;
+  /** Whether the rows and indexes are close to their share of the memory, or fill it. */
+  readonly isMemoryLow: boolean;
   /** Null unless the member's certificate expires soon, or has expired. */
   readonly certificate: { readonly expiresAt: string; readonly hasExpired: boolean } | null;
 }
@@ -82,6 +84,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   waitsFor: [],
   isWaitingToStop: false,
   volatileHints: 0,
+  isMemoryLow: false,
   certificate: null,
 };
 

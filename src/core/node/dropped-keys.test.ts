@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { EMPTY_CONTEXT, withDot } from "../model/causality/context.ts";
 import { deleteDelta, EXPIRING, putDelta } from "../model/causality/record.ts";
 import { expiringPayload } from "../model/causality/register.ts";
-import { encodeRow } from "../replication/replica/row.ts";
+import { encodeRow } from "../storage/row.ts";
 import { dropsExpiredValue } from "./dropped-keys.ts";
 
 const ACTOR = { high: 1, low: 1, epoch: 1 };

@@ -3,7 +3,7 @@ import { descends } from "../model/causality/context.ts";
 import { dataTypeOf } from "../model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
 import type { Key } from "../model/ring/key.ts";
-import { decodeRow, isDeadRow } from "../replication/replica/row.ts";
+import { decodeRow, isDeadRow } from "../storage/row.ts";
 import type { RowRead } from "../storage/engine.ts";
 
 /** It is emitted only while `Catalogue.notifies` its class, and only by the key's first owner. */

@@ -44,3 +44,16 @@ export function unbatched(message: Message): readonly Message[] {
   if (message.kind !== "ack-batch") return [message];
   return [...message.written.map(writeAck), ...message.matched.map(digestMatch)];
 }
+
+/**
+ * Copies a message of plain objects and arrays, so that it can be handled later. The bytes in a
+ * received message are views of a buffer that is reused.
+ */
+export function detached<Value>(value: Value): Value {
+  if (typeof value !== "object" || value === null) return value;
+  if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  if (Array.isArray(value)) return value.map(detached) as Value;
+  const copy = { ...value };
+  for (const name in copy) copy[name] = detached(copy[name]);
+  return copy;
+}

@@ -1,18 +1,19 @@
 /**
- * One cluster member as a deterministic state machine without I/O. It has five kinds of input, and
+ * One cluster member as a deterministic state machine without I/O. It has six kinds of input, and
  * its only outputs are the calls in `protocol/effects.ts`.
  *
  *     request, abandon   client requests start or are canceled ┐
  *     receive            a peer message arrives                ├─▶ subsystems ─▶ effects
  *     step, endProgram   the program of a transaction runs     │
  *     completed          disk writes finish                    │
+ *     loaded             rows have been read from the disk     │
  *     advance            time passes                           ┘
  *
  * This file wires the subsystems together and routes inputs to them. It makes no protocol
  * decisions. Each input runs to completion. Time is an argument, the random generator is seeded,
  * and wall-clock time arrives with an input, so the same inputs always produce the same outputs.
  */
-import { assert, unreachable } from "../base/assert.ts";
+import { unreachable } from "../base/assert.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { WallTime } from "../base/wall-time.ts";
@@ -54,7 +55,7 @@ import {
   withDiskMonitoring,
 } from "../replication/admission/load-monitor.ts";
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
-import type { MerkleTree } from "../replication/anti-entropy/merkle-tree.ts";
+import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
@@ -75,6 +76,7 @@ import {
   type RowAccess,
   transferStore,
 } from "./subsystems.ts";
+import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
 import { PeerEventDispatcher } from "./peer-events.ts";
 import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
@@ -88,6 +90,7 @@ import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
 import { type RegionLag, regionLag } from "./region-lag.ts";
+import { type HeldInput, RowLoader } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
@@ -122,6 +125,7 @@ export class Node {
   readonly #keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
   readonly #deps: Pick<NodeDeps, "config" | "rows">;
+  readonly #loader: RowLoader;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** Orders the commits of linearizable buckets. */
@@ -134,6 +138,7 @@ export class Node {
   readonly #layouts: ClusterLayout;
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
+    load: (keys) => this.#loader.load(keys),
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
     mergeCopy: (partition, key, record) => {
@@ -172,28 +177,14 @@ export class Node {
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
-    this.#membership = new Membership({
-      self: deps.id,
-      clusterId: deps.layout.clusterId,
-      generation: deps.generation,
-      address: deps.address,
-      config: deps.membership,
-      random: deps.random.fork("membership"),
-      members: this.layout.nodes,
-      removed: this.layout.removed,
-      seeds: deps.seeds,
-      effects: {
-        send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
-        contact: (address, member) => deps.effects.contact(address, member),
-        emit: (event) => this.#peerEvents.onMemberEvent(this.#now, event),
-      },
-    });
+    this.#membership = this.#createMembership(deps);
     this.#peers = new Reachability(this.#membership, (id) =>
       this.#load.disk.isDegraded(this.#now, id),
     );
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#deps = deps;
+    this.#loader = this.#createLoader(deps);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(
@@ -245,6 +236,7 @@ export class Node {
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
     this.#sizeLimits.onLayout(now);
+    this.#collections.onLayout(now);
     this.#layouts.start(now);
     this.logs.start(now);
     this.logs.flush(now);
@@ -267,27 +259,6 @@ export class Node {
     if (isRepairSooner) this.#antiEntropy.onIntervalShortened(now);
   }
 
-  /**
-   * Loads Merkle trees that `snapshotTrees` saved during the previous boot. Call it before `start`,
-   * and only if the rows have not changed since the snapshot. A malformed snapshot is ignored.
-   */
-  restoreTrees(snapshotTrees: Uint8Array): void {
-    assert(!this.#isStarted, "Merkle trees must be restored before the node starts");
-    this.#antiEntropy.restore(snapshotTrees);
-  }
-
-  /**
-   * Serializes the Merkle trees, so that the next boot after a clean shutdown need not rebuild
-   * them.
-   */
-  snapshotTrees(): Uint8Array | undefined {
-    return this.#antiEntropy.snapshot();
-  }
-
-  tree(partition: number): MerkleTree | undefined {
-    return this.#antiEntropy.tree(partition);
-  }
-
   /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
   leave(now: Instant): void {
     this.#peerEvents.leave(now);
@@ -296,6 +267,11 @@ export class Node {
   /** Starts the requests that arrived in one turn of the event loop, in order. */
   request(now: Instant, requests: readonly ClientRequest[]): void {
     this.#now = now;
+    this.#startRequests(now, this.#loader.admitRequests(now, requests));
+  }
+
+  #startRequests(now: Instant, requests: readonly ClientRequest[]): void {
+    if (requests.length === 0) return;
     this.background.onClientOperation(now, requests.length);
     for (const request of requests) this.#sizeLimits.onRequest(now, request);
     // A single request has nothing to share.
@@ -310,6 +286,10 @@ export class Node {
   /** Starts requests that peers have forwarded, and that arrived together. */
   receiveForwarded(now: Instant, batch: readonly Forwarded[]): void {
     this.#now = now;
+    this.#startForwarded(now, this.#loader.admitForwarded(now, batch));
+  }
+
+  #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
     const timely = batch.filter(({ from, request: { timeoutMs } }) => {
       // A timeout of 0 selects the default. It does not mean that the request has expired.
       const isLate = timeoutMs > 0 && this.#load.hasExpired(now, timeoutMs);
@@ -326,6 +306,7 @@ export class Node {
   /** See `CoordinatorFastPath.readLocal`. */
   readLocal(now: Instant, row: RowAddress, mode: BucketMode): LocalValue {
     this.#now = now;
+    if (this.#loader.isActive) return undefined;
     const value = this.#coordinator.readLocal(now, row, mode);
     if (value !== undefined) this.background.onClientOperation(now);
     return value;
@@ -372,7 +353,33 @@ export class Node {
     this.#inputSource = undefined;
   }
 
+  /** Handles the loads that finished in one turn of the event loop. */
+  loaded(now: Instant, wallMs: number, tokens: readonly number[]): void {
+    this.#now = now;
+    this.#wall.observe(wallMs);
+    this.#loader.onLoaded(now, tokens);
+  }
+
+  #runLoaded(now: Instant, inputs: readonly HeldInput[]): void {
+    const requests: ClientRequest[] = [];
+    const batch: Forwarded[] = [];
+    this.#outbox.open();
+    for (const input of inputs) {
+      if (input.kind === "request") requests.push(input.request);
+      else if (input.kind === "forwarded") batch.push(input.forwarded);
+      else this.#handle(now, input.from, input.message);
+    }
+    this.#endInput(now);
+    this.#startForwarded(now, batch);
+    this.#startRequests(now, requests);
+  }
+
   #admit(now: Instant, from: NodeId, message: Message): void {
+    const ready = this.#loader.admitMessage(now, from, message);
+    if (ready !== undefined) this.#handle(now, from, ready);
+  }
+
+  #handle(now: Instant, from: NodeId, message: Message): void {
     if (this.#peerEvents.accepts(from, message)) this.#dispatch(now, from, message);
     else this.#drop(from, "removed");
   }
@@ -696,7 +703,9 @@ export class Node {
    * The number of requests and shutdown pings that still await a response. It is 0 on an idle node.
    */
   get openRequests(): number {
-    return this.#coordinator.openCount + this.#peerEvents.leaveUnackedCount;
+    return (
+      this.#coordinator.openCount + this.#loader.heldRequests + this.#peerEvents.leaveUnackedCount
+    );
   }
 
   /** The number of further requests that fit the coordinator's limit of requests in flight. */
@@ -737,6 +746,45 @@ export class Node {
       moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
       hintCount: () => this.#handoff.hintCount,
       onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
+    });
+  }
+
+  #createMembership(deps: NodeDeps): Membership {
+    return new Membership({
+      self: deps.id,
+      clusterId: deps.layout.clusterId,
+      generation: deps.generation,
+      address: deps.address,
+      config: deps.membership,
+      random: deps.random.fork("membership"),
+      members: this.layout.nodes,
+      removed: this.layout.removed,
+      seeds: deps.seeds,
+      effects: {
+        send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
+        contact: (address, member) => deps.effects.contact(address, member),
+        emit: (event) => this.#peerEvents.onMemberEvent(this.#now, event),
+      },
+    });
+  }
+
+  #createLoader(deps: NodeDeps): RowLoader {
+    return new RowLoader({
+      self: deps.id,
+      rows: deps.rows,
+      deadlines: this.#deadlines,
+      layout: () => this.layout,
+      hasCapacity: (now, timeoutMs) => this.#coordinator.hasCapacity(now, timeoutMs),
+      makeRoom: (now) => this.#coordinator.makeRoom(now),
+      wallMs: () => this.#wall.lastReadingMs,
+      timeoutMsOf: (request) => timeoutMsOf(request, this.#coordinator.config),
+      reject: (input) => {
+        if (input.kind === "message") return this.#drop(input.from, "expired");
+        const { request, from } =
+          input.kind === "request" ? { ...input, from: undefined } : input.forwarded;
+        this.#coordinator.rejectUnloaded(request, from);
+      },
+      run: (now, inputs) => this.#runLoaded(now, inputs),
     });
   }
 
@@ -794,9 +842,11 @@ export class Node {
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },
       onWritten: ({ partition, key }, before, after) => {
-        this.#antiEntropy.onWritten(this.#now, partition, key, before, after);
-        if (after !== before) this.#keyWatches.onWritten(key);
         const { layout } = this;
+        if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
+          this.#antiEntropy.onChanged(this.#now, partition, key);
+        }
+        if (after !== before) this.#keyWatches.onWritten(key);
         if (!layout.catalogue.notifies("x") || layout.owners(partition)[0] !== this.id) return;
         if (!dropsExpiredValue(before, after, this.#wall.lastReadingMs)) return;
         deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
@@ -881,6 +931,7 @@ export class Node {
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
       isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
+      heldRequests: () => this.#loader.heldRequests,
       inputSource: () => this.#inputSource,
     });
   }
@@ -930,6 +981,7 @@ export class Node {
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
     this.#sizeLimits.onLayout(now);
+    this.#collections.onLayout(now);
     this.#keyWatches.reroute(now);
     for (const { from, message } of this.#handler.onLayout()) this.#admit(now, from, message);
   }

@@ -29,6 +29,7 @@ export type ProblemCode =
   | "certificate-expired"
   | "hints-waiting"
   | "node-starting"
+  | "memory-low"
   | "certificate-expiring"
   | "tombstones-waiting";
 
@@ -53,6 +54,9 @@ type ProblemKind = Pick<Problem, "level" | "alert" | "nextStep">;
 function kind(level: ProblemLevel, alert: string, nextStep: string): ProblemKind {
   return { level, alert: `Gramme${alert}`, nextStep };
 }
+
+const MORE_MEMORY =
+  "Raise --max-memory, add nodes, delete keys, or run gramme convert --engine rocksdb.";
 
 /** In the order in which problems are listed. */
 export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
@@ -81,7 +85,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "node-down": kind("warning", "PeerUnreachable", "Start the node, or replace it."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
   "disk-full": kind("warning", "DiskFull", "Enlarge the volume, add nodes, or delete keys."),
-  "memory-full": kind("warning", "OutOfMemory", "Raise --max-memory, add nodes, or delete keys."),
+  "memory-full": kind("warning", "OutOfMemory", MORE_MEMORY),
   "refill-blocked": kind(
     "warning",
     "RefillBlocked",
@@ -96,6 +100,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),
   "hints-waiting": kind("warning", "HintsNotDelivered", "See gramme hints."),
   "node-starting": kind("notice", "NodeNotReady", "Wait, and stop no other node meanwhile."),
+  "memory-low": kind("notice", "MemoryNearLimit", MORE_MEMORY),
   "certificate-expiring": kind("notice", "CertificateExpiresSoon", "Renew the certificate."),
   "tombstones-waiting": kind(
     "notice",

@@ -35,6 +35,7 @@ import {
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import { DAMAGED } from "../storage/engine.ts";
+import { detached } from "./messages.ts";
 
 export interface ReplicaHandlerDeps {
   readonly self: NodeId;
@@ -144,6 +145,7 @@ export class ReplicaHandler {
    * written now.
    */
   repair(partition: number, key: Key, bytes: Uint8Array): "merged" | "malformed" | "rejected" {
+    if (this.#deps.replica.storeIfNew({ partition, key }, bytes)) return "merged";
     const record = decodeRecord(bytes);
     if (record === undefined) return "malformed";
     const isMerged = this.#deps.replica.repair({ partition, key }, { record, bytes });
@@ -278,7 +280,7 @@ class EarlyMessages {
   add(at: Instant, from: NodeId, message: PartitionMessage): void {
     if (this.#buffered.length > 0 && at - this.#buffered[0]!.at > WAIT_MS_MAX) this.#clear();
     if (this.#buffered.length === MESSAGES_MAX || this.#bytes > BYTES_MAX) return;
-    this.#buffered.push({ at, from, message: copyOf(message) });
+    this.#buffered.push({ at, from, message: detached(message) });
     this.#bytes += payloadBytes(message);
   }
 
@@ -306,14 +308,4 @@ function payloadBytes(message: PartitionMessage): number {
   if (message.kind === "read-repair") return message.record.length;
   if (message.kind !== "write" && message.kind !== "hint") return 0;
   return rowsOf(message).reduce((bytes, { delta }) => bytes + delta.length, 0);
-}
-
-/** Copies the payload, because it is a view into a receive buffer that is reused. */
-function copyOf(message: PartitionMessage): PartitionMessage {
-  if (message.kind === "read-repair") return { ...message, record: message.record.slice() };
-  if (message.kind === "write" || message.kind === "hint") {
-    const more = message.more.map(({ key, delta }) => ({ key, delta: delta.slice() }));
-    return { ...message, delta: message.delta.slice(), more };
-  }
-  return message;
 }

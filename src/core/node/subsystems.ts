@@ -24,11 +24,12 @@ import {
   recordBytesOf,
   rowDeadFromMs,
   rowDigest,
-} from "../replication/replica/row.ts";
+} from "../storage/row.ts";
 import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED } from "../storage/engine.ts";
+import type { KeyLoader } from "../storage/row-cache.ts";
 import type { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import type { ReplicaHandler } from "./replica-handler.ts";
@@ -54,7 +55,6 @@ export function createAntiEntropy(
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
   return new AntiEntropy({
     self: deps.id,
-    secret: deps.secret,
     isRefilling: background.isRefilling,
     onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
     onRepaired,
@@ -138,7 +138,7 @@ export function createSizeLimits(
  * The components that access rows on behalf of a subsystem. They are getters, because some of them
  * are constructed after the subsystem.
  */
-export interface RowAccess {
+export interface RowAccess extends KeyLoader {
   readonly replica: () => Replica;
   readonly hasHint: (partition: number, key: Key) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
@@ -150,13 +150,16 @@ export interface RowAccess {
   readonly wallMs: () => number;
 }
 
-function antiEntropyStore({ rows }: NodeDeps, { replica, mergeCopy }: RowAccess): AntiEntropyStore {
+function antiEntropyStore({ rows }: NodeDeps, access: RowAccess): AntiEntropyStore {
+  const { replica, mergeCopy, load } = access;
   return {
+    load,
     digest: (partition, key) => replica().digest(partition, key),
     record: (partition, key) => replica().recordBytes(partition, key),
     merge: (partition, key, record) => void mergeCopy(partition, key, record),
-    scan: (partition, from, limit) => rows.scan(partition, from, limit),
-    rowDigest,
+    tree: (partition) => rows.tree(partition),
+    hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
+    scanLeaves: (partition, leaves, from, limit) => rows.scanLeaves(partition, leaves, from, limit),
   };
 }
 
@@ -178,7 +181,9 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     // Requests read a collection from its index, so they would not find a damaged chunk.
     get: (partition, key) =>
       keyKindOf(key) === "chunk" ? replica().storedRow(partition, key) : rows.get(partition, key),
-    scan: (partition, from, limit) => rows.scan(partition, from, limit),
+    load: access.load,
+    scanDue: (after, limit) => rows.scanDue(after, limit),
+    cutoffMs,
     collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
     kindOf,
     digestOf: rowDigest,

@@ -1,10 +1,11 @@
 /**
  * The interface to a directory of append-only files. The log engine and the identity file need only
- * these five operations. The simulator implements them with fault injection, and the server
+ * these operations. The simulator implements them with fault injection, and the server
  * implements them with real files.
  *
  *     list      synchronous: returns the files
  *     read      synchronous: returns bytes of one file
+ *     readLater asynchronous: the same, for the log engine on a slow disk
  *     append    asynchronous: adds bytes at the end of a file, completely or not at all
  *     sync      asynchronous: makes earlier appends and the file's directory entry durable
  *     remove    asynchronous: truncates or deletes a file
@@ -45,6 +46,18 @@ export interface Disk {
   list(): readonly FileEntry[];
   /** Returns fewer bytes at the end of the file, and none past the end or for a missing file. */
   read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE;
+  /** See `RowLoads.isSlow`. */
+  readonly isSlow?: boolean;
+  /**
+   * Like `read`, in the background and in any order. If the file is removed meanwhile, the result
+   * may be any bytes.
+   */
+  readLater?(
+    file: string,
+    offset: number,
+    length: number,
+    onDone: (bytes: Uint8Array | typeof UNREADABLE) => void,
+  ): void;
   /** Creates the file if needed. The caller must not modify `pieces` until `onDone` is called. */
   append(file: string, pieces: readonly Uint8Array[], onDone: (result: AppendResult) => void): void;
   sync(file: string, onDone: (result: "done" | DiskError) => void): void;

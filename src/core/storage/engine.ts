@@ -4,14 +4,17 @@
  *
  * Reads are synchronous, so a node can read, merge and write a key while handling one input,
  * without interleaving. A write is visible to the next `get` immediately and becomes durable later.
- * A node sends a message that promises durability only after the write has completed.
+ * A node sends a message that promises durability only after the write has completed. On a slow
+ * disk, the node first has the rows of an input loaded in the background (`RowLoads`).
  *
  * An unreadable row is reported as damaged, never as absent. Otherwise the node could reuse a dot
  * that it has already issued, and an acknowledged write would be lost.
  */
+import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
+import type { MerkleTree } from "./merkle-tree.ts";
 
-export type BuiltInEngineKind = "log" | "lmdb" | "level";
+export type BuiltInEngineKind = "log" | "rocksdb" | "lmdb";
 /** Names an engine in the status, and is the name of its directory. */
 export type EngineKind = BuiltInEngineKind | `custom-${string}`;
 export type SyncKind = "always" | "interval" | "never";
@@ -76,10 +79,7 @@ export interface ScanSlice {
   readonly next: ScanPosition | undefined;
   /** The keys in this slice whose rows are unreadable, if there are any. */
   readonly damaged?: readonly Key[];
-  /**
-   * Set if the slice may omit rows, because their keys are unreadable. The engine then either
-   * recovers the keys for later scans, or fails.
-   */
+  /** Set if the slice may omit rows, because their keys are unreadable. The engine has failed. */
   readonly hasGap?: true;
 }
 
@@ -94,6 +94,8 @@ export interface EngineEvents {
    * is a message for the operator.
    */
   failed(problem: string): void;
+  /** Reports the end of a load that `RowLoads` has started. It is never called from inside one. */
+  loaded?(token: number): void;
   /** Reports the first exception from a database read. The engine treats the data as damaged. */
   readFailed?(problem: string): void;
 }
@@ -108,13 +110,15 @@ export interface RowReader {
 }
 
 export interface RowScanner {
+  /** Whether plain keyspaces are sorted too. Ordered keyspaces always are. */
+  readonly sortsAllKeys?: true;
   /**
    * Returns about `limit` rows of a partition, in an engine-specific order. A row that exists
    * before the first slice and is not written or removed during the scan is returned exactly once.
    * For a damaged row, only the key is returned. If the key is unreadable too, `hasGap` is set.
    *
    * With a `keyspace`, the scan returns only its rows, and its cost does not depend on other rows.
-   * A position is valid only for the keyspace with which it was returned. In an ordered keyspace,
+   * A position is valid only for the keyspace with which it was returned. In a sorted keyspace,
    * the rows are in key order, and a position is the lower bound of the remaining keys.
    */
   scan(
@@ -145,11 +149,71 @@ export interface RangeReader {
   ): readonly RangeRow[];
 }
 
+/** The digest of a row's record, or `DAMAGED` if the row is unreadable. */
+export type DigestRead = RecordDigest | typeof DAMAGED;
+
+export interface LeafSlice {
+  readonly entries: readonly { readonly key: Key; readonly digest: DigestRead }[];
+  /** Undefined if this is the last slice. */
+  readonly next: ScanPosition | undefined;
+}
+
+export interface DueRow extends RowAddress {
+  /** The wall-clock second from which tombstone GC can collect the row. It is 0 for a tombstone. */
+  readonly dueSecond: number;
+  /** Orders the rows of one second and partition. Only the engine can interpret it. */
+  readonly id: number | string;
+}
+
+/**
+ * The indexes that an engine derives from the rows of keys, in the same write. They let background
+ * work find its rows without reading others, also right after a restart. See `row-index.ts`.
+ */
+export interface IndexReader {
+  /** Returns the Merkle tree of a partition. The caller must not change it. */
+  tree(partition: number): MerkleTree;
+  /** Whether the engine knows of an unreadable row. Such a row makes its Merkle leaf differ. */
+  hasDamagedRows(partition: number): boolean;
+  /**
+   * Lists the keys of these Merkle leaves, with about the work of `limit` rows and the guarantees
+   * of `scan`. A later call of the same listing may leave out leaves at the end.
+   */
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice;
+  /** Returns the next `limit` rows that are or will become collectable, in the order of time. */
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[];
+}
+
+/** A part of an ordered keyspace. The fields are the arguments of `RangeReader.range`. */
+export interface RowRange {
+  readonly partition: number;
+  readonly from: string;
+  readonly to: string;
+  readonly isReverse: boolean;
+  readonly limit: number;
+}
+
+/**
+ * Background reads. A load only makes later reads fast, and never changes what they return. Each
+ * method returns false if there is nothing to wait for. Otherwise `EngineEvents.loaded` follows.
+ * Without a token, a method returns the same result, but starts no load.
+ */
+export interface RowLoads {
+  /** Whether reads have recently waited for the disk. If not, a load costs more than it saves. */
+  readonly isSlow?: boolean;
+  loadRow?(partition: number, key: Key, token: number | undefined): boolean;
+  loadRange?(range: RowRange, token: number | undefined): boolean;
+}
+
 /** The most damaged rows that a node keeps track of. */
 export const DAMAGED_ROWS_MAX = 256;
 
 /** The read operations of an engine. */
-export interface EngineReader extends RowReader, RowScanner, RangeReader {
+export interface EngineReader extends RowReader, RowScanner, RangeReader, IndexReader, RowLoads {
   /** Whether the disk is so full that writes which add data are rejected. */
   readonly isFull?: boolean;
   /** Returns the damaged rows that the engine has found by itself since the last call. */
@@ -176,6 +240,10 @@ export interface Engine extends EngineReader {
   stats(): EngineStats;
   /** The approximate memory for rows and indexes. Undefined if it does not grow with the rows. */
   readonly memoryBytes?: number;
+  /** Set if only the keys take memory, so that overwriting a key needs none. */
+  readonly keepsOnlyKeys?: true;
+  /** How much of a fixed limit on the size of all keys is in use, from 0 to 1. */
+  readonly keyLimitShare?: number;
   /** The part of `memoryBytes` that is on the JavaScript heap. */
   readonly heapBytes?: number;
   /**

@@ -15,6 +15,7 @@ import type { Key } from "../model/ring/key.ts";
 const CHUNK_LOG2 = 20;
 export const CHUNK_BYTES: number = 1 << CHUNK_LOG2;
 const CHUNKS_MAX = 4096;
+const SPARE_CHUNKS = 64;
 const LENGTH_BYTES = 2;
 /** Ends a free list. No key can start this close to the end of the last chunk. */
 const NO_OFFSET = 0xffff_ffff;
@@ -24,13 +25,29 @@ export class KeyArena {
   /** The offset of the first free entry, by key length. */
   readonly #free: Map<number, number> = new Map();
   #used = CHUNK_BYTES;
+  #count = 0;
   /** The total length of the stored keys. */
   keyBytes = 0;
+
+  /** How much of the arena's fixed capacity is in use, from 0 to 1. */
+  get share(): number {
+    if (this.isFull) return 1;
+    return (this.keyBytes + this.#count * LENGTH_BYTES) / (CHUNKS_MAX * CHUNK_BYTES);
+  }
+
+  /**
+   * Whether only the spare chunks are left, which are for writes that cannot be rejected. Removed
+   * keys leave space only for keys of the same length, so this lasts until a restart.
+   */
+  get isFull(): boolean {
+    return this.#chunks.length >= CHUNKS_MAX - SPARE_CHUNKS;
+  }
 
   /** Stores a key and returns its offset. */
   add(key: Key): number {
     const start = this.#allocate(key.length);
     this.keyBytes += key.length;
+    this.#count++;
     const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
     const at = start & (CHUNK_BYTES - 1);
     chunk[at] = key.length >>> 8;
@@ -44,6 +61,7 @@ export class KeyArena {
     const at = start & (CHUNK_BYTES - 1);
     const length = (chunk[at]! << 8) | chunk[at + 1]!;
     this.keyBytes -= length;
+    this.#count--;
     // A key has a bucket, a slash and a name, so every entry has space for a 4-byte offset.
     const next = this.#free.get(length) ?? NO_OFFSET;
     for (let i = 0; i < 4; i++) chunk[at + i] = next >>> (24 - 8 * i);

@@ -3,7 +3,15 @@
  * cost of reading a bucket therefore does not depend on other buckets.
  */
 import type { Key, KeyBounds } from "../model/ring/key.ts";
-import { bucketOf, keyspace, keyspaceOf, kindOf, plainKeyOf } from "../model/ring/key.ts";
+import {
+  bucketOf,
+  keyspace,
+  keyspaceOf,
+  kindOf,
+  plainKeyOf,
+  prefixBounds,
+  USER_KEY_BYTES_MAX,
+} from "../model/ring/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 
 /**
@@ -19,16 +27,47 @@ export function listedKeyspaces(prefix: string): readonly string[] {
   return [keyspace(bucketOf(prefix), "tuple"), keyspace(bucketOf(prefix), "plain")];
 }
 
+/**
+ * Returns the least bound, from this one on, at which a sorted keyspace may have a wanted key. It
+ * returns undefined if there is none.
+ */
+export type KeySeeker = (bound: string) => string | undefined;
+
+export function seekWithin({ from, to }: KeyBounds): KeySeeker {
+  return (bound) => (bound >= to ? undefined : bound < from ? from : bound);
+}
+
+/**
+ * Seeks the tuple keys whose first part starts with `start`. They are sorted by the length of that
+ * part first, so they form one run for each length.
+ */
+export function seekTuples(tuples: string, start: string): KeySeeker {
+  const runOf = (length: number): KeyBounds =>
+    prefixBounds(tuples + String.fromCharCode(length >>> 8, length & 0xff) + start);
+  return (bound) => {
+    const length = (bound.charCodeAt(tuples.length) << 8) | bound.charCodeAt(tuples.length + 1);
+    if (length > USER_KEY_BYTES_MAX) return undefined;
+    if (length < start.length) return runOf(start.length).from;
+    return seekWithin(runOf(length))(bound) ?? runOf(length + 1).from;
+  };
+}
+
 /** Scans several keyspaces as if the partition held no others. */
 export class KeyspaceScanner implements RowScanner {
   readonly #rows: RowScanner;
   readonly #keyspaces: readonly string[];
-  readonly #bounds: KeyBounds | undefined;
+  readonly #seekers: ReadonlyMap<string, KeySeeker> | undefined;
+  /** The most rows that the next slice with a seeker reads. It grows while no keys are skipped. */
+  #stride = 1;
 
-  /** `bounds` shorten the scan of one ordered keyspace. The last slice may go beyond them. */
-  constructor(rows: RowScanner, keyspaces: readonly string[], bounds?: KeyBounds) {
+  /** `seekers` let the scan skip parts of sorted keyspaces. It may still return unwanted keys. */
+  constructor(
+    rows: RowScanner,
+    keyspaces: readonly string[],
+    seekers?: ReadonlyMap<string, KeySeeker>,
+  ) {
     this.#rows = rows;
-    this.#bounds = bounds;
+    this.#seekers = seekers;
     this.#keyspaces = keyspaces.toSorted();
   }
 
@@ -43,17 +82,33 @@ export class KeyspaceScanner implements RowScanner {
     const inner = position.startsWith(name)
       ? parsePosition(position.slice(name.length))
       : undefined;
-    const bounds = this.#bounds?.from.startsWith(name) === true ? this.#bounds : undefined;
-    const slice = this.#rows.scan(partition, inner ?? bounds?.from, limit, name);
-    if (slice.next === undefined || (bounds && String(slice.next) >= bounds.to)) {
-      return { ...slice, next: this.after(name) };
-    }
+    const seek = this.#seekers?.get(name);
+    const slice =
+      seek === undefined
+        ? this.#rows.scan(partition, inner, limit, name)
+        : this.#seekAndScan(partition, seek(String(inner ?? name)), limit, name, seek);
+    if (slice.next === undefined) return { ...slice, next: this.after(name) };
     return { ...slice, next: `${name}${typeof slice.next === "number" ? "n" : "s"}${slice.next}` };
   }
 
   /** Returns the position that skips the rest of a keyspace, or undefined if it is the last. */
   after(name: string): ScanPosition | undefined {
     return this.#firstFrom(`${name}\0`);
+  }
+
+  #seekAndScan(
+    partition: number,
+    from: string | undefined,
+    limit: number,
+    name: string,
+    seek: KeySeeker,
+  ): ScanSlice {
+    if (from === undefined) return { entries: [], next: undefined };
+    const slice = this.#rows.scan(partition, from, Math.min(limit, this.#stride), name);
+    const next = slice.next === undefined ? undefined : seek(String(slice.next));
+    this.#stride =
+      next !== undefined && next === slice.next ? 2 * Math.min(limit, this.#stride) : 1;
+    return { ...slice, next };
   }
 
   #firstFrom(name: string): string | undefined {

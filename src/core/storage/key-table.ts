@@ -52,6 +52,11 @@ export class KeyTable {
     return this.#arena.keyBytes;
   }
 
+  /** See `Engine.keyLimitShare`. At 1, no key may be added. */
+  get limitShare(): number {
+    return this.#arena.share;
+  }
+
   get count(): number {
     return this.#count;
   }

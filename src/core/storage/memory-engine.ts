@@ -18,9 +18,11 @@ import { assert } from "../base/assert.ts";
 import { halfSipHash, type HashSecret } from "../base/half-siphash.ts";
 import { isOrdered, type Key } from "../model/ring/key.ts";
 import {
+  type DueRow,
   type Engine,
   type EngineEvents,
   type EngineStats,
+  type LeafSlice,
   type RangeRow,
   type RowAddress,
   type RowEntry,
@@ -35,6 +37,15 @@ import { KeyspaceScanner } from "./key-selection.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { OrderedKeys, scanOrdered } from "./ordered-keys.ts";
 import { PartitionTable } from "./partition-table.ts";
+import type { MerkleTree } from "./merkle-tree.ts";
+import {
+  isIndexed,
+  NO_SUMMARY,
+  RowIndex,
+  type RowSummary,
+  scanLeavesInMemory,
+  summaryOf,
+} from "./row-index.ts";
 import { NO_LOCATION, RowSlabs } from "./row-slabs.ts";
 
 /** The average size of a key's share of a hash table. */
@@ -77,6 +88,8 @@ export class MemoryEngine implements Engine {
   readonly #scanners: Map<number, KeyspaceScanner> = new Map();
   #keyspaces: KeyspaceTotals<Keyspace> = this.#newKeyspaces();
   #ordered: OrderedKeys<number> = new OrderedKeys();
+  /** The ID of a key is the sequence of its entry, so that no key moves behind a running scan. */
+  #index: RowIndex<number> = new RowIndex();
   #slabs: RowSlabs;
   #keyspacesCreated = 0;
   #keys = 0;
@@ -176,6 +189,31 @@ export class MemoryEngine implements Engine {
       .map(([key, location]) => ({ key, row: this.#slabs.rowAt(location) }));
   }
 
+  tree(partition: number): MerkleTree {
+    return this.#index.tree(partition);
+  }
+
+  hasDamagedRows(): boolean {
+    return false;
+  }
+
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
+    return scanLeavesInMemory(this, partition, leaves, from, limit);
+  }
+
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[] {
+    return this.#index.scanDue(after, limit, (sequence) => {
+      const location = this.#slabs.locationOfSequence(sequence);
+      const { name } = this.#keyspacesById[this.#slabs.ownerAt(location)]!;
+      return (name + this.#slabs.keyAt(location)) as Key;
+    });
+  }
+
   keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
     return this.#keyspaces.of(partition);
   }
@@ -190,7 +228,7 @@ export class MemoryEngine implements Engine {
   }
 
   get heapBytes(): number {
-    return this.#ordered.heapBytes + this.#keyspaces.size * KEYSPACE_BYTES;
+    return this.#ordered.heapBytes + this.#index.bytes + this.#keyspaces.size * KEYSPACE_BYTES;
   }
 
   close(onClosed: () => void): void {
@@ -199,6 +237,7 @@ export class MemoryEngine implements Engine {
     this.#scanners.clear();
     this.#keyspaces = this.#newKeyspaces();
     this.#ordered = new OrderedKeys();
+    this.#index = new RowIndex();
     this.#slabs = this.#newSlabs(Infinity);
     this.#keys = 0;
     this.#bytes = 0;
@@ -290,6 +329,7 @@ export class MemoryEngine implements Engine {
     const location = this.#slabs.add(keyspace.id, key, keyStart, row);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, location);
     else keyspace.add(halfSipHash(keyspace, key, keyStart), location);
+    this.#reindex(partition, key, NO_SUMMARY, summaryOf(partition, row), location);
     this.#keys++;
     this.#bytes += key.length + row.length;
     this.#lastKey = undefined;
@@ -300,9 +340,15 @@ export class MemoryEngine implements Engine {
     const growth = row.length - slabs.rowLengthAt(location);
     keyspace.bytes += growth;
     this.#bytes += growth;
-    if (slabs.overwrite(location, row)) return;
+    const { partition } = keyspace;
+    const before = this.#summaryAt(partition, location);
+    const after = summaryOf(partition, row);
+    if (slabs.overwrite(location, row)) {
+      return this.#reindex(partition, key, before, after, location);
+    }
     this.#lastLocation = slabs.add(keyspace.id, key, keyspace.name.length, row);
-    if (keyspace.isOrdered) this.#ordered.add(keyspace.partition, key, this.#lastLocation);
+    this.#reindex(partition, key, before, after, location, this.#lastLocation);
+    if (keyspace.isOrdered) this.#ordered.add(partition, key, this.#lastLocation);
     else keyspace.setAt(this.#lastSlot, this.#lastLocation);
     slabs.remove(location);
     slabs.compact();
@@ -311,6 +357,7 @@ export class MemoryEngine implements Engine {
   #remove(keyspace: Keyspace, key: Key, location: number): void {
     const { partition } = keyspace;
     const bytes = key.length + this.#slabs.rowLengthAt(location);
+    this.#reindex(partition, key, this.#summaryAt(partition, location), NO_SUMMARY, location);
     if (keyspace.isOrdered) this.#ordered.remove(partition, key);
     else keyspace.removeAt(this.#lastSlot);
     if (this.#keyspaces.add(partition, key, -1, -bytes).keys === 0) {
@@ -325,11 +372,30 @@ export class MemoryEngine implements Engine {
     this.#slabs.compact();
   }
 
+  #reindex(
+    partition: number,
+    key: Key,
+    before: RowSummary,
+    after: RowSummary,
+    from: number,
+    to: number = from,
+  ): void {
+    const slabs = this.#slabs;
+    this.#index.update(partition, key, before, after, slabs.sequenceAt(from), slabs.sequenceAt(to));
+  }
+
+  #summaryAt(partition: number, location: number): RowSummary {
+    return isIndexed(partition) ? summaryOf(partition, this.#slabs.rowAt(location)) : NO_SUMMARY;
+  }
+
   #onMoved(keyspace: Keyspace, from: number, to: number): void {
     if (this.#lastLocation === from) this.#lastLocation = to;
     const userKey = this.#slabs.keyAt(to);
+    const key = (keyspace.name + userKey) as Key;
+    const summary = this.#summaryAt(keyspace.partition, to);
+    this.#reindex(keyspace.partition, key, summary, summary, from, to);
     if (keyspace.isOrdered) {
-      this.#ordered.add(keyspace.partition, (keyspace.name + userKey) as Key, to);
+      this.#ordered.add(keyspace.partition, key, to);
       return;
     }
     const hash = halfSipHash(keyspace, userKey);

@@ -42,14 +42,17 @@ export type OnMoved = (owner: number, from: number, to: number) => void;
 
 class Slab {
   readonly number: number;
+  /** Unlike a number, it is never used again. */
+  readonly serial: number;
   readonly buffer: ArrayBuffer = new ArrayBuffer(SLAB_BYTES);
   readonly bytes: Uint8Array = new Uint8Array(this.buffer);
   readonly words: Int32Array = new Int32Array(this.buffer);
   used = 0;
   live = 0;
 
-  constructor(number: number) {
+  constructor(number: number, serial: number) {
     this.number = number;
+    this.serial = serial;
   }
 }
 
@@ -57,6 +60,8 @@ export class RowSlabs {
   readonly #slabBytesMax: number;
   readonly #onMoved: OnMoved;
   readonly #slabs: (Slab | undefined)[] = [];
+  readonly #slabsBySerial: Map<number, Slab> = new Map();
+  #slabsCreated = 0;
   readonly #freeNumbers: number[] = [];
   readonly #largeRows: Map<number, Uint8Array> = new Map();
   #current: Slab = this.#newSlab();
@@ -166,6 +171,20 @@ export class RowSlabs {
     return new Uint8Array(slab.buffer, rowStart, length);
   }
 
+  /** Returns a name for an entry that, unlike its location, can only grow when the entry moves. */
+  sequenceAt(location: number): number {
+    return this.#slabOf(location).serial * SLAB_BYTES + startOf(location);
+  }
+
+  locationOfSequence(sequence: number): number {
+    const { number } = this.#slabsBySerial.get(Math.floor(sequence / SLAB_BYTES))!;
+    return locationOf(number, sequence % SLAB_BYTES);
+  }
+
+  ownerAt(location: number): number {
+    return this.#slabOf(location).words[startOf(location) >> 2]!;
+  }
+
   rowLengthAt(location: number): number {
     const length = rowLengthOf(this.#lengthsAt(location));
     return length === LARGE ? this.#largeRows.get(location)!.length : length;
@@ -247,12 +266,14 @@ export class RowSlabs {
   }
 
   #newSlab(): Slab {
-    const slab = new Slab(this.#freeNumbers.pop() ?? this.#slabs.length);
+    const slab = new Slab(this.#freeNumbers.pop() ?? this.#slabs.length, this.#slabsCreated++);
     this.#slabs[slab.number] = slab;
+    this.#slabsBySerial.set(slab.serial, slab);
     return slab;
   }
 
-  #free({ number }: Slab): void {
+  #free({ number, serial }: Slab): void {
+    this.#slabsBySerial.delete(serial);
     this.#slabs[number] = undefined;
     this.#freeNumbers.push(number);
   }

@@ -156,7 +156,7 @@ test("anti-entropy codec: rejects values that a correct node never sends", () =>
     { ...response, branches: [], hashes: new Uint32Array() },
     { kind: "leaf-keys-request", id, from: 0, leaves: [] },
     { kind: "leaf-keys-request", id, from: 0, leaves: [4096] },
-    { kind: "leaf-keys-response", id, from: 0, covered: 257, isLast: true, keys: [] },
+    { kind: "leaf-keys-response", id, from: 0, covered: 256 * 4096 + 1, isLast: true, keys: [] },
     { kind: "sync-request", id, gcEpoch: 0, step: 1, offers: [] },
     { kind: "sync-response", id, step: 1, results: [] },
   ];

@@ -12,11 +12,9 @@ import {
   type KeyState,
   type ListedKey,
   type SyncOfferResult,
-  BRANCHES,
-  LEAVES,
-  LEAVES_PER_BRANCH,
   PAGE_KEYS_MAX,
   ROUND_LEAVES_MAX,
+  SHARES_PER_LEAF,
   ROUND_REJECT_REASONS,
   SYNC_KEYS_MAX,
 } from "../replication/anti-entropy/messages.ts";
@@ -39,6 +37,7 @@ import {
   u64,
   varint,
 } from "./schema.ts";
+import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "../storage/merkle-tree.ts";
 
 const HASH_BYTES = 8;
 const WORD_BITS = 32;
@@ -136,7 +135,7 @@ const MESSAGES = new MessageTable<AntiEntropyMessage>({
     fields: {
       id: u64,
       from: varint,
-      covered: inRange(varint, 0, ROUND_LEAVES_MAX),
+      covered: inRange(varint, 0, ROUND_LEAVES_MAX * SHARES_PER_LEAF),
       isLast: bool,
       keys: restList(struct<ListedKey>({ key, state }), PAGE_KEYS_MAX),
     },

@@ -12,7 +12,7 @@ import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { bucketOf, keyspace, kindOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
-import { decodeRow } from "../../core/replication/replica/row.ts";
+import { decodeRow } from "../../core/storage/row.ts";
 import { DAMAGED, type RowRead } from "../../core/storage/engine.ts";
 import type { BulkResponse, BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { ServedNode, GatewayBackend } from "../backend/gateway-backend.ts";
@@ -140,18 +140,9 @@ async function* streamRows(
 
 function treeHashes({ host }: ServedNode, partition: number): { root: bigint; branches: bigint[] } {
   const layout = host.layout();
-  if (layout.ownersEach === 1) {
-    throw new GrammeError(
-      "INVALID_REQUEST",
-      "Merkle trees are not maintained when keys have only one replica",
-      { hint: "Read the partition's rows instead" },
-    );
-  }
   const isOwner = partition < layout.partitionCount && layout.isOwner(host.id, partition);
-  const tree = isOwner ? host.tree(partition) : undefined;
-  if (tree === undefined) {
-    throw rejection(isOwner ? "the Merkle tree is not built yet" : "not-owner");
-  }
+  const tree = isOwner ? host.rows?.tree(partition) : undefined;
+  if (tree === undefined) throw rejection("not-owner");
   const hashes = tree.branchHashes();
   const branches = Array.from({ length: hashes.length / 2 }, (_, at) =>
     toUint64(hashes[2 * at]!, hashes[2 * at + 1]!),

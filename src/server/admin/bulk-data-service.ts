@@ -27,7 +27,6 @@ import { isImportable } from "../../core/protocol/imported-record.ts";
 import {
   bucketOf,
   type Key,
-  type KeyBounds,
   keyspace,
   keyspaceOf,
   kindOf,
@@ -40,9 +39,16 @@ import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import { recordBytesOf } from "../../core/replication/replica/row.ts";
+import { recordBytesOf } from "../../core/storage/row.ts";
 import { DAMAGED, type EngineReader, type ScanPosition } from "../../core/storage/engine.ts";
-import { isListed, KeyspaceScanner, listedKeyspaces } from "../../core/storage/key-selection.ts";
+import {
+  isListed,
+  type KeySeeker,
+  KeyspaceScanner,
+  seekTuples,
+  seekWithin,
+  listedKeyspaces,
+} from "../../core/storage/key-selection.ts";
 import {
   type BulkKeysRequest,
   type BulkRecordRequest,
@@ -294,7 +300,7 @@ export class BulkDataService {
     {
       enginePartition,
       keyspaces,
-      bounds,
+      seekers,
       isFirstOnly,
       bytesMax,
       msMax,
@@ -306,7 +312,7 @@ export class BulkDataService {
     const endsAt = performance.now() + msMax;
     const records: KeyRecord[] = [];
     const damaged: Key[] = [];
-    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces, bounds);
+    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces, seekers);
     let position = from;
     let rows = 0;
     let bytes = 0;
@@ -416,7 +422,7 @@ interface ScanPlan {
   readonly enginePartition: number;
   /** The keyspaces to read, or undefined for the whole partition. */
   readonly keyspaces: readonly string[] | undefined;
-  readonly bounds?: KeyBounds;
+  readonly seekers?: ReadonlyMap<string, KeySeeker>;
   readonly isFirstOnly: boolean;
   /** Limit on the bytes read for one response. */
   readonly bytesMax: number;
@@ -452,7 +458,9 @@ function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineRea
   const enginePartition = isHinted ? HINT_PARTITIONS + partition : partition;
   return {
     enginePartition,
-    ...selectKeys(request, () => [...rows.keyspaces(enginePartition).keys()]),
+    ...selectKeys(request, rows.sortsAllKeys === true, () => [
+      ...rows.keyspaces(enginePartition).keys(),
+    ]),
     isFirstOnly,
     bytesMax: PAGE_BYTES_MAX,
     msMax: KEYS_MS_MAX,
@@ -462,11 +470,13 @@ function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineRea
 
 function selectKeys(
   { prefix, tuplesFrom }: BulkKeysRequest,
+  sortsAllKeys: boolean,
   storedKeyspaces: () => readonly string[],
-): Pick<ScanPlan, "keyspaces" | "bounds" | "matches"> {
+): Pick<ScanPlan, "keyspaces" | "seekers" | "matches"> {
   if (kindOf(prefix) === "chunk") {
     const matches = (key: Key): boolean => key.startsWith(prefix);
-    return { keyspaces: [keyspaceOf(prefix)], bounds: prefixBounds(prefix), matches };
+    const seekers = new Map([[keyspaceOf(prefix), seekWithin(prefixBounds(prefix))]]);
+    return { keyspaces: [keyspaceOf(prefix)], seekers, matches };
   }
   const matches = (key: Key): boolean => isListed(key, prefix);
   const isWanted = (name: string): boolean =>
@@ -476,8 +486,19 @@ function selectKeys(
     return { keyspaces, matches };
   }
   const tuples = keyspace(bucketOf(prefix), "tuple");
-  const bounds = { from: tuples + tuplesFrom, to: tuples + NO_TUPLES };
-  return { keyspaces: listedKeyspaces(prefix).filter(isWanted), bounds, matches };
+  const start = prefix.slice(prefix.indexOf("/") + 1);
+  const seekRest = seekWithin({ from: tuples + tuplesFrom, to: tuples + NO_TUPLES });
+  const seekMatch =
+    kindOf(prefix) === "plain" && start !== "" ? seekTuples(tuples, start) : undefined;
+  const seekers = new Map<string, KeySeeker>();
+  seekers.set(tuples, (bound) => {
+    const rest = seekRest(bound);
+    return rest === undefined || seekMatch === undefined ? rest : seekMatch(rest);
+  });
+  if (sortsAllKeys && kindOf(prefix) === "plain") {
+    seekers.set(keyspaceOf(prefix), seekWithin(prefixBounds(prefix)));
+  }
+  return { keyspaces: listedKeyspaces(prefix).filter(isWanted), seekers, matches };
 }
 
 function rowMetadata(row: Uint8Array): Uint8Array {

@@ -29,12 +29,12 @@ export interface StorageSection extends Omit<StorageSettings, "dir"> {
 }
 export type StorageOptions = Partial<Omit<StorageSettings, "dir">>;
 
-const LOG_FIELDS = ["segmentBytes", "reserveBytes", "tailCacheBytes"] as const;
+const LOG_FIELDS = ["segmentBytes", "tailCacheBytes"] as const;
 
 export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
   engine: setting(oneOf(ENGINE_KINDS), DEFAULTS.engine, "Storage engine", {
     flag: "--engine <name>",
-    howToChange: "start with an empty data directory; the other nodes refill it",
+    howToChange: "stop the node, and run gramme convert",
   }),
   sync: setting(
     oneOf(SYNC_KINDS),
@@ -55,7 +55,7 @@ export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
   reserveBytes: setting(
     size(64 * KIB, 64 * GIB),
     DEFAULTS.reserveBytes,
-    "Disk space that the log engine reserves for deletes and compaction on a full disk",
+    "Disk space that is reserved for deletes and compaction on a full disk",
   ),
   tailCacheBytes: setting(
     size(64 * KIB, 64 * GIB),
@@ -115,9 +115,6 @@ export function resolveStorage(
   if (engine === "lmdb" && sync !== "always") {
     const hint = "remove it: without syncs, a power failure can make an LMDB file unreadable";
     reject("sync", "the engine lmdb always syncs", hint);
-  }
-  if (engine === "level" && sync === "interval") {
-    reject("sync", "the engine level cannot sync at an interval", "choose always or never");
   }
   if (sync !== "interval" && fields.includes("syncIntervalMs")) {
     const hint = "remove it, or set --sync interval (storage.sync)";

@@ -6,7 +6,8 @@
  *              truncated to its previous length
  *     sync     fdatasync, and fsync of the directory after a file was created or deleted
  *     remove   ftruncate and fsync, or unlink; asynchronous, because freeing a large file is slow
- *     read     pread on a cached descriptor: one system call and one allocation
+ *     read     pread on a cached descriptor: one system call and one allocation; on a slow disk,
+ *              `readLater` does the same in the thread pool
  *
  * After the first failure, every later append, sync and remove fails with the same error (fail
  * stop). The kernel may have dropped the pages of a failed sync and marked them clean, so a retry
@@ -34,6 +35,7 @@ import {
   isDiskFull,
   errorMessage,
 } from "./directory-error.ts";
+import { DiskReads } from "./disk-reads.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 import { type FileOperation, FileState, NO_DESCRIPTOR, type FileSyscalls } from "./file-state.ts";
 import { ensureDirectory, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
@@ -47,6 +49,8 @@ export interface FileDiskOptions {
 
 /** The result of operations submitted after `close`, which a failing node may still do. */
 const CLOSED: DiskError = { problem: "the disk was closed before this operation was submitted" };
+/** Larger reads take long even from the page cache. */
+const TIMED_BYTES_MAX = 64 * 1024;
 const DESCRIPTORS_MAX = 128;
 /** The read error codes that indicate bad sectors or file system corruption. */
 const CORRUPTION_CODES: ReadonlySet<string> = new Set(["EIO", "EUCLEAN", "EBADMSG", "EREMOTEIO"]);
@@ -71,6 +75,7 @@ export class FileDisk implements Disk {
   readonly #descriptors: DescriptorCache;
   readonly #files: Map<string, FileState>;
   readonly #directory: number;
+  readonly #reads: DiskReads = new DiskReads();
   /**
    * Counts file creations and deletions. `#directoryChangesSynced` is the count at the last sync.
    */
@@ -126,7 +131,11 @@ export class FileDisk implements Disk {
       // A small read shares a pooled buffer, which is much cheaper than a separate allocation.
       const { buffer, byteOffset } = Buffer.allocUnsafe(readLength);
       const bytes = new Uint8Array(buffer, byteOffset, readLength);
-      return this.#readAt(this.#descriptors.use(file), offset, bytes);
+      const descriptor = this.#descriptors.use(file);
+      const startedAt = performance.now();
+      const found = this.#readAt(descriptor, offset, bytes);
+      if (readLength <= TIMED_BYTES_MAX) this.#reads.record(startedAt);
+      return found;
     } catch (error) {
       const code = systemErrorCode(error);
       if (code === undefined) throw error;
@@ -135,6 +144,42 @@ export class FileDisk implements Disk {
       if (!CORRUPTION_CODES.has(code)) this.#fail("read", file.path, error as Error);
       return UNREADABLE;
     }
+  }
+
+  get isSlow(): boolean {
+    return this.#reads.isSlow;
+  }
+
+  /** Any error gives `UNREADABLE`. The caller then calls `read`, which tells the errors apart. */
+  readLater(
+    name: string,
+    offset: number,
+    length: number,
+    onDone: (bytes: Uint8Array | typeof UNREADABLE) => void,
+  ): void {
+    if (length <= TIMED_BYTES_MAX && this.#reads.takeProbe()) {
+      return void setImmediate(onDone, this.read(name, offset, length));
+    }
+    this.#busyCount++;
+    const finish = (bytes: Uint8Array | typeof UNREADABLE): void => {
+      this.#busyCount--;
+      this.#reads.onFinished();
+      onDone(bytes);
+      this.#closeWhenIdle();
+    };
+    this.#reads.enqueue(() => {
+      try {
+        const { buffer, byteOffset } = Buffer.allocUnsafe(length);
+        const bytes = new Uint8Array(buffer, byteOffset, length);
+        const file = this.#files.get(name);
+        if (file === undefined) return void setImmediate(finish, UNREADABLE);
+        fs.read(this.#descriptors.use(file), bytes, 0, length, offset, (error, count) => {
+          finish(error ? UNREADABLE : bytes.subarray(0, count));
+        });
+      } catch {
+        setImmediate(finish, UNREADABLE);
+      }
+    });
   }
 
   append(

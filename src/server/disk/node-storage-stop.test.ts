@@ -6,10 +6,9 @@ import { test, type TestContext } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./data-directory.ts";
-import { KeyListDatabase } from "./engines/key-list-database.ts";
-import { LmdbDatabase } from "./engines/lmdb-database.ts";
+import { Database } from "./engines/database.ts";
 import { NodeStorage } from "./node-storage.ts";
-import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
@@ -45,7 +44,7 @@ function replaceSync(context: TestContext, call: (original: Sync) => Sync): void
   });
 }
 
-for (const engine of ENGINE_KINDS) {
+for (const engine of ["log", "lmdb"] as const) {
   test(`node storage: ${engine}: an aborted boot and an unclean shutdown release the directory`, async (t) => {
     const dir = temporaryDirectory(t);
     await (await open(dir, engine)).close(true);
@@ -59,26 +58,21 @@ for (const engine of ENGINE_KINDS) {
   });
 }
 
-for (const [engine, tree] of [
-  ["lmdb", LmdbDatabase],
-  ["level", KeyListDatabase],
-] as const) {
-  test(`node storage: ${engine}: a failed commit during shutdown makes the shutdown unclean`, async (t) => {
-    const dir = temporaryDirectory(t);
-    const storage = await open(dir, engine);
-    const log: string[] = [];
-    const made = storage.engine({
-      completed: () => assert.fail("completed"),
-      failed: (problem) => log.push(problem),
-    });
-    t.mock.method(tree.prototype, "commit", () => Promise.reject(new Error("EIO: i/o error")));
-    put(made, 10);
-    await new Promise<void>((closed) => made.close(closed));
-    assert.match(log[0]!, /could not be written: EIO/);
-    await assert.rejects(storage.close(true), /did not shut down cleanly: .*EIO/);
-    assert.equal(await wasClean(dir), false);
+test("node storage: lmdb: a failed commit during shutdown makes the shutdown unclean", async (t) => {
+  const dir = temporaryDirectory(t);
+  const storage = await open(dir, "lmdb");
+  const log: string[] = [];
+  const made = storage.engine({
+    completed: () => assert.fail("completed"),
+    failed: (problem) => log.push(problem),
   });
-}
+  t.mock.method(Database.prototype, "commit", () => Promise.reject(new Error("EIO: i/o error")));
+  put(made, 10);
+  await new Promise<void>((closed) => made.close(closed));
+  assert.match(log[0]!, /could not be written: EIO/);
+  await assert.rejects(storage.close(true), /did not shut down cleanly: .*EIO/);
+  assert.equal(await wasClean(dir), false);
+});
 
 test("node storage: log: a failed sync during shutdown is reported and makes the shutdown unclean", async (t) => {
   const dir = temporaryDirectory(t);

@@ -9,7 +9,6 @@ import {
   renameSync,
   rmSync,
   statSync,
-  truncateSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
@@ -32,11 +31,7 @@ function settings(dir: string, more: Partial<StorageSettings> = {}): StorageSett
 }
 
 /** Writes one row and stops with a clean or unclean shutdown. */
-async function bootAndStop(
-  storage: NodeStorage,
-  isClean: boolean,
-  trees?: Uint8Array,
-): Promise<void> {
+async function bootAndStop(storage: NodeStorage, isClean: boolean): Promise<void> {
   await new Promise<void>((written) => {
     const engine = storage.engine({
       completed: () => engine.close(written),
@@ -45,7 +40,7 @@ async function bootAndStop(
     engine.write([{ partition: 0, key: KEY, row: ROW }], 1);
     engine.flush();
   });
-  await storage.close(isClean, trees);
+  await storage.close(isClean);
 }
 
 test("node storage: keeps the actor across boots and raises the boot floor after a crash", async (t) => {
@@ -220,79 +215,6 @@ test("node storage: reports missing rows and boots with a new actor", async (t) 
   assert.notDeepEqual(second.identity.actor, first.identity.actor);
   await second.close(true);
 });
-
-const TREES = Uint8Array.of(7, 7, 7);
-
-test("node storage: returns trees once after a clean shutdown and deletes them before any write", async (t) => {
-  const dir = temporaryDirectory(t);
-  const file = join(dir, "trees");
-  await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
-  assert.ok(existsSync(file));
-  const next = await NodeStorage.open(settings(dir), OWNER);
-  assert.equal(existsSync(file), false);
-  assert.deepEqual(next.takeTrees(), TREES);
-  assert.equal(next.takeTrees(), undefined);
-  await bootAndStop(next, false, TREES);
-  assert.equal(existsSync(file), false, "an unclean shutdown saves no trees");
-  const last = await NodeStorage.open(settings(dir), OWNER);
-  assert.deepEqual([last.reason, last.takeTrees()], ["unclean", undefined]);
-  await last.close(true);
-});
-
-const STALE_TREES: readonly (readonly [what: string, harm: (dir: string) => Promise<void>])[] = [
-  ["a later boot was killed", (dir) => laterBoot(dir, false)],
-  ["a later boot wrote rows and shut down cleanly", (dir) => laterBoot(dir, true)],
-  [
-    "the rows were restored from a backup",
-    async (dir) => {
-      const backup = `${dir}-backup`;
-      cpSync(join(dir, "log"), backup, { recursive: true, preserveTimestamps: true });
-      rmSync(join(dir, "log"), { recursive: true });
-      renameSync(backup, join(dir, "log"));
-    },
-  ],
-  ["the rows are missing", async (dir) => rmSync(join(dir, "log"), { recursive: true })],
-  [
-    "a segment file was modified",
-    async (dir) => writeFileSync(segmentOf(dir), readFileSync(segmentOf(dir))),
-  ],
-  ["the snapshot is truncated", async (dir) => truncateSync(join(dir, "trees"), 40)],
-];
-
-for (const [label, corrupt] of STALE_TREES) {
-  test(`node storage: trees are not used when ${label}`, async (t) => {
-    const dir = temporaryDirectory(t);
-    await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
-    const trees = readFileSync(join(dir, "trees"));
-    await corrupt(dir);
-    // Simulate a snapshot that was never deleted.
-    if (!existsSync(join(dir, "trees"))) writeFileSync(join(dir, "trees"), trees);
-    const storage = await NodeStorage.open(settings(dir), OWNER);
-    assert.equal(storage.takeTrees(), undefined);
-    assert.equal(existsSync(join(dir, "trees")), false);
-    await storage.close(true);
-  });
-}
-
-test("node storage: trees are not used with a new actor", async (t) => {
-  const dir = temporaryDirectory(t);
-  await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
-  const restored = await NodeStorage.open(settings(dir, { restored: true }), OWNER);
-  assert.deepEqual([restored.reason, restored.takeTrees()], ["restored", undefined]);
-  await restored.close(true);
-});
-
-async function laterBoot(dir: string, isClean: boolean): Promise<void> {
-  await bootAndStop(await NodeStorage.open(settings(dir), OWNER), isClean);
-}
-
-function segmentOf(dir: string): string {
-  const log = join(dir, "log");
-  return join(
-    log,
-    readdirSync(log).find((name) => name.endsWith(".log"))!,
-  );
-}
 
 test("node storage: checks a missing or corrupt layout file against the identity", async (t) => {
   const dir = temporaryDirectory(t);

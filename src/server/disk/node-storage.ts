@@ -3,7 +3,7 @@
  * sequences.
  *
  *     boot:  lock ─▶ recover the engine ─▶ decideBoot ─▶ persist the identity ─▶ the node may send
- *     stop:  close the engine ─▶ save the trees ─▶ mark the identity clean
+ *     stop:  close the engine ─▶ mark the identity clean
  *                             ─▶ quarantine the rows, if requested ─▶ close the files ─▶ unlock
  *
  *     DIR/identity-0, identity-1     the node identity
@@ -13,9 +13,9 @@
  *     DIR/workers-4, worker-1/ …     only with several workers (`worker-marker.ts`)
  *     DIR/layout                     the initial layout
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
- *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
- *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
+ *     DIR/log/ · rocksdb/ · lmdb/    the rows; only `gramme convert` changes the engine
  *     DIR/custom-NAME/               the rows of a custom engine
+ *     DIR/rows.converting/           the copy that `gramme convert` is writing
  *     DIR/log.quarantine-1/ …        restored rows or those of a removed member (`quarantine.ts`)
  *
  * A directory written by another engine is rejected, because an empty store next to the full one
@@ -44,6 +44,7 @@ import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./address-file.ts";
+import { discardConversion } from "./conversion-directory.ts";
 import {
   type DataDirectory,
   openDataDirectory,
@@ -66,7 +67,6 @@ import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
-import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 import { claimForWorkers } from "./worker-marker.ts";
 import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 import type { DiskSpace } from "../../core/node/status.ts";
@@ -81,6 +81,8 @@ export interface StorageOwner {
   readonly layout: string;
   /** The number of workers whose data is in this directory. Default: 1. */
   readonly workers?: number;
+  /** The memory budget of this worker, from which the engine sizes its caches. */
+  readonly memoryBytes?: number;
 }
 
 interface NodeStorageParts {
@@ -90,7 +92,6 @@ interface NodeStorageParts {
   readonly engine: LazyEngine;
   readonly findings: string;
   readonly decision: BootDecision;
-  readonly trees: Uint8Array | undefined;
   readonly removedRows: RemovedRows | undefined;
 }
 
@@ -128,7 +129,6 @@ export class NodeStorage {
   readonly #engine: LazyEngine;
   readonly #leaseRenewer: LeaseRenewer;
   readonly #addresses: AddressFile;
-  #trees: Uint8Array | undefined;
   #events: EngineEvents | undefined = undefined;
   #leaseRetryAt = 0;
   #isVerified: boolean;
@@ -140,7 +140,7 @@ export class NodeStorage {
   #closing: Promise<void> | undefined = undefined;
 
   private constructor(parts: NodeStorageParts) {
-    const { settings, directory, opened, engine, findings, decision, trees } = parts;
+    const { settings, directory, opened, engine, findings, decision } = parts;
     const { identity, reason, lease } = decision;
     this.settings = settings;
     this.identity = identity;
@@ -151,7 +151,6 @@ export class NodeStorage {
     this.#directory = directory;
     this.#opened = opened;
     this.#engine = engine;
-    this.#trees = trees;
     this.#addresses = new AddressFile(directory.disk);
     this.#isVerified = identity.isVerified;
     this.#leaseRenewer = new LeaseRenewer({
@@ -187,14 +186,14 @@ export class NodeStorage {
       const mark = new BootMarker(directory);
       // Check that the directory belongs to this node before modifying anything.
       decideBootOrThrow(directory.path, stored, mark.fingerprint, settings, owner, undefined);
+      await discardConversion(directory.path);
       // The rows move first. A crash must never leave them under the new identity.
       const isNewMember = isOwn && memberId !== undefined && memberId !== storedId;
       const removedRows = isNewMember ? moveRemovedRows(directory, settings, storedId) : undefined;
       await finishDeletion(directory.path);
       const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
-      const savedTrees = loadTrees(directory, enginePath(directory, settings));
-      const opened = await openEngine(enginePath(directory, settings), settings);
+      const opened = await openEngine(enginePath(directory, settings), settings, named.memoryBytes);
       const engine = new LazyEngine(opened);
       const { mark: rows } = opened;
       const findings = [detectDataLoss(previous, opened), opened.findings]
@@ -209,8 +208,9 @@ export class NodeStorage {
         const layout = isUnknown ? readPersistedLayout(engine.rows) : undefined;
         const nodeId = memberId ?? layout?.nodeNamed(named.nodeId)?.id ?? owner.nodeId;
         const found = { rows, findings, identity: previous };
-        const decision = await boot(directory, mark, found, settings, { ...named, nodeId });
-        const trees = decision.reason === "clean" ? savedTrees : undefined;
+        // The lost writes may include removals, so the rows need the restore check.
+        const asBooted = opened.isRolledBack === true ? { ...settings, restored: true } : settings;
+        const decision = await boot(directory, mark, found, asBooted, { ...named, nodeId });
         return new NodeStorage({
           settings,
           directory,
@@ -218,7 +218,6 @@ export class NodeStorage {
           engine,
           findings,
           decision,
-          trees,
           removedRows,
         });
       } catch (error) {
@@ -229,10 +228,6 @@ export class NodeStorage {
       await closed((done) => directory.close(() => done()));
       throw DirectoryError.of(directory.path, "read it", error);
     }
-  }
-
-  get #rows(): string {
-    return enginePath(this.#directory, this.settings);
   }
 
   /** False while the rows may be restored data that has not passed the restore check. */
@@ -300,6 +295,7 @@ export class NodeStorage {
     this.#events = events;
     const own: EngineEvents = {
       completed: (token, result) => events.completed(token, result),
+      loaded: (token) => events.loaded?.(token),
       failed: (problem) => this.#fail(problem),
       readFailed: (problem) => events.readFailed?.(problem),
     };
@@ -322,16 +318,6 @@ export class NodeStorage {
   /** The IP addresses at which the members that advertise a name were last seen. */
   get endpoints(): readonly StoredEndpoint[] {
     return this.#addresses.endpoints;
-  }
-
-  /**
-   * Returns the Merkle tree snapshot of the current rows, if a clean shutdown saved one. Later
-   * calls return undefined.
-   */
-  takeTrees(): Uint8Array | undefined {
-    const trees = this.#trees;
-    this.#trees = undefined;
-    return trees;
   }
 
   /** Extends the epoch lease if it is running low. It is cheap enough to call on every tick. */
@@ -357,22 +343,19 @@ export class NodeStorage {
 
   /**
    * Call this after the engine has closed or failed. `isClean` means that no state remains only in
-   * memory; in that case `trees` is saved. A clean close rejects with a DirectoryError if any
+   * memory. A clean close rejects with a DirectoryError if any
    * operation failed. Only the first call has an effect.
    */
-  close(isClean: boolean, trees?: Uint8Array): Promise<void> {
-    this.#closing ??= this.#close(isClean, trees);
+  close(isClean: boolean): Promise<void> {
+    this.#closing ??= this.#close(isClean);
     return this.#closing;
   }
 
-  async #close(isClean: boolean, trees: Uint8Array | undefined): Promise<void> {
+  async #close(isClean: boolean): Promise<void> {
     const closingEngine = this.#opened.close();
     await this.#addresses.close();
     this.#checkResult(await closingEngine);
     if (isClean && this.#problem === undefined) {
-      if (trees !== undefined && isDurableAtRest(this.settings)) {
-        await saveTrees(this.#directory, this.identity.generation, this.#rows, trees);
-      }
       const { mark } = this.#opened;
       this.#checkResult(
         await new Promise((resolve) => this.#leaseRenewer.stopClean(mark, resolve)),
@@ -447,7 +430,6 @@ async function boot(
     owner,
     found,
   );
-  await deleteTrees(directory);
   // New, restored or damaged rows may differ from those that were handed over.
   const isSameStore = decision.reason === "clean" || decision.reason === "unclean";
   if (!isSameStore || isNonEmpty(found.findings)) removeHandoverMarkers(path);
@@ -487,11 +469,6 @@ function decideBootOrThrow(
   throw new DirectoryError(path, decision.problem, "the directory was not modified");
 }
 
-/** Without sync, LevelDB leaves it to the operating system to persist its last writes. */
-function isDurableAtRest({ engine, sync }: StorageSettings): boolean {
-  return engine !== "level" || sync === "always";
-}
-
 export function enginePath({ path }: DataDirectory, { engine }: StorageSettings): string {
   return join(path, engineKindOf(engine));
 }
@@ -518,7 +495,7 @@ export function rejectOtherEngines(path: string, { engine }: StorageSettings): v
   if (other === undefined) return;
   const problem = `it was written by the ${other} engine, but the settings specify ${kind}`;
   const option = other.startsWith("custom-") ? "open() with that engine" : `--engine ${other}`;
-  throw new DirectoryError(path, problem, `use ${option}, or another directory`);
+  throw new DirectoryError(path, problem, `use ${option}, or run gramme convert`);
 }
 
 function closed(close: (done: () => void) => void): Promise<void> {
@@ -561,6 +538,10 @@ class LazyEngine implements EngineEvents {
 
   completed(token: number, result: DiskWriteResult): void {
     this.#events?.completed(token, result);
+  }
+
+  loaded(token: number): void {
+    this.#events?.loaded?.(token);
   }
 
   failed(problem: string): void {

@@ -1,5 +1,5 @@
 /**
- * Opens the configured storage engine, and runs the background timers of the log engine. Opening
+ * Opens the configured storage engine, and runs its background timers. Opening
  * recovers the store; `start` then attaches the event listener.
  */
 import { randomBytes } from "node:crypto";
@@ -19,20 +19,25 @@ import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import type { StoreMark } from "../../core/storage/store-mark.ts";
 import { DirectoryError, systemErrorCode, errorMessage } from "./directory-error.ts";
-import { KeyListEngine } from "./engines/key-list-engine.ts";
-import { LevelEngine } from "./engines/level-engine.ts";
+import { lmdbEngine } from "./engines/lmdb-engine.ts";
 import { MissingPackageError } from "./engines/optional-package.ts";
-import { LmdbEngine } from "./engines/lmdb-engine.ts";
-import type { NativeEngine, OpenedNativeEngine } from "./engines/native-engine.ts";
+import { OrderedEngine } from "./engines/ordered-engine.ts";
+import { OrderedScrub } from "./engines/ordered-scrub.ts";
+import { openStore } from "./engines/ordered-store.ts";
+import { rocksDbEngine } from "./engines/rocksdb-engine.ts";
+import type { StorageEngine } from "./engines/storage-engine.ts";
 import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 import type { StorageSettings } from "./storage-settings.ts";
+import { ScrubSchedule } from "./scrub-schedule.ts";
 import { LogWorker } from "./log-worker.ts";
 import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 
 export interface OpenedEngine {
   /** A description of the problems found during recovery, or an empty string. */
   readonly findings: string;
+  /** Whether durable writes were undone without a trace of their keys, as in a restored copy. */
+  readonly isRolledBack?: boolean;
   /**
    * The store's ID and write count (see `StoreMark`): as recovered at first, and the engine's
    * current values after `start`.
@@ -58,27 +63,39 @@ export interface OpenedEngine {
 
 /** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** The delay from the end of one scrub to the start of the next. */
-const SCRUB_INTERVAL_MS = 24 * 60 * 60 * 1000;
+/** The share of the node's memory for rows that were read recently. */
+const ROW_CACHE_SHARE = 1 / 32;
+const ROW_CACHE_BYTES_MAX = 64 * 1024 * 1024;
+const MEMORY_BYTES_DEFAULT = 512 * 1024 * 1024;
+/** The engines ignore files whose names start with a dot. */
+const SCRUB_FILE = ".scrub";
 
-export function openEngine(path: string, settings: StorageSettings): Promise<OpenedEngine> {
-  switch (settings.engine) {
-    case "log":
-      return openLog(path, settings);
-    case "lmdb":
-      return openLibrary(path, LmdbEngine.open(path));
-    case "level":
-      return openLibrary(path, LevelEngine.open(path, { sync: settings.sync }));
-    default:
-      return openLibrary(path, KeyListEngine.open(settings.engine, path));
-  }
+/** The engine sizes its caches from `memoryBytes`, which is the budget of the whole node. */
+export function openEngine(
+  path: string,
+  settings: StorageSettings,
+  memoryBytes: number = MEMORY_BYTES_DEFAULT,
+): Promise<OpenedEngine> {
+  const { engine } = settings;
+  const rowCacheBytes = Math.min(memoryBytes * ROW_CACHE_SHARE, ROW_CACHE_BYTES_MAX);
+  if (engine === "log") return openLog(path, settings, rowCacheBytes);
+  const library =
+    engine === "rocksdb"
+      ? rocksDbEngine({ ...settings, memoryBytes })
+      : engine === "lmdb"
+        ? lmdbEngine
+        : engine;
+  return openOrdered(path, library, settings, rowCacheBytes);
 }
 
-async function openLibrary(
+async function openOrdered(
   path: string,
-  opening: Promise<OpenedNativeEngine>,
+  library: StorageEngine,
+  { sync, reserveBytes }: StorageSettings,
+  rowCacheBytes: number,
 ): Promise<OpenedEngine> {
-  const opened = await opening.catch((error: unknown) => {
+  const options = { isSynced: sync === "always", reserveBytes };
+  const store = await openStore(library, path, options).catch((error: unknown) => {
     if (error instanceof MissingPackageError) throw error;
     // The libraries' messages are vague. Common causes are a full disk and a corrupt file.
     const { cause } = (error ?? {}) as { readonly cause?: unknown };
@@ -89,27 +106,43 @@ async function openLibrary(
       "docs/how-to/recover-from-disk-loss.md";
     throw new DirectoryError(path, `the engine cannot open it (${detail})`, hint, error);
   });
-  let engine: NativeEngine | undefined = undefined;
+  let scrub: OrderedScrub | undefined = undefined;
+  let schedule: ScrubSchedule | undefined = undefined;
+  const { lostCommits } = store;
   return {
-    findings: "",
-    lastScrub: undefined,
-    isEmpty: opened.isEmpty,
-    get mark(): StoreMark {
-      return (engine ?? opened).mark;
+    findings: lostCommits === 0 ? "" : `the database has lost its last ${lostCommits} commits`,
+    isRolledBack: lostCommits > 0,
+    isEmpty: store.journal.mark.writes === 0 && store.journal.stats().keys === 0,
+    get lastScrub(): ScrubResult | undefined {
+      return schedule?.last;
     },
-    start: (events) => (engine = opened.start(events)),
+    get mark(): StoreMark {
+      return store.journal.mark;
+    },
+    start: (events, job = () => undefined) => {
+      const engine = new OrderedEngine(store, events, rowCacheBytes);
+      scrub = new OrderedScrub(engine, job);
+      schedule = new ScrubSchedule(scrub, join(path, SCRUB_FILE));
+      return engine;
+    },
     // A close error is reported by the engine, which also closes the database.
     close: async () => {
-      await opened.close().catch(() => {});
+      scrub?.stop();
+      schedule?.stop();
+      await store.database.close().catch(() => {});
       return "done";
     },
   };
 }
 
-async function openLog(path: string, settings: StorageSettings): Promise<OpenedEngine> {
+async function openLog(
+  path: string,
+  settings: StorageSettings,
+  rowCacheBytes: number,
+): Promise<OpenedEngine> {
   removeIfSparse(join(ensureDirectory(path), RESERVE_FILE));
   const disk = new FileDisk(path);
-  const options = logOptions(settings);
+  const options = { ...logOptions(settings), rowCacheBytes };
   const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
     recoverLog(disk, options, recovered);
   });
@@ -158,7 +191,6 @@ function logOptions({
 
 class OpenedLog implements OpenedEngine {
   readonly findings: string;
-  lastScrub: ScrubResult | undefined = undefined;
   readonly #disk: FileDisk;
   readonly #options: LogOptions;
   readonly #log: RecoveredLog;
@@ -166,7 +198,7 @@ class OpenedLog implements OpenedEngine {
   #engine: LogEngine | undefined = undefined;
   #worker: LogWorker | undefined = undefined;
   #syncTimer: NodeJS.Timeout | undefined = undefined;
-  #scrubTimer: NodeJS.Timeout | undefined = undefined;
+  #schedule: ScrubSchedule | undefined = undefined;
   #closing: Promise<"done" | DiskError> | undefined = undefined;
 
   constructor(disk: FileDisk, options: LogOptions, log: RecoveredLog, settings: StorageSettings) {
@@ -182,6 +214,10 @@ class OpenedLog implements OpenedEngine {
     return this.#engine?.mark ?? { store, writes: sequence };
   }
 
+  get lastScrub(): ScrubResult | undefined {
+    return this.#schedule?.last;
+  }
+
   get activity(): LogActivity | undefined {
     return this.#engine?.activity;
   }
@@ -194,13 +230,13 @@ class OpenedLog implements OpenedEngine {
     const engine = new LogEngine(this.#disk, this.#options, this.#log, events);
     this.#engine = engine;
     this.#worker = new LogWorker(engine, job);
-    const scrub = (): void => {
-      engine.scrub((result) => {
-        this.lastScrub = result;
-        this.#scrubTimer = setTimeout(scrub, SCRUB_INTERVAL_MS).unref();
-      });
-    };
-    scrub();
+    this.#schedule = new ScrubSchedule(
+      {
+        scrub: (from, done) => engine.scrub(done, Number(from) || 0),
+        position: () => engine.scrubPosition?.toString(),
+      },
+      join(this.#disk.path, SCRUB_FILE),
+    );
     if (this.#settings.sync === "interval") {
       this.#syncTimer = setInterval(() => engine.sync(), this.#settings.syncIntervalMs).unref();
     }
@@ -210,7 +246,7 @@ class OpenedLog implements OpenedEngine {
   close(): Promise<"done" | DiskError> {
     this.#worker?.stop();
     clearInterval(this.#syncTimer);
-    clearTimeout(this.#scrubTimer);
+    this.#schedule?.stop();
     this.#closing ??= new Promise((closed) => this.#disk.close(closed));
     return this.#closing;
   }

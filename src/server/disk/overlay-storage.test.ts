@@ -9,7 +9,7 @@ import { DirectoryLockedError } from "./directory-error.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { openEngine } from "./open-engine.ts";
 import { OverlayStorage } from "./overlay-storage.ts";
-import { ENGINE_KINDS, STORAGE_DEFAULTS, type StorageSettings } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS, type StorageSettings } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 /** An encoded record, from the record codec's example. */
@@ -61,7 +61,7 @@ test("overlay storage: replaces an invalid id file only if there are no rows", a
   await boot(settings, ({ node }) => assert.equal(readFileSync(file, "utf8"), `${node} open\n`));
 });
 
-for (const engine of ENGINE_KINDS) {
+for (const engine of ["log", "lmdb"] as const) {
   test(`overlay storage: ${engine} keeps records, and TTLs run during downtime`, async (context) => {
     context.mock.timers.enable({ apis: ["Date"], now: 1_000_000 });
     const settings = { ...settingsFor(context), engine };
@@ -84,7 +84,7 @@ test("overlay storage: rejects another overlay, engine or format", async (contex
   const settings = settingsFor(context);
   await boot(settings);
   await assert.rejects(OverlayStorage.open(settings, "lab"), /overlay open, not to lab/);
-  await assert.rejects(boot({ ...settings, engine: "level" }), /use --engine log/);
+  await assert.rejects(boot({ ...settings, engine: "rocksdb" }), /use --engine log/);
   const opened = await openEngine(join(settings.dir, "log"), settings);
   const engine = opened.start(EVENTS);
   engine.write([{ partition: 0, key: keyOf("overlay", idOf("a")), row: Uint8Array.of(2) }], 1);

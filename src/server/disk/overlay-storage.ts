@@ -4,7 +4,7 @@
  *
  *     DIR/overlay-node               the node id and the overlay's name, on one line
  *     DIR/addresses-0, addresses-1   the addresses of the node's neighbors
- *     DIR/log/ · lmdb/ · level/      one row per record, in partition 0
+ *     DIR/log/ · rocksdb/ · lmdb/    one row per record, in partition 0
  *
  *     key   "overlay/" | key id (20 bytes)
  *     row   format u8 | expiry u48, in Unix milliseconds | record
@@ -24,6 +24,7 @@ import { UNREADABLE } from "../../core/storage/disk.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
 import { PartitionCursor } from "../../core/storage/partition-cursor.ts";
 import { AddressFile } from "./address-file.ts";
+import { discardConversion } from "./conversion-directory.ts";
 import {
   awaitDiskWrite,
   type DataDirectory,
@@ -82,6 +83,7 @@ export class OverlayStorage implements RecordDisk {
       rejectClusterData(directory);
       rejectOtherEngines(directory.path, settings);
       const node = await loadNodeId(directory, name);
+      await discardConversion(directory.path);
       const opened = await openEngine(enginePath(directory, settings), settings);
       return new OverlayStorage(settings, node, directory, opened);
     } catch (error) {

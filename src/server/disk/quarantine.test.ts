@@ -11,7 +11,7 @@ import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { NodeStorage } from "./node-storage.ts";
-import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
@@ -48,7 +48,7 @@ async function copyOf(dir: string, copy: string, engine: BuiltInEngineKind): Pro
   cpSync(dir, copy, { recursive: true });
 }
 
-for (const kind of ENGINE_KINDS) {
+for (const kind of ["log", "lmdb"] as const) {
   test(`quarantine: ${kind}: a copy stays unverified across restarts until it is marked as verified`, async (t) => {
     const copy = temporaryDirectory(t);
     await copyOf(temporaryDirectory(t), copy, kind);
@@ -109,7 +109,7 @@ test("quarantine: each quarantined store gets the next number", (t) => {
 });
 
 test("quarantine: a node that joins again keeps every copy of its old rows, and its new id", async (context) => {
-  for (const engine of ENGINE_KINDS) {
+  for (const engine of ["log", "lmdb"] as const) {
     const root = temporaryDirectory(context);
     const dir = join(root, "node");
     await copyOf(dir, join(root, "copy"), engine);
@@ -168,7 +168,7 @@ function leftoverNames(dir: string): readonly string[] {
 }
 
 test("quarantine: rows that were handed over are deleted, but not those of the next member", async (t) => {
-  for (const engine of ENGINE_KINDS) {
+  for (const engine of ["log", "lmdb"] as const) {
     const dir = await handOver(temporaryDirectory(t), engine);
     assert.deepEqual(await rejoin(dir, engine, "n1~2"), { member: "n1", path: undefined });
     assert.deepEqual(leftoverNames(dir), []);

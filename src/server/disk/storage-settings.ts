@@ -2,7 +2,7 @@
 import type { BuiltInEngineKind, EngineKind, SyncKind } from "../../core/storage/engine.ts";
 import type { StorageEngine } from "./engines/storage-engine.ts";
 
-export const ENGINE_KINDS: readonly BuiltInEngineKind[] = ["log", "lmdb", "level"];
+export const ENGINE_KINDS: readonly BuiltInEngineKind[] = ["log", "rocksdb", "lmdb"];
 export const SYNC_KINDS: readonly SyncKind[] = ["always", "interval", "never"];
 
 export interface StorageSettings {
@@ -19,7 +19,7 @@ export interface StorageSettings {
   readonly syncIntervalMs: number;
   /** `log` only: a segment is sealed when it reaches this size. Default: 32 MiB. */
   readonly segmentBytes: number;
-  /** `log` only: the space reserved for deletes and compaction on a full disk. Default: 64 MiB. */
+  /** The space reserved for deletes and compaction on a full disk. Default: 64 MiB. */
   readonly reserveBytes: number;
   /** `log` only: how much of the end of the log is cached in memory. Default: 32 MiB. */
   readonly tailCacheBytes: number;

@@ -69,7 +69,13 @@ export function openStorage(
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
   const workers = workerOf(id) === 0 ? settings.workers : 1;
-  const owner = { clusterId, nodeId: id, layout: describeLayout(settings), workers };
+  const owner = {
+    clusterId,
+    nodeId: id,
+    layout: describeLayout(settings),
+    workers,
+    memoryBytes: settings.maxMemory,
+  };
   return NodeStorage.open(storage, owner, memberId);
 }
 

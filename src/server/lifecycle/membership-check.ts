@@ -54,7 +54,7 @@ export async function runMembershipCheck(
   const check = new MembershipCheck(context, host);
   if (check.isDone || context.settings.skipMembershipCheck) return check.layout;
   let reason = "confirming that this node is still a member";
-  host.facts = () => ({ waitsFor: [reason] });
+  host.processCondition = () => ({ waitsFor: [reason] });
   host.suspend();
   /** The addresses of members that have dialed this node. */
   const seen = new Map<string, string>();

@@ -43,7 +43,7 @@ export async function runRestoreCheck(
   const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
   const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
   let reason = `checking the restored data with ${nodes.join(", ")}`;
-  host.facts = () => ({ waitsFor: [reason] });
+  host.processCondition = () => ({ waitsFor: [reason] });
   const peers = disconnectedPeers(members, host.id);
   const startupListener = new StartupListener(context, {
     host,

@@ -339,7 +339,7 @@ async function serve(
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
-  host.facts = () => ({
+  host.processCondition = () => ({
     waitsFor: readiness.reasons,
     isWaitingToStop: restartGate.isWaiting,
     certificate: certificateCondition(socketEnv.security?.expiresAt),
@@ -347,7 +347,7 @@ async function serve(
   watchWorkerCount(host, settings);
   watchAccessFiles(host, socketEnv);
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
-  startHost(host, storage);
+  host.start();
   if (joined !== undefined) await adoptLayout(host, joined);
   transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
@@ -375,12 +375,6 @@ function certificateCondition(expiresAt: Date | undefined): NodeCondition["certi
   const leftMs = (expiresAt?.getTime() ?? Infinity) - Date.now();
   if (leftMs >= RENEW_BEFORE_MS) return null;
   return { expiresAt: expiresAt!.toISOString(), hasExpired: leftMs <= 0 };
-}
-
-function startHost(host: Host, storage: NodeStorage | undefined): void {
-  const trees = storage?.takeTrees();
-  if (trees !== undefined) host.restoreTrees(trees);
-  host.start();
 }
 
 /** Updates the data directory when a member is removed, including this one. */

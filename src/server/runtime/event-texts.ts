@@ -2,7 +2,7 @@
  * The level and the message of each kind of event. A kind that has no text here occurs with every
  * request or round, and is logged at `debug`.
  *
- * A warning means that something has gone wrong. What happens in a healthy cluster, such as the
+ * A warning means that something has gone wrong. An event of a healthy cluster, such as the
  * wait for a node that starts later or the clean shutdown of a peer, is `info`. A message never
  * contains a key, a value or a token, because any of them may be a secret.
  */
@@ -32,19 +32,19 @@ export interface EventText {
   readonly linesMax?: number;
   /** The length of the first interval. The default is 10 s. */
   readonly intervalMs?: number;
-  /** What this event adds to the count. The default is 1. */
+  /** The amount that this event adds to the count. The default is 1. */
   readonly amount?: number;
-  /** The line is written whatever the log level is. */
+  /** The line is written at every log level. */
   readonly isAlwaysWritten?: boolean;
   /** The line belongs to the audit log, so it is always written too. */
   readonly isAudit?: boolean;
 }
 
-/** What the texts remember of earlier events. */
+/** The state that the texts keep from earlier events. */
 export class NodeState {
   /** The name of the node. */
   readonly self: string;
-  /** Worker 0 reports what concerns the whole node. */
+  /** Worker 0 reports the events of the whole node. */
   readonly isFirstWorker: boolean;
   layout: Layout | undefined = undefined;
   isStopping = false;
@@ -203,7 +203,7 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     ...warn(`${self} drops messages to ${nodeName(peer)}, which reads them too slowly.`),
     series: peer,
   }),
-  // An operator who has changed something waits for one of these lines.
+  // After a change, an operator waits for one of these lines.
   reloaded: ({ subject, summary }, { self }) => ({
     ...info(`${self} reloaded its ${subject}: ${summary}.`),
     linesMax: Infinity,
@@ -342,8 +342,8 @@ function describeRejection(
 /** Any token can cause these events, so each has a budget, which leaves the others unaffected. */
 function describeOperation(event: EventOf<"admin-operation">): EventText {
   const { action, hasPrefix, result, keys, code } = event;
-  const what = `${action}${inBucket(event)}${hasPrefix === true ? " for a prefix" : ""}`;
-  const start = `${callerOf(event)} ${result === "started" ? "started" : "ran"} ${what}.`;
+  const operation = `${action}${inBucket(event)}${hasPrefix === true ? " for a prefix" : ""}`;
+  const start = `${callerOf(event)} ${result === "started" ? "started" : "ran"} ${operation}.`;
   const amount = keys === undefined ? "" : `, with ${formatCount(keys, "key")}`;
   const end = result === "started" ? "" : ` It ${result}${code ? ` as ${code}` : ""}${amount}.`;
   return { ...info(start + end), series: identityOf(event), linesMax: 100, isAudit: true };

@@ -38,7 +38,7 @@ export type StorageEvent = {
   readonly generation: number;
 };
 
-/** The first exception from a read of the LMDB, LevelDB or custom engine since the node started. */
+/** The first exception from a read of the RocksDB, LMDB or custom engine since the node started. */
 export type StorageReadEvent = { readonly kind: "storage-read-failed"; readonly problem: string };
 
 /** The progress and result of the check of restored data. See `lifecycle/restore-check.ts`. */

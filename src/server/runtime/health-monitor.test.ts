@@ -26,8 +26,8 @@ function monitorOf(layout: () => Layout): HealthMonitor {
   });
 }
 
-function tell(monitor: HealthMonitor, id: string, facts: Partial<NodeCondition>): void {
-  const json = utf8Encode(JSON.stringify({ ...HEALTHY, id, ...facts }));
+function tell(monitor: HealthMonitor, id: string, fields: Partial<NodeCondition>): void {
+  const json = utf8Encode(JSON.stringify({ ...HEALTHY, id, ...fields }));
   monitor.receive(nodeId(id), { kind: "condition", id: 0, isRequest: false, json });
 }
 

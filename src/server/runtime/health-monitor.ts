@@ -82,6 +82,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   waitsFor: NAMES,
   isWaitingToStop: v.boolean(),
   volatileHints: v.number(),
+  isMemoryLow: v.boolean(),
   certificate: v.nullable(v.object({ expiresAt: v.string(), hasExpired: v.boolean() })),
 });
 

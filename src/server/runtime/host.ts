@@ -39,6 +39,7 @@ import {
   located,
   type Forwarded,
   forwarded,
+  forwardResponse,
 } from "../../core/protocol/messages.ts";
 import {
   type Failed,
@@ -61,7 +62,6 @@ import {
   type RepairReport,
   emptyRepairReport,
 } from "../../core/replication/anti-entropy/admin.ts";
-import type { MerkleTree } from "../../core/replication/anti-entropy/merkle-tree.ts";
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
@@ -102,6 +102,7 @@ import type { DiskSpace } from "../../core/node/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
+import { decodeBatch, writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -153,12 +154,12 @@ interface IdentityStore {
   storeAddress(member: NodeId, address: string, endpoint?: string): void;
   /**
    * Called after the engine has closed, or after a crash. `isClean` means that no state exists only
-   * in this process. `trees` is a snapshot of the Merkle trees for the next start.
+   * in this process.
    */
-  close(isClean: boolean, trees: Uint8Array | undefined): Promise<void>;
+  close(isClean: boolean): Promise<void>;
 }
 
-type ProcessFacts = Pick<NodeCondition, "waitsFor" | "isWaitingToStop" | "certificate">;
+type ProcessCondition = Pick<NodeCondition, "waitsFor" | "isWaitingToStop" | "certificate">;
 
 /** With less free space than this, the next few writes would fill the disk. */
 const DEVICE_FULL_BYTES = 64 * 1024;
@@ -224,7 +225,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly memory: MemoryBudget;
   readonly health: HealthMonitor;
   /** Returns the parts of the condition that only the code around the host knows. */
-  facts: () => Partial<ProcessFacts> = () => ({});
+  processCondition: () => Partial<ProcessCondition> = () => ({});
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
   /** Runs `CLIENT` commands on the standalone Redis listener, if there is one. */
   redisClients: AdminHandlers["clients.command"] | undefined = undefined;
@@ -257,6 +258,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #forwarded: Forwarded[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
+  #loadedTokens: number[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   /**
@@ -323,11 +325,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   attach(transport: Transport): void {
     assert(this.#transport === undefined, "the host already has a transport");
     this.#transport = transport;
-  }
-
-  /** Loads the Merkle trees that the previous boot saved for these rows. Call it before `start`. */
-  restoreTrees(trees: Uint8Array): void {
-    this.#node.restoreTrees(trees);
   }
 
   /**
@@ -426,9 +423,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       ...HEALTHY,
       ...core,
       full: this.shortage,
+      isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
-      ...this.facts(),
+      ...this.processCondition(),
     };
   }
 
@@ -452,11 +450,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #rowLength(key: Key): number {
     if (this.#stopped !== undefined) return 0;
     return this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
-  }
-
-  /** Returns the Merkle tree of a partition, or undefined while it is being built. */
-  tree(partition: number): MerkleTree | undefined {
-    return this.#callNode(() => this.#node.tree(partition));
   }
 
   get openRequests(): number {
@@ -692,6 +685,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
+  loaded(token: number): void {
+    this.#loadedTokens.push(token);
+    this.#tick.schedule();
+  }
+
   failed(problem: string): void {
     this.#crash(new DiskFailureError(problem));
     this.#tick.schedule();
@@ -750,6 +748,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#localReadsEndAt = undefined;
     this.#arrival = undefined;
     this.#drainCompletions();
+    this.#drainLoads();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
     this.#drainCompletions();
@@ -823,7 +822,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if ((shortage === null && health.fullPeers.size === 0) || !addsData(request)) return undefined;
     const full = new Map(health.fullPeers);
     if (shortage !== null) full.set(this.id, shortage);
+    if (this.#needsNoMemory(request)) {
+      for (const [id, lack] of full) if (lack === "memory") full.delete(id);
+    }
     return this.#node.checkSpace(request, full);
+  }
+
+  /** If this node lacks a replica of the keys, it leaves the decision to their replicas. */
+  #needsNoMemory({ operation, key, value }: ClientRequest): boolean {
+    if (this.#engine.keepsOnlyKeys !== true) return false;
+    const { layout } = this.#node;
+    if (!layout.isHolder(this.id, layout.partitioner.of(key))) return true;
+    const written = operation === "batch" ? writtenItemsOf(decodeBatch(value)) : [{ key }];
+    return written.every((item) => this.row(item.key) !== undefined);
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
@@ -836,6 +847,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #addForwarded(request: Forwarded): void {
+    const rejection = this.#checkSpace(request.request);
+    if (rejection !== undefined) {
+      return this.send(request.from, forwardResponse(request.request.id, rejection));
+    }
     const isLarge = request.request.value.length > BATCHED_BYTES_MAX;
     if (this.#forwarded.push(request) === BATCH_REQUESTS_MAX || isLarge) this.#startForwarded();
     this.#tick.schedule();
@@ -1019,6 +1034,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (open.callback !== undefined) this.#callbacks.push(id, open.callback, outcome);
   }
 
+  #drainLoads(): void {
+    const tokens = this.#loadedTokens;
+    if (tokens.length === 0) return;
+    this.#loadedTokens = [];
+    this.#callNode((now) => this.#node.loaded(now, Date.now(), tokens));
+  }
+
   #drainCompletions(): void {
     // Handling a completion may complete further writes. The loop drains those too.
     while (this.#completedTokens.length > 0) {
@@ -1056,19 +1078,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const isPoisoned = this.#stopped !== undefined;
     this.#stop("the node was closed");
     await this.#transport?.close();
-    const trees = isPoisoned || this.#identityStore === undefined ? undefined : this.#trees();
     if (!isPoisoned) await new Promise<void>((closed) => this.#engine.close(closed));
-    await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite, trees);
-  }
-
-  /** Must run before the engine closes, because the trees may not include the latest writes yet. */
-  #trees(): Uint8Array | undefined {
-    try {
-      return this.#node.snapshotTrees();
-    } catch (error) {
-      throwLater(error);
-      return undefined;
-    }
+    await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite);
   }
 
   #crash(error: unknown): void {
@@ -1076,7 +1087,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stop(`the node has stopped: ${error instanceof Error ? error.message : String(error)}`);
     this.#transport?.abort();
     this.health.stop();
-    if (this.#closing === undefined) void this.#identityStore?.close(false, undefined);
+    if (this.#closing === undefined) void this.#identityStore?.close(false);
     if (this.#fatalListeners.size === 0) throwLater(error);
     for (const listener of this.#fatalListeners) listener(error);
   }

@@ -17,7 +17,7 @@ import {
   type MemberTopReport,
   TOP_ENTRIES_MAX,
 } from "../../core/node/top-report.ts";
-import { isDeadRow, isMarkedRow, rowDeadFromMs } from "../../core/replication/replica/row.ts";
+import { isDeadRow, isMarkedRow, rowDeadFromMs } from "../../core/storage/row.ts";
 import type { EngineReader, RowEntry, ScanPosition } from "../../core/storage/engine.ts";
 import type { KeyCounts } from "../../net/admin-methods.ts";
 

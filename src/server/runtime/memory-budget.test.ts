@@ -28,6 +28,16 @@ test("memory budget: a full replica rejects only writes that add data", () => {
   assert.equal(budget.status().rowBytes, 0);
 });
 
+test("memory budget: memory is low from 80 % of full on, and until it is below 70 %", () => {
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
+  const budget = new MemoryBudget(2.5 * MIB, MIB, engine);
+  const results = [0.75, 0.81, 0.75, 0.69, 0.75].map((share) => {
+    engine.write([writeOf("b/a", Math.floor(share * MIB))], 0);
+    return budget.checkLow();
+  });
+  assert.deepEqual(results, [false, true, true, false, false]);
+});
+
 test("memory budget: rows survive the compaction that keeps slabs within their limit", () => {
   const engine = new MemoryEngine(EVENTS, HASH_SECRET, MIB);
   const keys = Array.from({ length: 4_000 }, (_, index) => `b/${index}`);

@@ -8,18 +8,21 @@
  *                        the node is full: it no longer counts toward a write quorum
  *
  * The gap between the two limits lets a node store the writes that other coordinators have already
- * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on.
+ * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on. On a
+ * disk engine, only new keys add data.
  */
 import { getHeapStatistics } from "node:v8";
 import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
-import { isDeadRow } from "../../core/replication/replica/row.ts";
+import { isDeadRow } from "../../core/storage/row.ts";
 import { DAMAGED, type Engine, type RowWrite } from "../../core/storage/engine.ts";
 import { BufferBudget } from "./buffer-budget.ts";
 
 const CLIENT_WRITES_SHARE = 0.4;
 const ROWS_SHARE = 0.5;
+/** Memory is low from 80 % of full on. It stays low down to 70 %, so small changes do not count. */
+const LOW = { from: 0.8, until: 0.7 };
 /** Above this share, the indexes of collections that are not in use are dropped. */
 const COLLECTIONS_SHARE = 0.15;
 const BUFFERS_SHARE = 0.25;
@@ -46,6 +49,7 @@ interface IndexMemory {
 export class MemoryBudget {
   readonly buffers: BufferBudget = new BufferBudget(0);
   #limitBytes = 0;
+  #isLow = false;
   readonly #valueBytesMax: number;
   readonly #heapLimitBytes: number = getHeapStatistics().heap_size_limit;
   readonly #engine: Engine;
@@ -74,6 +78,12 @@ export class MemoryBudget {
     return this.#exceeds(CLIENT_WRITES_SHARE);
   }
 
+  /** Returns whether the node is nearly full. The result depends on that of the previous call. */
+  checkLow(): boolean {
+    this.#isLow = this.#exceeds(CLIENT_WRITES_SHARE * (this.#isLow ? LOW.until : LOW.from));
+    return this.#isLow;
+  }
+
   /** Returns whether the engine may store the writes. */
   allows(writes: readonly RowWrite[]): boolean {
     return !this.#exceeds(ROWS_SHARE) || writes.every((write) => this.#isExempt(write));
@@ -98,12 +108,15 @@ export class MemoryBudget {
   #exceeds(share: number): boolean {
     const heapBytes = (this.#engine.heapBytes ?? 0) + this.#indexes().indexHeapBytes;
     return (
-      this.#rowBytes() >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share
+      (this.#engine.keyLimitShare ?? 0) * ROWS_SHARE >= share ||
+      this.#rowBytes() >= this.#limitBytes * share ||
+      heapBytes >= this.#heapLimitBytes * share
     );
   }
 
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
     if (row === undefined || canUseReserve === true) return true;
+    if (this.#engine.keepsOnlyKeys && this.#engine.get(partition, key) !== undefined) return true;
     // A log entry becomes rows later. Promises and the entries of deletes can use the reserve.
     if (partition === LOG_PARTITION) return false;
     if (partition >= SYSTEM_PARTITIONS_FROM) return true;

@@ -247,14 +247,6 @@ function antiEntropy(registry: MetricRegistry): Handlers {
     "Anti-entropy rounds initiated by other replicas that this node declined",
     "reason",
   );
-  const built = registry.counter(
-    "gramme_merkle_trees_built_total",
-    "Merkle trees built from the rows of a partition",
-  );
-  const differed = registry.counter(
-    "gramme_merkle_leaf_mismatches_total",
-    "Merkle leaves that differed from the stored rows, which indicates corruption or a bug",
-  );
   return {
     "anti-entropy-finished": (event) => {
       rounds.add(1, event.result);
@@ -266,8 +258,6 @@ function antiEntropy(registry: MetricRegistry): Handlers {
       keys.add(event.keysStuck, "stuck");
     },
     "anti-entropy-declined": ({ reason }) => declined.add(1, reason),
-    "tree-built": () => built.add(1),
-    "tree-mismatch": ({ leaves }) => differed.add(leaves),
   };
 }
 

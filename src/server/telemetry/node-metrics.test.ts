@@ -76,8 +76,6 @@ const EVENTS: readonly NodeEvent[] = [
     ...ANTI_ENTROPY_ROUND,
   },
   { kind: "anti-entropy-declined", peer: N2, partition: 1, reason: "busy" },
-  { kind: "tree-built", partition: 1, damaged: 0, passes: 1 },
-  { kind: "tree-mismatch", partition: 1, leaves: 2 },
   { kind: "vector-pruned", key: KEY, context: [{ high: 1, low: 2, epoch: 3, n: 1, ahead: [] }] },
   { kind: "tombstone-collected", key: KEY, context: new Map() as never },
   { kind: "key-evicted", key: KEY, context: undefined },

@@ -25,7 +25,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import { DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
 import * as messages from "../../core/protocol/messages.ts";
 import { encodeHintRow } from "../../core/replication/handoff/hint-row.ts";
-import { encodeRow } from "../../core/replication/replica/row.ts";
+import { encodeRow } from "../../core/storage/row.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory, Phase, RunView } from "../cluster/checker.ts";

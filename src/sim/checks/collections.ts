@@ -13,7 +13,7 @@
  */
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
 import { type Key, chunkPrefix } from "../../core/model/ring/key.ts";
-import { decodeRow, rowDigest } from "../../core/replication/replica/row.ts";
+import { decodeRow, rowDigest } from "../../core/storage/row.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
 import type { HistoryEntry } from "../cluster/history.ts";

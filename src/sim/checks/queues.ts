@@ -11,7 +11,7 @@ import { utf8Decode } from "../../core/base/utf8.ts";
 import { orderedParts } from "../../core/model/crdt/stored-parts.ts";
 import { chunkPrefix, type Key, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { decodeRow } from "../../core/replication/replica/row.ts";
+import { decodeRow } from "../../core/storage/row.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";

@@ -13,6 +13,7 @@
  * of the key has crashed or lost data since the first read started. It skips values with a TTL,
  * which expire at different times on different nodes (see checker S21).
  */
+import { compareActors } from "../../core/model/causality/actor.ts";
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
 import { EXPIRING, type Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -37,7 +38,8 @@ class ResurrectionChecker extends BaseChecker {
   readonly rule = "a value that was observed as replaced or deleted never reappears";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
-  readonly #dots: Map<string, Dot> = new Map();
+  /** The dots of each value, oldest first. A repeated overwrite gives its value a second one. */
+  readonly #dots: Map<string, Dot[]> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
@@ -85,7 +87,11 @@ class ResurrectionChecker extends BaseChecker {
     if (message.kind !== "write" && message.kind !== "hint") return;
     for (const { delta } of rowsOf(message)) {
       const dot = deltaOf(delta).dots[0];
-      if (dot !== undefined) this.#dots.set(valueOf(dot), dot);
+      if (dot === undefined) continue;
+      const known = this.#dots.get(valueOf(dot)) ?? [];
+      // A hint may carry an earlier dot at any time.
+      const isKnown = known.some((each) => each.n === dot.n && compareActors(each, dot) === 0);
+      if (!isKnown) this.#dots.set(valueOf(dot), [...known, dot]);
     }
   }
 
@@ -154,7 +160,7 @@ class ResurrectionChecker extends BaseChecker {
 
   #compare(seen: ObservedRead, read: HistoryEntry): void {
     for (const value of read.returned ?? []) {
-      const dot = this.#dots.get(value);
+      const dot = this.#dots.get(value)?.at(-1);
       if (dot === undefined || !sawRemoved(seen, dot, value)) continue;
       const put = this.#puts.get(value)!;
       if (put.ttlMs > 0) continue;

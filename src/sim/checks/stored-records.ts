@@ -12,7 +12,7 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { registerValue } from "../../core/model/causality/register.ts";
 import { contains } from "../../core/model/causality/context.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
-import { decodeRow } from "../../core/replication/replica/row.ts";
+import { decodeRow } from "../../core/storage/row.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowRead } from "../../core/storage/engine.ts";

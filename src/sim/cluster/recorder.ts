@@ -36,6 +36,7 @@ type CoreEventName<Event extends CoreEvent = CoreEvent> = Event extends {
 export type EventName =
   | CoreEventName
   | LogStorageEventName
+  | "row-loaded"
   | `restore-check/${Exclude<RestoreVerdict, "wait"> | "emptied"}`
   | `subset/${"read" | "write" | "read-write" | "skipped"}`;
 

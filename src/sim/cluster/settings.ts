@@ -68,7 +68,7 @@ export interface SimulationSettings {
   readonly connections: SimulatedConnectionOptions;
   /** The storage of the nodes: an in-memory model, or the log engine on simulated disks. */
   readonly storage: StorageKind;
-  /** The sync latency of the disks. */
+  /** The latency of the disks. */
   readonly disk: DiskOptions;
   /** The segment, reserve and buffer sizes of the log engine. */
   readonly log: LogSizes;
@@ -82,8 +82,8 @@ export interface SimulationSettings {
   /** Whether messages pass through the wire codec. */
   readonly wire: boolean;
   /**
-   * The longest turn of a node's event loop. The requests and disk completions of a turn are one
-   * input. With 0, each is an input of its own.
+   * The longest turn of a node's event loop. The requests, disk completions and loads of a turn are
+   * one input. With 0, each is an input of its own.
    */
   readonly turnMsMax: number;
   /** Whether an exception in a node is rethrown or recorded in `Simulation.exceptions`. */
@@ -109,7 +109,7 @@ export interface SimulationOptions extends Partial<
   readonly network?: Partial<NetworkOptions>;
   /** Overrides the timing of connections between nodes. */
   readonly connections?: Partial<SimulatedConnectionOptions>;
-  /** Overrides the sync latency of the disks. */
+  /** Overrides the latency of the disks. */
   readonly disk?: Partial<DiskOptions>;
   /** Overrides the sizes that the log engine uses. */
   readonly log?: Partial<LogSizes>;

@@ -152,8 +152,6 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #slowdown = 1;
   #busyUntil: Instant = 0;
   #isWorkDue = false;
-  /** The Merkle tree snapshot from a clean stop, which is used if the next boot is clean. */
-  #trees: Uint8Array | undefined = undefined;
   /** True if a full disk has rejected a row during this boot. */
   #hadRejectedWrite = false;
 
@@ -330,7 +328,6 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
     const isClean = !this.#hadRejectedWrite;
-    this.#trees = isClean ? this.#node!.snapshotTrees() : undefined;
     this.#node!.leave(this.#scheduler.now + this.#originMs);
     this.#resetProcessState();
     this.storage.close(isClean);
@@ -477,8 +474,6 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       effects: this,
     });
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
-    if (restart === "clean" && this.#trees !== undefined) this.#node.restoreTrees(this.#trees);
-    this.#trees = undefined;
     this.#delegate.onUp();
     this.#node.start(this.#scheduler.now + this.#originMs);
     this.#scheduleWake(this.#node);
@@ -489,6 +484,18 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const isRowWrite = token >= 0 && token < GC_TOKENS_MIN;
     if (isDurable && isRowWrite) this.#recorder.durable(this.id, token);
     this.#input(isDurable ? COMPLETE : DISK_FULL, -1, token, undefined, undefined);
+  }
+
+  #onLoaded(token: number): void {
+    const node = this.#node;
+    if (node === undefined) return;
+    this.#recorder.count("row-loaded");
+    if (this.#deps.turnMsMax > 0) return void (this.#turn ??= this.#beginTurn()).loads.push(token);
+    this.#storageInput(() => {
+      if (node !== this.#node) return;
+      node.loaded(this.#scheduler.now + this.#originMs, this.#readWall(), [token]);
+      this.#scheduleWake(node);
+    });
   }
 
   #onFailed(problem: string): void {
@@ -523,7 +530,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   #beginTurn(): Turn {
-    const turn: Turn = { requests: [], tokens: [], results: [] };
+    const turn: Turn = { requests: [], tokens: [], results: [], loads: [] };
     const lengthMs = onGrid((this.#turnRandom.next() / 2 ** 32) * this.#deps.turnMsMax);
     this.#scheduler.schedule(lengthMs, () => this.#storageInput(() => this.#endTurn(turn)));
     return turn;
@@ -537,6 +544,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const now = this.#scheduler.now + this.#originMs;
     const requests = turn.requests.map((request) => this.#stamped(request));
     node.completed(now, turn.tokens, turn.results);
+    if (turn.loads.length > 0) node.loaded(now, this.#readWall(), turn.loads);
     if (requests.length > 0) node.request(now, requests);
     this.#scheduleWake(node);
   }
@@ -670,6 +678,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return {
       opened: (storage) => this.#onOpened(storage),
       completed: (token, answer) => this.#onCompleted(token, answer),
+      loaded: (token) => this.#onLoaded(token),
       failed: (problem) => this.#onFailed(problem),
       booted: (identity) => this.#recorder.boot(this.id, identity),
       lost: (key) => this.#recorder.fault("row-damaged", this.id, key),
@@ -705,6 +714,7 @@ interface Turn {
   readonly requests: ClientRequest[];
   readonly tokens: number[];
   readonly results: DiskWriteResult[];
+  readonly loads: number[];
 }
 
 function describeInput(
@@ -750,7 +760,8 @@ function modelStorage(
     later: (delayMs, action): void => scheduler.schedule(delayMs, action),
     onStall: (): void => recorder.fault("disk-stalled", deps.nodes[index]),
   };
-  return new ModelStorage({ random, disk, leaseBlock, queue, events });
+  const { deadEntriesMin } = deps.tombstoneGc;
+  return new ModelStorage({ random, disk, leaseBlock, deadEntriesMin, queue, events });
 }
 
 function logStorage(deps: SimulatedHostDeps, process: LogProcess, nodeId: NodeId): LogStorage {
@@ -761,6 +772,8 @@ function logStorage(deps: SimulatedHostDeps, process: LogProcess, nodeId: NodeId
     random,
     latency: { ...disk, appendMs: 0.01, appendMsMean: disk.syncMsMean * APPEND_RATIO },
     sizes: log,
+    readMsMean: disk.readMsMean,
+    deadEntriesMin: deps.tombstoneGc.deadEntriesMin,
     leaseBlock,
     env: {
       get now(): Instant {

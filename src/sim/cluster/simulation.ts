@@ -33,12 +33,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import {
-  isDeadRow,
-  isMarkedRow,
-  isPrunableRow,
-  recordBytesOf,
-} from "../../core/replication/replica/row.ts";
+import { isDeadRow, isMarkedRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";

@@ -8,7 +8,7 @@ import { patchMethod } from "./patch.ts";
 
 function hiding(
   description: string,
-  facts: Partial<CoreCondition>,
+  fields: Partial<CoreCondition>,
   verdictFaults: readonly VerdictFault[],
 ): InjectedBug {
   return {
@@ -20,7 +20,7 @@ function hiding(
         "condition",
         (original) =>
           function (this: Node, now) {
-            return { ...original.call(this, now), ...facts };
+            return { ...original.call(this, now), ...fields };
           },
       ),
     provoke: (base) => ({

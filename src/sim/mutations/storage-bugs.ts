@@ -9,6 +9,7 @@ import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
 import { LogWriter } from "../../core/storage/log/log-writer.ts";
+import { RowCache } from "../../core/storage/row-cache.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { LogStorage } from "../storage/log-storage.ts";
 import { ModelStorage } from "../storage/model-storage.ts";
@@ -146,6 +147,18 @@ function leaseBeforeDurable(): Undo {
   );
 }
 
+/** Reads are so slow that many rows are written while they are being loaded. */
+function slowReads(base: RunOptions): RunOptions {
+  const { simulation } = base;
+  const disk = { ...simulation.disk, readMsMean: 50 };
+  return { ...base, simulation: { ...simulation, disk } };
+}
+
+/** A load caches the row from before a write that was made meanwhile. */
+function staleLoadCached(): Undo {
+  return patchMethod(RowCache.prototype, "discardLoad", () => () => {});
+}
+
 export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "ack-before-sync",
@@ -181,6 +194,15 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "S15",
       apply: barrierIgnored,
       provoke: powerLossOnSlowDisks,
+    },
+  ],
+  [
+    "stale-load-cached",
+    {
+      description: "a row changes while it is being loaded, and the old row is cached",
+      checker: "S1",
+      apply: staleLoadCached,
+      provoke: slowReads,
     },
   ],
   [

@@ -10,7 +10,7 @@ import { GcEpochBarrier } from "../../core/replication/tombstone-gc/epoch-barrie
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import { GcParticipant } from "../../core/replication/tombstone-gc/participant.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
-import { encodeRow } from "../../core/replication/replica/row.ts";
+import { encodeRow } from "../../core/storage/row.ts";
 import { createEntry } from "../../core/model/causality/context.ts";
 import { deleteDelta } from "../../core/model/causality/record.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";

@@ -8,7 +8,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
-import { decodeRow } from "../../core/replication/replica/row.ts";
+import { decodeRow } from "../../core/storage/row.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Partition } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";

@@ -224,6 +224,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       syncMsMean: draws.pick("syncMsMean", [0.1, 0.5, 5, 30, 200]),
       stallRate: draws.rate("stallRate", 0.3, 0.02),
       stallMsMax: draws.pick("stallMsMax", [50, 500, 3_000]),
+      readMsMean: draws.pick("readMsMean", [0, 0, 0.2, 2, 20]),
     },
     wall: {
       offsetMsMax: draws.pick("wallOffsetMs", [0, 100, 5_000]),

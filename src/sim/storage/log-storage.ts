@@ -34,7 +34,10 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import {
+  type DueRow,
+  type LeafSlice,
   type RowAddress,
+  type RowRange,
   type DiskWriteResult,
   type EngineStats,
   type RangeRow,
@@ -45,6 +48,8 @@ import {
   type ScanSlice,
   DAMAGED,
 } from "../../core/storage/engine.ts";
+import type { MerkleTree } from "../../core/storage/merkle-tree.ts";
+import { SIMULATED_CACHE_BYTES } from "./simulated-engine.ts";
 import { LogEngine } from "../../core/storage/log/log-engine.ts";
 import type { LogOptions, LogSizes } from "../../core/storage/log/log-options.ts";
 import {
@@ -81,6 +86,9 @@ export interface LogStorageDeps {
   readonly random: Random;
   readonly latency: SimulatedDiskLatency;
   readonly sizes: LogSizes;
+  /** See `DiskOptions.readMsMean`. */
+  readonly readMsMean: number;
+  readonly deadEntriesMin: number;
   /**
    * The number of actor epochs available between two extensions of the epoch lease (see
    * `EpochLease`).
@@ -170,9 +178,15 @@ export class LogStorage implements SimulatedStorage {
     this.#requestedBoot = boot === "default" ? this.#requestedBoot : boot;
     const number = ++this.#boots;
     const random = this.#deps.random.fork(`log boot ${number}`);
-    const disk = new ProcessDisk(this.#disk, (run) => this.#input(run));
+    const disk = new ProcessDisk(this.#disk, (run) => this.#input(run), {
+      msMean: this.#deps.readMsMean,
+      random: random.fork("reads"),
+      later: (delayMs, action) => this.#process.later(delayMs, action),
+    });
     const options: LogOptions = {
       ...this.#deps.sizes,
+      rowCacheBytes: SIMULATED_CACHE_BYTES,
+      deadEntriesMin: this.#deps.deadEntriesMin,
       sync: "always",
       hashSecret: { high: random.next() | 0, low: random.next() | 0 },
       newStoreId: Uint8Array.from({ length: 8 }, () => random.integer(256)),
@@ -253,6 +267,39 @@ export class LogStorage implements SimulatedStorage {
 
   get hasLostKeys(): boolean {
     return this.#current!.engine.hasLostKeys;
+  }
+
+  get isSlow(): boolean {
+    return this.#current!.engine.isSlow;
+  }
+
+  loadRow(partition: number, key: Key, token: number | undefined): boolean {
+    return this.#current!.engine.loadRow(partition, key, token);
+  }
+
+  loadRange(range: RowRange, token: number | undefined): boolean {
+    return this.#current!.engine.loadRange(range, token);
+  }
+
+  tree(partition: number): MerkleTree {
+    return this.#current!.engine.tree(partition);
+  }
+
+  hasDamagedRows(partition: number): boolean {
+    return this.#current!.engine.hasDamagedRows(partition);
+  }
+
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
+    return this.#current!.engine.scanLeaves(partition, leaves, from, limit);
+  }
+
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[] {
+    return this.#current!.engine.scanDue(after, limit);
   }
 
   keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
@@ -375,6 +422,9 @@ export class LogStorage implements SimulatedStorage {
     this.generation = identity.generation;
     const engine = new LogEngine(disk, options, log, {
       completed: (number, answer) => void this.#completed.push({ number, answer }),
+      loaded: (token) => {
+        if (this.#current?.engine === engine) this.#process.loaded(token);
+      },
       failed: (problem) => this.#fail(problem),
     });
     const renewer = new LeaseRenewer({

@@ -2,7 +2,12 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
+import type { MerkleTree } from "../../core/storage/merkle-tree.ts";
+import { NOT_CACHED, RowCache } from "../../core/storage/row-cache.ts";
 import type {
+  DueRow,
+  LeafSlice,
   EngineStats,
   RangeRow,
   RowEntry,
@@ -23,6 +28,7 @@ import {
   type DiskQueue,
   type RowsCopy,
   FAST_DISK,
+  SIMULATED_CACHE_BYTES,
   SimulatedEngine,
 } from "./simulated-engine.ts";
 
@@ -35,6 +41,7 @@ export interface ModelStorageDeps {
   readonly random: Random;
   readonly disk: DiskOptions;
   readonly leaseBlock: number;
+  readonly deadEntriesMin: number;
   readonly queue: ModelQueue;
   readonly events: StorageEvents;
 }
@@ -44,6 +51,8 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   readonly #identity: ModelIdentity;
   readonly #queue: ModelQueue;
   readonly #events: StorageEvents;
+  readonly #readRandom: Random;
+  #cache: RowCache = this.#newCache();
   #stoppedCleanly = false;
   /** Incremented when the process ends, which cancels its pending lease extension. */
   #bootId = 0;
@@ -54,9 +63,10 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   /** Empty until the first backup. */
   #backup: RowsCopy = new Map();
 
-  constructor({ random, disk, leaseBlock, queue, events }: ModelStorageDeps) {
+  constructor({ random, disk, leaseBlock, deadEntriesMin, queue, events }: ModelStorageDeps) {
+    this.#readRandom = random.fork("reads");
     this.#identity = new ModelIdentity(random.fork("identity"), leaseBlock);
-    this.#engine = new SimulatedEngine(random.fork("disk"), disk, queue);
+    this.#engine = new SimulatedEngine(random.fork("disk"), disk, queue, deadEntriesMin);
     this.#queue = queue;
     this.#events = events;
   }
@@ -89,6 +99,7 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
       this.#engine.restore(this.#backup);
       this.#isVerified = false;
     }
+    this.#engine.scrub();
     const generation = ++identity.generation;
     this.#stoppedCleanly = false;
     const { actor, lease: epochs } = identity;
@@ -100,10 +111,31 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   }
 
   get(partition: number, key: Key): RowRead {
-    return this.#engine.get(partition, key);
+    const cached = this.#cache.get(partition, key);
+    if (cached !== NOT_CACHED) return cached;
+    const row = this.#engine.get(partition, key);
+    if (row === DAMAGED) this.#engine.notice(partition, key);
+    return row;
+  }
+
+  get isSlow(): boolean {
+    return this.#engine.disk.readMsMean > 0;
+  }
+
+  /** The disk returns the row as it is at the start of the load. */
+  loadRow(partition: number, key: Key, token: number | undefined): boolean {
+    if (!this.isSlow) return false;
+    const cache = this.#cache;
+    return cache.load(partition, key, token, (load) => {
+      const row = this.#engine.get(partition, key);
+      this.#queue.later(this.#readRandom.exponential(this.#engine.disk.readMsMean), () => {
+        if (cache === this.#cache) cache.finishLoad(load, row);
+      });
+    });
   }
 
   write(writes: readonly RowWrite[], token: number): boolean {
+    for (const { key } of writes) this.#cache.onWrite(key);
     this.#engine.write(writes, token);
     return this.#engine.hasSpaceFor(writes);
   }
@@ -166,6 +198,27 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     return this.#engine.range(partition, from, to, isReverse, limit);
   }
 
+  tree(partition: number): MerkleTree {
+    return this.#engine.tree(partition);
+  }
+
+  hasDamagedRows(partition: number): boolean {
+    return this.#engine.hasDamagedRows(partition);
+  }
+
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
+    return this.#engine.scanLeaves(partition, leaves, from, limit);
+  }
+
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[] {
+    return this.#engine.scanDue(after, limit);
+  }
+
   keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
     return this.#engine.keyspaces(partition);
   }
@@ -202,6 +255,7 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   }
 
   damage(partition: number, key: Key): boolean {
+    this.#cache.onWrite(key);
     return this.#engine.damage(partition, key);
   }
 
@@ -226,7 +280,12 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     return boot === "first" ? undefined : boot;
   }
 
+  #newCache(): RowCache {
+    return new RowCache(SIMULATED_CACHE_BYTES, (token) => this.#events.loaded(token));
+  }
+
   #end(isClean: boolean): void {
+    this.#cache = this.#newCache();
     this.#stoppedCleanly = isClean;
     this.#bootId++;
     this.#isLeasing = false;

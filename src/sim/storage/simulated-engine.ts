@@ -23,6 +23,8 @@ import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import {
   type DiskWriteResult,
+  type DueRow,
+  type LeafSlice,
   type Engine,
   type EngineStats,
   type RangeRow,
@@ -33,8 +35,10 @@ import {
   type ScanSlice,
   DAMAGED,
 } from "../../core/storage/engine.ts";
+import type { MerkleTree } from "../../core/storage/merkle-tree.ts";
+import { RowIndex, scanLeavesInMemory, summaryOf } from "../../core/storage/row-index.ts";
 
-/** The sync latency of a simulated disk, in virtual milliseconds. */
+/** The latency of a simulated disk, in virtual milliseconds. */
 export interface DiskOptions {
   /** The minimum sync latency. An exponential delay with mean `syncMsMean` is added. */
   readonly syncMs: number;
@@ -44,6 +48,8 @@ export interface DiskOptions {
   readonly stallRate: number;
   /** The maximum duration of a stall. */
   readonly stallMsMax: number;
+  /** The mean latency of a read. If it is not 0, nodes load their rows in the background. */
+  readonly readMsMean: number;
 }
 
 export const FAST_DISK: DiskOptions = {
@@ -51,7 +57,11 @@ export const FAST_DISK: DiskOptions = {
   syncMsMean: 0.4,
   stallRate: 0,
   stallMsMax: 0,
+  readMsMean: 0,
 };
+
+/** A row cache of this size holds a few rows, so that most reads need a load. */
+export const SIMULATED_CACHE_BYTES = 1_500;
 
 /** The clock and timer that the engine needs. */
 export interface DiskQueue {
@@ -90,6 +100,10 @@ export class SimulatedEngine implements Engine {
   readonly #partitions = new Map<number, Rows>();
   /** Rows that cannot be read, by partition and key. */
   readonly #damaged = new Set<string>();
+  /** The damaged rows that nothing has read yet. The index still counts them as intact. */
+  readonly #unnoticed = new Set<string>();
+  #index: RowIndex<Key> = new RowIndex();
+  readonly #deadEntriesMin: number | undefined;
   /** The undo log, oldest first. The first `#completedCount` entries are durable. */
   #undo: Undo[] = [];
   /** The tokens of rejected writes that have not completed yet, by sequence number. */
@@ -99,7 +113,8 @@ export class SimulatedEngine implements Engine {
   /** The completion time of the last write, which later writes never overtake. */
   #lastDoneAt: Instant = 0;
 
-  constructor(random: Random, disk: DiskOptions, queue: DiskQueue) {
+  constructor(random: Random, disk: DiskOptions, queue: DiskQueue, deadEntriesMin?: number) {
+    this.#deadEntriesMin = deadEntriesMin;
     this.#random = random;
     this.disk = disk;
     this.#queue = queue;
@@ -108,6 +123,41 @@ export class SimulatedEngine implements Engine {
   get(partition: number, key: Key): RowRead {
     if (this.#damaged.size > 0 && this.#damaged.has(nameOf(partition, key))) return DAMAGED;
     return this.#partitions.get(partition)?.get(key);
+  }
+
+  /** Reports that the node has read a damaged row, so that its Merkle leaf differs from now on. */
+  notice(partition: number, key: Key): void {
+    const before = this.#indexed(partition, key);
+    if (this.#unnoticed.delete(nameOf(partition, key))) this.#reindex(partition, key, before);
+  }
+
+  /** Finds all damaged rows. */
+  scrub(): void {
+    for (const name of [...this.#unnoticed]) {
+      const at = name.indexOf(" ");
+      this.notice(Number(name.slice(0, at)), name.slice(at + 1) as Key);
+    }
+  }
+
+  tree(partition: number): MerkleTree {
+    return this.#index.tree(partition);
+  }
+
+  hasDamagedRows(partition: number): boolean {
+    return this.#index.hasDamagedRows(partition);
+  }
+
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
+    return scanLeavesInMemory(this, partition, leaves, from, limit);
+  }
+
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[] {
+    return this.#index.scanDue(after, limit, (key) => key);
   }
 
   /** Returns true if the disk would accept these writes now. */
@@ -170,6 +220,8 @@ export class SimulatedEngine implements Engine {
   wipe(): void {
     this.#partitions.clear();
     this.#damaged.clear();
+    this.#unnoticed.clear();
+    this.#index = new RowIndex();
     this.isFull = false;
     this.completeAll();
   }
@@ -181,12 +233,13 @@ export class SimulatedEngine implements Engine {
   /** Replaces all rows with those of the copy, which is not modified. */
   restore(copy: RowsCopy): void {
     this.wipe();
-    for (const [number, rows] of copy) this.#partitions.set(number, new Map(rows));
+    for (const [number, rows] of copy) for (const [key, row] of rows) this.#put(number, key, row);
   }
 
   /** Makes a row unreadable until it is overwritten. Returns false if there is no such row. */
   damage(partition: number, key: Key): boolean {
     if (this.#partitions.get(partition)?.has(key) !== true) return false;
+    if (this.get(partition, key) !== DAMAGED) this.#unnoticed.add(nameOf(partition, key));
     this.#damaged.add(nameOf(partition, key));
     return true;
   }
@@ -281,7 +334,27 @@ export class SimulatedEngine implements Engine {
     }
   }
 
+  /** Returns the row as the index knows it. */
+  #indexed(partition: number, key: Key): RowRead {
+    const isUnnoticed = this.#unnoticed.size > 0 && this.#unnoticed.has(nameOf(partition, key));
+    return isUnnoticed ? this.#partitions.get(partition)!.get(key) : this.get(partition, key);
+  }
+
+  #reindex(partition: number, key: Key, before: RowRead): void {
+    const [from, to] = [before, this.#indexed(partition, key)].map((row) =>
+      summaryOf(partition, row, this.#deadEntriesMin),
+    );
+    this.#index.update(partition, key, from!, to!, key);
+  }
+
   #put(partition: number, key: Key, row: RowRead): void {
+    const before = this.#indexed(partition, key);
+    if (this.#unnoticed.size > 0) this.#unnoticed.delete(nameOf(partition, key));
+    this.#replace(partition, key, row);
+    this.#reindex(partition, key, before);
+  }
+
+  #replace(partition: number, key: Key, row: RowRead): void {
     if (row === DAMAGED) {
       this.#damaged.add(nameOf(partition, key));
       return;

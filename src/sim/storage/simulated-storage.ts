@@ -48,6 +48,7 @@ export interface StorageEvents {
   /** May be called synchronously from `open`. */
   opened(storage: OpenedStorage): void;
   completed(token: number, answer: DiskWriteResult): void;
+  loaded(token: number): void;
   /** The storage has failed, and the process must stop. */
   failed(problem: string): void;
   /** A row that was intact when last seen is now damaged or missing. */

@@ -109,6 +109,7 @@ spec:
               value: {{ $headless }}
             - { name: GRAMME_CONFIG, value: /etc/gramme/config/gramme.yaml }
             - { name: GRAMME_DATA_DIR, value: /var/lib/gramme }
+            - { name: GRAMME_ENGINE, value: {{ .Values.persistence.engine }} }
             {{- if .Values.auth.enabled }}
             - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
             {{- end }}

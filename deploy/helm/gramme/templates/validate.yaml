@@ -48,8 +48,11 @@
     {{- fail (printf "the chart selects its pods by the label %s; remove it from commonLabels and podLabels" $key) -}}
   {{- end -}}
 {{- end -}}
+{{- if dig "storage" "engine" "" (.Values.config | default dict) -}}
+  {{- fail "config.storage.engine is managed by the chart; set persistence.engine instead" -}}
+{{- end -}}
 {{- range .Values.extraEnv -}}
-  {{- if regexMatch "^GRAMME_(ID|ADVERTISE|SEEDS|CONFIG|DATA_DIR|WORKERS|TOKEN_FILE|TLS_.*)$" .name -}}
+  {{- if regexMatch "^GRAMME_(ID|ADVERTISE|SEEDS|CONFIG|DATA_DIR|ENGINE|WORKERS|TOKEN_FILE|TLS_.*)$" .name -}}
     {{- fail (printf "the variable %s is managed by the chart; remove it from extraEnv" .name) -}}
   {{- end -}}
 {{- end -}}

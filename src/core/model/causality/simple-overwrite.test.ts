@@ -85,6 +85,15 @@ test("simple overwrite: never accepts input that the decoder rejects", () => {
   assert.ok(taken > 1_000, `${taken} taken`);
 });
 
+test("simple overwrite: rejects a dot whose kind needs a record of version 2", () => {
+  const accepted = ["00", "04", "05"].map((kind) => {
+    const hex = `0111010000000100000002030100010001${kind}00026869`;
+    const bytes = Uint8Array.from(hex.match(/../g)!, (byte) => Number.parseInt(byte, 16));
+    return [isSimpleOverwrite(bytes, undefined, 0, OWN), decodeRecord(bytes) !== undefined];
+  });
+  assert.deepEqual(accepted.flat(), [true, true, false, false, false, false]);
+});
+
 test("simple overwrite: rejects more entries than the decoder accepts", () => {
   const entries = Array.from({ length: 65_537 }, (_, index) =>
     createEntry({ high: 1, low: index, epoch: 1 }, 1),

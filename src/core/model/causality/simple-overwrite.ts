@@ -23,7 +23,7 @@ import type { Actor, ActorId } from "./actor.ts";
 import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
 import { RECORD_VERSION } from "./record-codec.ts";
 import { timeAfter } from "./hybrid-time.ts";
-import { EXPIRING, REGISTER } from "./record.ts";
+import { EXPIRING, KEY_TTL, MARKER, REGISTER } from "./record.ts";
 import {
   payloadBytes,
   plainValueAt,
@@ -139,6 +139,8 @@ function findOnlyDot(bytes: Uint8Array, start: number): boolean {
   DOT.entry = reader.varint();
   DOT.n = reader.varint();
   DOT.kind = reader.u8();
+  // These kinds need a record of version 2.
+  if (DOT.kind === KEY_TTL || DOT.kind === MARKER) return false;
   DOT.pathBytes = reader.varint();
   reader.skip(DOT.pathBytes);
   if (reader.offset !== identityEnd || DOT.n === 0 || DOT.entry >= count) return false;

@@ -26,7 +26,7 @@ export interface RepairCommand {
  *     waiting        queued for comparison
  *     comparing      a round is running
  *     down           the peer is unreachable
- *     building       one side is still building its Merkle tree
+ *     refilling      one side is still refilling the partition
  *     busy           the peer is serving other rounds
  *     unstable       the differences changed during the round
  *     repaired       records were transferred; another round has to verify the result
@@ -39,7 +39,7 @@ export const PAIR_STATES = [
   "waiting",
   "comparing",
   "down",
-  "building",
+  "refilling",
   "busy",
   "unstable",
   "repaired",
@@ -112,7 +112,7 @@ export function pairStateOf(result: AntiEntropyResult): PairState {
     case "in-sync":
       return "verified";
     case "no-tree":
-      return "building";
+      return "refilling";
     case "late":
       return "unresponsive";
     case "ended":

@@ -12,14 +12,13 @@ import type { AntiEntropyMessage } from "./messages.ts";
 import { pendingPairCount } from "./admin.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../../storage/engine.ts";
+import { keyHash, leafOf } from "../../storage/merkle-tree.ts";
 import type { Bugs, ClusterOptions } from "./cluster-fixture.test.ts";
 import { RELIABLE, Cluster, LOSSY, taggedKey } from "./cluster-fixture.test.ts";
 
 const MINUTE_MS = 60_000;
 
-/**
- * Creates a cluster whose replicas store the same `keys` keys, and runs until the trees are built.
- */
+/** Starts a cluster whose replicas store the same `keys` keys. */
 function identicalCluster(
   seed: number | string,
   keys: number,
@@ -31,7 +30,7 @@ function identicalCluster(
     const delta = first!.put(taggedKey(n), `value ${n}`);
     for (const other of others) other.merge(cluster.partition, taggedKey(n), delta);
   }
-  cluster.build();
+  cluster.start();
   return cluster;
 }
 
@@ -119,7 +118,6 @@ test("anti-entropy: of 10,000 keys, exactly the differing ones are transferred, 
     assert.ok(cluster.areEqual, `${count}`);
     assert.equal(movedKeys(cluster), count);
     assert.equal(unchangedKeys(cluster), 0);
-    cluster.assertTreesMatchRows();
     const bytes = cluster.sentBytes - sentBytes;
     assert.ok(cluster.sent - sent < 30, `${cluster.sent - sent} messages`);
     assert.ok(bytes < 70_000 + count * 1000, `${count} keys: ${bytes} bytes`);
@@ -145,6 +143,24 @@ test("anti-entropy: differences that exceed one round are repaired over several 
   assert.deepEqual([done, total], [16, 16]);
 });
 
+test("anti-entropy: a leaf that exceeds one listing is repaired over several rounds", () => {
+  const listingKeysMax = 8;
+  const cluster = new Cluster("large leaf", { owners: 2, config: { listingKeysMax } });
+  const leaf = leafOf(keyHash(taggedKey(0)));
+  const count = 40;
+  for (let n = 0, written = 0; written < count; n++) {
+    if (leafOf(keyHash(taggedKey(n))) !== leaf) continue;
+    cluster.owners[written++ % 2]!.put(taggedKey(n), `${n}`);
+  }
+  cluster.start();
+  cluster.run(60 * MINUTE_MS);
+  assert.ok(cluster.areEqual);
+  assert.deepEqual([movedKeys(cluster), unchangedKeys(cluster)], [count, 0]);
+  for (const { keysCompared } of cluster.owners.flatMap((owner) => owner.finished())) {
+    assert.ok(keysCompared <= 2 * listingKeysMax, `${keysCompared} keys in one round`);
+  }
+});
+
 test("anti-entropy: large records are sent in separate messages", () => {
   const config = { messageBytesMax: 1_000 };
   const cluster = new Cluster("large", { owners: 2, config });
@@ -152,7 +168,7 @@ test("anti-entropy: large records are sent in separate messages", () => {
   for (let n = 0; n < 200; n++) {
     (n % 2 === 0 ? left! : right!).put(taggedKey(n), "x".repeat(700));
   }
-  cluster.build();
+  cluster.start();
   cluster.run(MINUTE_MS);
   assert.ok(cluster.areEqual);
   assert.equal(movedKeys(cluster), 200);
@@ -168,7 +184,7 @@ test("anti-entropy: duplicated and reordered messages transfer no key twice", ()
     const cluster = new Cluster(`doubled ${seed}`, { owners: 2, network, config });
     const [left, right] = cluster.owners;
     for (let n = 0; n < 60; n++) (n % 2 === 0 ? left! : right!).put(taggedKey(n), `value ${n}`);
-    cluster.build();
+    cluster.start();
     cluster.run(40 * MINUTE_MS);
     assert.ok(cluster.areEqual, `seed ${seed}`);
     assert.equal(movedKeys(cluster), 60, `seed ${seed}`);
@@ -207,7 +223,7 @@ test("anti-entropy: a round that takes too long ends, and the next round continu
   const network = { ...RELIABLE, delayMs: 400 };
   const cluster = new Cluster("late", { owners: 2, config, network });
   for (let n = 0; n < 40; n++) cluster.owners[n % 2]!.put(taggedKey(n), `${n}`);
-  cluster.build();
+  cluster.start();
   cluster.run(MINUTE_MS);
   const finished = cluster.owners.flatMap((owner) => owner.finished());
   assert.ok(finished.some(({ result }) => result === "late"));
@@ -231,31 +247,10 @@ test("anti-entropy: no round stays open after the replicas converge", () => {
   for (const { repair } of cluster.owners) assert.equal(repair.openRounds, 0);
 });
 
-test("anti-entropy: a tree snapshot includes the last writes and stays current after a restart", () => {
-  const cluster = identicalCluster("kept", 300, { owners: 2 });
-  cluster.run(5_000);
-  const [left, right] = cluster.owners;
-  for (let n = 0; n < 20; n++) left!.put(taggedKey(n), "just before the stop");
-  const snapshot = left!.repair.snapshot();
-  left!.events.length = 0;
-  left!.restart(snapshot);
-  cluster.assertTreesMatchRows();
-  for (let n = 10; n < 30; n++) left!.put(taggedKey(n), "in the next life");
-  cluster.assertTreesMatchRows();
-  cluster.run(30_000);
-  assert.ok(cluster.areEqual);
-  const kinds = new Set(left!.events.map(({ kind }) => kind));
-  assert.ok(kinds.has("trees-restored") && !kinds.has("tree-built"), [...kinds].join(" "));
-
-  right!.restart(undefined);
-  assert.equal(right!.repair.snapshot(), undefined, "no tree is built yet");
-});
-
 test("anti-entropy: a requested repair reports a pair as stuck if no copy of a row is readable", () => {
   const cluster = identicalCluster("no copy", 100, { owners: 2 });
   cluster.run(5_000);
   for (const owner of cluster.owners) owner.damage(taggedKey(3));
-  for (const owner of cluster.owners) owner.repair.rebuildTree(cluster.now, cluster.partition);
   cluster.run(5_000);
   const [owner] = cluster.owners;
   const command = { partition: cluster.partition, from: 0 };
@@ -271,25 +266,16 @@ test("anti-entropy: damaged rows are restored from the other replica", () => {
   cluster.run(5_000);
   const [left, right] = cluster.owners;
   for (let n = 0; n < 20; n++) (n % 2 === 0 ? left! : right!).damage(taggedKey(n));
-  for (const { repair } of cluster.owners) repair.rebuildTree(cluster.now, cluster.partition);
-  cluster.run(1_000);
-  for (const { events } of cluster.owners) {
-    assert.ok(events.some(({ kind }) => kind === "tree-mismatch"));
-  }
   cluster.owners[0]!.repair.requestRepair(cluster.now);
   cluster.run(MINUTE_MS);
   assert.ok(cluster.areEqual);
-  cluster.assertTreesMatchRows();
   assert.equal(movedKeys(cluster), 20);
 });
 
 test("anti-entropy: a row that no replica can read prevents verification, but causes bounded work", () => {
   const cluster = identicalCluster("stuck", 100, { owners: 2 });
   cluster.run(5_000);
-  for (const owner of cluster.owners) {
-    owner.damage(taggedKey(3));
-    owner.repair.rebuildTree(cluster.now, cluster.partition);
-  }
+  for (const owner of cluster.owners) owner.damage(taggedKey(3));
   cluster.run(1_000);
   const { sent } = cluster;
   const since = cluster.now;
@@ -365,7 +351,6 @@ function chaos(seed: number, bugs: Bugs = {}): Cluster {
   }
   recover(cluster);
   cluster.network = { ...RELIABLE, loss: 0.05, duplication: 0.05 };
-  for (const { repair } of owners) repair.rebuildTree(cluster.now, cluster.partition);
   cluster.run(MINUTE_MS);
   for (const { repair } of owners) repair.requestRepair(cluster.now);
   cluster.run(5 * MINUTE_MS);
@@ -401,7 +386,6 @@ test("anti-entropy: replicas converge after message loss, outages and corruption
   for (let seed = 0; seed < 40; seed++) {
     const cluster = chaos(seed);
     assert.ok(isRepaired(cluster), `seed ${seed}`);
-    cluster.assertTreesMatchRows();
     for (const { repair } of cluster.owners) {
       const { done, total, etaMs } = repair.progress(cluster.now);
       if (cluster.areEqual) assert.deepEqual([done, total, etaMs], [32, 32, 0], `seed ${seed}`);
@@ -428,8 +412,7 @@ test("injected bug: a digest without sibling dots hides differences, and is dete
     const cluster = identicalCluster("dots", 50, { owners: 2, bugs: { digest } });
     const [left] = cluster.owners;
     const row = left!.get(taggedKey(7));
-    left!.rows.set(taggedKey(7), encodeRecord(new CausalRecord(row.context, [])));
-    for (const { repair } of cluster.owners) repair.rebuildTree(cluster.now, cluster.partition);
+    left!.setRow(taggedKey(7), encodeRecord(new CausalRecord(row.context, [])));
     cluster.run(5_000);
     left!.repair.requestRepair(cluster.now);
     cluster.run(MINUTE_MS);
@@ -448,10 +431,7 @@ test("injected bug: treating a damaged row as absent is detected", () => {
   // The row would still be repaired, but the other replica would not learn that it is missing, and
   // trees that ignore it would report a match that has not been verified.
   const cluster = identicalCluster("rotten", 50, { owners: 2, bugs: { isDamagedAbsent: true } });
-  for (const owner of cluster.owners) {
-    owner.damage(taggedKey(7));
-    owner.repair.rebuildTree(cluster.now, cluster.partition);
-  }
+  for (const owner of cluster.owners) owner.damage(taggedKey(7));
   cluster.run(5_000);
   const since = cluster.now;
   cluster.owners[0]!.repair.requestRepair(cluster.now);
@@ -553,7 +533,7 @@ test("anti-entropy: scan slices, rounds and record transfers are charged to the 
   const cluster = identicalCluster("paced", 2_000, { owners: 2 });
   cluster.run(MINUTE_MS);
   const [left, right] = cluster.owners;
-  assert.ok(left!.chargedRows >= 2_000, `${left!.chargedRows} rows for the scan`);
+  assert.ok(left!.chargedRows > 0 && left!.chargedRows < 2_000, "equal replicas list no keys");
   const before = left!.chargedRows + right!.chargedRows;
   for (let n = 0; n < 10; n++) left!.put(taggedKey(n), "new");
   cluster.run(20 * MINUTE_MS);
@@ -642,7 +622,7 @@ test("anti-entropy: a responder serves only its open rounds and its epoch, and r
     rootHigh: 1,
     rootLow: 1,
   } as const;
-  const hashes = first!.repair.tree(partition)!.branchHashes();
+  const hashes = first!.tree(partition).branchHashes();
   for (let times = 0; times < 2; times++) {
     assert.deepEqual(responseTo({ ...roots, epoch: 1 }), { kind: "branches-response", id, hashes });
   }

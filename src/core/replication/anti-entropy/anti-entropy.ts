@@ -2,7 +2,7 @@
  * A node's anti-entropy service. It finds differences between the replicas of a partition in the
  * background, and repairs them in both directions.
  *
- *     writes ──▶ Merkle trees ◀── rows        one per partition, always current
+ *             Merkle trees                    one per partition, which the engine keeps current
  *                  │
  *     schedule ─▶ round ⇄ the peer's responder
  *                  └── records, merged on both sides
@@ -17,23 +17,19 @@ import { unreachable } from "../../base/assert.ts";
 import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import type { SipKey } from "../../base/siphash.ts";
-import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RowRead } from "../../storage/engine.ts";
 import type { RepairCommand, RepairReport } from "./admin.ts";
 import type { AntiEntropyResult, AntiEntropyEvent } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { AntiEntropyRound } from "./round.ts";
-import { KeyHasher } from "./key-hasher.ts";
 import type { LeafListing } from "./leaf-listing.ts";
-import type { MerkleTree } from "./merkle-tree.ts";
+import { keyHash, leafOf, LEAVES } from "../../storage/merkle-tree.ts";
 import type { AntiEntropyResponse, AntiEntropyMessage } from "./messages.ts";
-import { PartitionTrees } from "./partition-trees.ts";
+import { RecentWrites } from "./recent-writes.ts";
 import type { AntiEntropyConfig } from "./config.ts";
-import type { AntiEntropyStore, DigestRead } from "./store.ts";
+import type { AntiEntropyStore } from "./store.ts";
 import { AntiEntropyResponder } from "./responder.ts";
 import { type Pair, type RepairProgress, RepairSchedule } from "./schedule.ts";
 
@@ -44,8 +40,6 @@ export interface AntiEntropyEffects {
 
 export interface AntiEntropyDeps {
   readonly self: NodeId;
-  /** The cluster secret. All replicas must use the same one. */
-  readonly secret: SipKey;
   readonly config: AntiEntropyConfig;
   readonly random: Random;
   readonly store: AntiEntropyStore;
@@ -72,7 +66,9 @@ const ID_START_MAX: number = 2 ** 48;
 export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
   readonly #node: AntiEntropyEnv;
-  readonly #trees: PartitionTrees;
+  /** Indexed by the second word of the key hash, because the first selects the leaf. */
+  readonly #recentKeys: RecentWrites;
+  readonly #recentLeaves: RecentWrites;
   readonly #schedule: RepairSchedule;
   readonly #responder: AntiEntropyResponder;
   #round: AntiEntropyRound | undefined = undefined;
@@ -83,25 +79,15 @@ export class AntiEntropy {
   constructor(deps: AntiEntropyDeps) {
     const { config, random, store, effects } = deps;
     this.#deps = deps;
-    const hasher = new KeyHasher(deps.secret);
     this.#nextId = random.integer(ID_START_MAX);
     this.#schedule = new RepairSchedule(config, random, deps.isUp);
-    this.#trees = new PartitionTrees({
-      hasher,
-      rows: store,
-      random,
-      limits: config,
-      rebuildMs: config.rebuildMs,
-      suspectRebuildMs: config.suspectRebuildMs,
-      recentMs: config.recentMs,
-      emit: (event) => effects.emit(event),
-    });
+    this.#recentKeys = new RecentWrites(config.recentMs);
+    this.#recentLeaves = new RecentWrites(config.recentMs);
     this.#node = {
-      hasher,
       store,
       config,
-      tree: (partition) => (deps.isRefilling(partition) ? undefined : this.tree(partition)),
-      isRecent: (now, key) => this.#trees.isRecent(now, key),
+      tree: (partition) => (deps.isRefilling(partition) ? undefined : store.tree(partition)),
+      isRecent: (now, key) => this.#recentKeys.has(now, keyHash(key).second),
       partitionOf: (key) => deps.layout().partitioner.of(key),
     };
     this.#responder = new AntiEntropyResponder({
@@ -117,27 +103,22 @@ export class AntiEntropy {
     });
   }
 
-  /** Call this right after each write of a row, even if a full disk has rejected it. */
-  onWritten(now: Instant, partition: number, key: Key, before: RowRead, after: RowRead): void {
-    this.#trees.onWrite(now, partition, key, this.#digestOf(before), this.#digestOf(after));
+  /** Call this right after the record of a key has changed. */
+  onChanged(now: Instant, partition: number, key: Key): void {
+    const hash = keyHash(key);
+    this.#recentKeys.onWrite(now, hash.second);
+    this.#recentLeaves.onWrite(now, partition * LEAVES + leafOf(hash));
   }
 
-  #digestOf(row: RowRead): DigestRead {
-    return typeof row === "object" ? this.#deps.store.rowDigest(row) : (row ?? ABSENT_DIGEST);
-  }
-
-  /** Call this at startup, after `restore`, and after every layout change. */
+  /** Call this at startup, and after every layout change. */
   onLayout(now: Instant): void {
     const layout = this.#deps.layout();
     const pairs: Pair[] = [];
-    const shared: number[] = [];
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (!layout.isOwner(this.#deps.self, partition)) continue;
       const peers = layout.owners(partition).filter((owner) => owner !== this.#deps.self);
-      if (peers.length > 0) shared.push(partition);
       for (const peer of peers) pairs.push({ partition, peer });
     }
-    this.#trees.setPartitions(now, shared);
     this.#schedule.setPairs(now, pairs);
     const round = this.#round;
     if (round !== undefined && round.epoch !== layout.epochOf(round.partition)) {
@@ -163,7 +144,7 @@ export class AntiEntropy {
   }
 
   onRefilled(now: Instant, partition: number): void {
-    this.#schedule.onTree(now, partition);
+    this.#schedule.onRefilled(now, partition);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -258,28 +239,8 @@ export class AntiEntropy {
     this.#schedule.onWriteMissed(now, peer);
   }
 
-  tree(partition: number): MerkleTree | undefined {
-    return this.#trees.get(partition);
-  }
-
-  /** Rebuilds a tree from the rows, which detects corrupted rows. */
-  rebuildTree(now: Instant, partition: number): void {
-    this.#trees.rebuild(now, partition);
-  }
-
-  /** Serializes the trees for a clean shutdown. Returns undefined if there are none. */
-  snapshot(): Uint8Array | undefined {
-    return this.#trees.snapshot();
-  }
-
-  /** See `PartitionTrees.restore`. */
-  restore(snapshot: Uint8Array): boolean {
-    return this.#trees.restore(snapshot);
-  }
-
   #nextSlice(): Instant {
-    const isListing = this.#listings().length > 0;
-    return isListing ? 0 : this.#trees.nextDue;
+    return this.#listings().length > 0 ? 0 : NEVER;
   }
 
   #listings(): readonly LeafListing[] {
@@ -315,7 +276,8 @@ export class AntiEntropy {
       isThrottled: (at: Instant) => this.#deps.job.isThrottled(at),
       // A delay means that one of the two nodes is slower or busier than the estimates assume.
       onBatchDelay: (at: Instant, ms: number) => this.#deps.job.charge(at, ms * SLICE_ROWS),
-      isLeafRecent: (at: Instant, leaf: number) => this.#trees.isLeafRecent(at, partition, leaf),
+      isLeafRecent: (at: Instant, leaf: number) =>
+        this.#recentLeaves.has(at, partition * LEAVES + leaf),
       onCompared: (leaves: readonly number[]) => this.#deps.onCompared?.(partition, peer, leaves),
       send: (request: AntiEntropyMessage) => effects.send(peer, request),
     };
@@ -326,15 +288,7 @@ export class AntiEntropy {
     const { sliceRows } = this.#deps.config;
     this.#deps.job.charge(now, sliceRows);
     const listings = this.#listings();
-    const isBuilding = this.#trees.nextDue <= now;
-    const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
-    const listing = listings[index];
-    if (listing === undefined) {
-      const built = this.#trees.work(now);
-      if (built !== undefined) this.#schedule.onTree(now, built);
-      return;
-    }
-    listing.work(sliceRows);
+    listings[this.#scanCursor++ % listings.length]!.work(sliceRows);
     this.#responder.onListed(now);
     this.#round?.onListed(now);
     this.#finishRound(now);
@@ -389,7 +343,9 @@ export class AntiEntropy {
     const { partition, peer } = pair;
     this.#deps.onCompared?.(partition, peer, []);
     this.#deps.onRepaired?.(partition, now);
-    if (!this.#trees.isFullyReadable(partition)) return this.#schedule.onResult(now, pair, "stuck");
+    if (this.#deps.store.hasDamagedRows(partition)) {
+      return this.#schedule.onResult(now, pair, "stuck");
+    }
     this.#deps.effects.emit({ kind: "verified-in-sync", partition, peer });
     this.#schedule.onInSync(now, pair, at);
   }

@@ -7,7 +7,6 @@ import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { Heap } from "../../base/heap.ts";
 import { Random } from "../../base/random.ts";
-import { parseSipKey } from "../../base/siphash.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import {
@@ -26,17 +25,16 @@ import { keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import type { RowEntry, ScanPosition, ScanSlice } from "../../storage/engine.ts";
+import type { DigestRead, LeafSlice, ScanPosition } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { readAntiEntropy, writeAntiEntropy } from "../../wire/anti-entropy-codec.ts";
-import { KeyHasher } from "./key-hasher.ts";
-import { MerkleTree } from "./merkle-tree.ts";
-import type { DigestRead, AntiEntropyStore } from "./store.ts";
+import { keyHash, MerkleTree } from "../../storage/merkle-tree.ts";
+import type { Loading } from "../../storage/row-cache.ts";
+import { leafFilter } from "../../storage/row-index.ts";
+import { type AntiEntropyStore, isSameDigest } from "./store.ts";
 import type { AntiEntropyConfig } from "./config.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "./config.ts";
 import { AntiEntropy } from "./anti-entropy.ts";
-
-const SECRET = parseSipKey(new Uint8Array(16).fill(5));
 
 /** Bugs that can be injected into a replica. The tests must detect each of them. */
 export interface Bugs {
@@ -92,7 +90,8 @@ export class TestReplica implements AntiEntropyStore {
   readonly id: NodeId;
   readonly rows: Map<Key, Uint8Array | typeof DAMAGED> = new Map();
   readonly events: AntiEntropyEvent[] = [];
-  repair: AntiEntropy;
+  readonly repair: AntiEntropy;
+  readonly #tree: MerkleTree = new MerkleTree();
   readonly #cluster: Cluster;
   readonly #actor: ActorId;
   #epoch = 1;
@@ -109,19 +108,11 @@ export class TestReplica implements AntiEntropyStore {
     this.repair = this.#newRepair();
   }
 
-  /** Simulates a process restart that keeps the rows. */
-  restart(snapshot: Uint8Array | undefined): void {
-    this.repair = this.#newRepair();
-    if (snapshot !== undefined) assert.ok(this.repair.restore(snapshot));
-    this.repair.onLayout(this.#cluster.now);
-  }
-
   #newRepair(): AntiEntropy {
     const cluster = this.#cluster;
     const readyAt = (): number => (this.isBusy ? cluster.now + 100 : 0);
     return new AntiEntropy({
       self: this.id,
-      secret: SECRET,
       config: cluster.config,
       random: cluster.random.fork(this.id),
       store: this,
@@ -174,8 +165,28 @@ export class TestReplica implements AntiEntropyStore {
   }
 
   damage(key: Key): void {
-    if (this.rows.has(key)) this.rows.set(key, DAMAGED);
+    if (this.rows.has(key)) this.setRow(key, DAMAGED);
   }
+
+  /** Replaces a row and updates the tree, as an engine does. */
+  setRow(key: Key, row: Uint8Array | typeof DAMAGED): void {
+    const [before, after] = [this.rows.get(key), row].map((each) =>
+      typeof each === "object" ? this.rowDigest(each) : ABSENT_DIGEST,
+    );
+    this.#tree.update(keyHash(key), before!, after!);
+    this.rows.set(key, row);
+  }
+
+  tree(partition: number): MerkleTree {
+    return partition === this.#cluster.partition ? this.#tree : new MerkleTree();
+  }
+
+  hasDamagedRows(partition: number): boolean {
+    if (partition !== this.#cluster.partition || this.#cluster.bugs.isDamagedAbsent) return false;
+    return [...this.rows.values()].includes(DAMAGED);
+  }
+
+  readonly load = (): Loading => ({ isDone: true });
 
   rowDigest(row: Uint8Array): RecordDigest {
     return (this.#cluster.bugs.digest ?? digestOf)(row);
@@ -192,29 +203,27 @@ export class TestReplica implements AntiEntropyStore {
   }
 
   merge(partition: number, key: Key, record: Uint8Array): void {
-    const isAbsent = this.digest(partition, key) === ABSENT_DIGEST;
-    const before = isAbsent ? undefined : this.rows.get(key);
+    const before = this.digest(partition, key);
     const joined = this.get(key).join(decodeRecord(record)!);
     // A record with an empty context is equivalent to no record.
-    const isStored = joined.context.length > 0 && !this.rejected.has(key);
-    if (isStored) this.rows.set(key, encodeRecord(joined));
-    const after = isStored ? this.rows.get(key) : before;
-    this.repair.onWritten(this.#cluster.now, partition, key, before, after);
+    if (joined.context.length === 0 || this.rejected.has(key)) return;
+    this.setRow(key, encodeRecord(joined));
+    if (isSameDigest(before, this.digest(partition, key))) return;
+    this.repair.onChanged(this.#cluster.now, partition, key);
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
     if (partition !== this.#cluster.partition) return { entries: [], next: undefined };
-    const entries: RowEntry[] = [];
-    const damaged: Key[] = [];
     const first = Number(from ?? 0);
-    let position = 0;
-    for (const [key, row] of this.rows) {
-      if (position++ < first) continue;
-      if (position > first + limit) return { entries, damaged, next: first + limit };
-      if (row !== DAMAGED) entries.push({ key, row });
-      else if (this.#cluster.bugs.isDamagedAbsent !== true) damaged.push(key);
-    }
-    return { entries, damaged, next: undefined };
+    const end = first + limit;
+    const keys = [...this.rows.keys()].slice(first, end).filter(leafFilter(leaves));
+    const entries = keys.map((key) => ({ key, digest: this.digest(partition, key) }));
+    return { entries, next: end < this.rows.size ? end : undefined };
   }
 
   finished(): Extract<AntiEntropyEvent, { kind: "anti-entropy-finished" }>[] {
@@ -309,30 +318,12 @@ export class Cluster {
     this.now = end;
   }
 
-  /** Runs until every replica has built its tree. */
-  build(): void {
-    this.start();
-    while (this.owners.some(({ repair }) => repair.tree(this.partition) === undefined)) {
-      this.run(10);
-    }
-  }
-
   get areEqual(): boolean {
     const [first, ...others] = this.owners;
     return others.every((other) => {
       if (other.rows.size !== first!.rows.size) return false;
       return [...first!.rows].every(([key, row]) => sameRow(row, other.rows.get(key)));
     });
-  }
-
-  assertTreesMatchRows(): void {
-    for (const { id, repair, rows } of this.owners) {
-      const tree = new MerkleTree(new KeyHasher(SECRET));
-      for (const [key, row] of rows) {
-        if (row !== DAMAGED) tree.update(key, ABSENT_DIGEST, (this.bugs.digest ?? digestOf)(row));
-      }
-      assert.ok(repair.tree(this.partition)!.equals(tree), `the tree of ${id}`);
-    }
   }
 
   #transmit(from: NodeId, to: NodeId, payload: Payload): void {
@@ -378,12 +369,11 @@ function layoutOf(replicas: number, epoch: number): Layout {
 
 test("cluster fixture: a replicated write reaches every replica", () => {
   const cluster = new Cluster(1);
-  cluster.build();
+  cluster.start();
   const [first] = cluster.owners;
   for (let n = 0; n < 20; n++) {
     cluster.replicate(first!, taggedKey(n), first!.put(taggedKey(n), `${n}`));
   }
   cluster.run(10);
   assert.ok(cluster.areEqual);
-  cluster.assertTreesMatchRows();
 });

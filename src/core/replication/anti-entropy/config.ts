@@ -28,13 +28,7 @@ export interface AntiEntropyConfig {
   readonly messageBytesMax: number;
   /** The number of rows per slice (one batch of a scan). */
   readonly sliceRows: number;
-  readonly rebuildMs: number;
-  readonly suspectRebuildMs: number;
-  /** The maximum number of keys that a tree build tracks in memory. */
-  readonly seenMax: number;
 }
-
-const DAY_MS = 86_400_000;
 
 export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
   recentMs: 2_000,
@@ -48,7 +42,4 @@ export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
   listingKeysMax: 16_384,
   messageBytesMax: 48 * 1024,
   sliceRows: SLICE_ROWS,
-  rebuildMs: 7 * DAY_MS,
-  suspectRebuildMs: 60_000,
-  seenMax: 131_072,
 };

@@ -14,7 +14,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
  *     stuck          the differing rows are unreadable, or transferring them changed nothing
  *     unresponsive   the peer did not respond
  *     late           the round exceeded its time limit, or its GC epoch expired
- *     moved          the layout changed, the peer disconnected, or the local tree was dropped
+ *     moved          the layout changed, the peer disconnected, or a refill has started
  */
 export type AntiEntropyResult =
   | "in-sync"
@@ -27,16 +27,6 @@ export type AntiEntropyResult =
   | RoundRejectReason;
 
 export type AntiEntropyEvent =
-  /** Trees were loaded from the snapshot of a clean shutdown. */
-  | { readonly kind: "trees-restored"; readonly partitions: number }
-  | {
-      readonly kind: "tree-built";
-      readonly partition: number;
-      readonly damaged: number;
-      readonly passes: number;
-    }
-  /** A rebuilt tree differs from the incrementally updated one, because of corruption or a bug. */
-  | { readonly kind: "tree-mismatch"; readonly partition: number; readonly leaves: number }
   | {
       readonly kind: "anti-entropy-finished";
       readonly partition: number;

@@ -1,6 +1,6 @@
 /**
  * Compares the keys of a few leaves to decide which records to sync. The peer's keys arrive in
- * pages, and the local keys come from a scan.
+ * pages, and the local keys come from a listing.
  *
  *     local          peer          sync?
  *     a digest       another one   yes
@@ -9,15 +9,17 @@
  *     damaged        none          no: there is no copy to repair from
  *     written recently on either side      no: the write may still be in flight
  *
- * Only leaves that both sides have listed completely are compared.
+ * Only the keys that both listings cover are compared.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { DAMAGED } from "../../storage/engine.ts";
+import { DAMAGED, type DigestRead } from "../../storage/engine.ts";
+import { isAbsentDigest } from "../../storage/merkle-tree.ts";
+import type { Loading } from "../../storage/row-cache.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { LeafListing } from "./leaf-listing.ts";
-import type { LeafKeysResponse, KeyState } from "./messages.ts";
-import { type DigestRead, isAbsentDigest, isSameDigest } from "./store.ts";
+import { type LeafKeysResponse, type KeyState, SHARES_PER_LEAF } from "./messages.ts";
+import { isSameDigest } from "./store.ts";
 
 /** A peer's listing may exceed `listingKeysMax` by this factor before it is rejected. */
 const OVERSIZE_FACTOR = 4;
@@ -37,11 +39,13 @@ export class KeyComparison {
   #theirCovered = 0;
   #hasAllPages = false;
   #remaining: Iterator<Key, undefined> | undefined = undefined;
+  /** The keys of the current slice whose listed states differ, while their rows are loaded. */
+  #slice: { keys: readonly Key[]; isLast: boolean; loading: Loading } | undefined = undefined;
 
-  constructor(node: AntiEntropyEnv, partition: number, leaves: readonly number[]) {
-    const { hasher, store, config } = node;
+  constructor(node: AntiEntropyEnv, partition: number, leaves: readonly number[], round: number) {
+    const { store, config } = node;
     this.partition = partition;
-    this.listing = new LeafListing(partition, leaves, hasher, store, config.listingKeysMax);
+    this.listing = new LeafListing(partition, leaves, round, store, config.listingKeysMax);
     this.#node = node;
   }
 
@@ -65,7 +69,8 @@ export class KeyComparison {
    */
   add({ from, covered, isLast, keys }: LeafKeysResponse): "added" | "known" | "wrong" {
     if (this.#hasAllPages || from !== this.#theirs.size || covered === 0) return "known";
-    if (covered > this.listing.leaves.length || (keys.length === 0 && !isLast)) return "wrong";
+    if (covered > this.listing.leaves.length * SHARES_PER_LEAF) return "wrong";
+    if (keys.length === 0 && !isLast) return "wrong";
     for (const { key, state } of keys) this.#theirs.set(key, state);
     if (this.#theirs.size !== from + keys.length) return "wrong";
     if (this.#theirs.size > this.#node.config.listingKeysMax * OVERSIZE_FACTOR) return "wrong";
@@ -74,21 +79,39 @@ export class KeyComparison {
     return "added";
   }
 
+  get isLoading(): boolean {
+    return this.#slice !== undefined;
+  }
+
   /** Extends `keysToSync` by one slice. Returns true once all keys are compared. */
   compareSlice(now: Instant): boolean {
+    if (this.#slice === undefined) {
+      const { keys, isLast } = this.#nextDiffering();
+      this.#slice = { keys, isLast, loading: this.#node.store.load(keys) };
+    }
+    const { keys, isLast, loading } = this.#slice;
+    if (!loading.isDone) return false;
+    this.#slice = undefined;
+    for (const key of keys) {
+      if (this.#needsSync(now, key, this.#theirs.get(key))) this.keysToSync.push(key);
+    }
+    return isLast;
+  }
+
+  #nextDiffering(): { readonly keys: readonly Key[]; readonly isLast: boolean } {
     const { listing } = this;
     const covered = Math.min(this.#theirCovered, listing.covered);
+    const keys: Key[] = [];
     this.#remaining ??= this.#allKeys();
     for (let count = 0; count < SLICE_KEYS; count++) {
       const { value: key } = this.#remaining.next();
-      if (key === undefined) return true;
+      if (key === undefined) return { keys, isLast: true };
       if (!listing.covers(key, covered)) continue;
       this.comparedCount++;
-      const [ours, theirs] = [listing.states.get(key), this.#theirs.get(key)];
-      if (ours !== undefined && isSameState(ours, theirs)) continue;
-      if (this.#needsSync(now, key, theirs)) this.keysToSync.push(key);
+      const ours = listing.states.get(key);
+      if (ours === undefined || !isSameState(ours, this.#theirs.get(key))) keys.push(key);
     }
-    return false;
+    return { keys, isLast: false };
   }
 
   *#allKeys(): Generator<Key, undefined> {

@@ -23,11 +23,10 @@
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 
-export const BRANCHES = 64;
-export const LEAVES_PER_BRANCH = 64;
-export const LEAVES: number = BRANCHES * LEAVES_PER_BRANCH;
 /** The maximum number of differing leaves that one round examines. */
 export const ROUND_LEAVES_MAX = 256;
+/** A leaf with too many keys for one listing is divided into this many shares. */
+export const SHARES_PER_LEAF = 4_096;
 export const PAGE_KEYS_MAX = 1024;
 export const SYNC_KEYS_MAX = 128;
 
@@ -101,7 +100,7 @@ export interface LeafKeysResponse {
   readonly id: number;
   readonly from: number;
   /**
-   * How many of the requested leaves are listed completely. Zero while the responder is scanning.
+   * How many shares of the requested leaves are listed. Zero while the responder is scanning.
    */
   readonly covered: number;
   readonly isLast: boolean;
@@ -140,8 +139,8 @@ export interface SyncResponse {
 }
 
 /**
- * The index is sent on the wire, so only append. `no-tree` means that the tree is still being
- * built, and `ended` that the round is unknown.
+ * The index is sent on the wire, so only append. `no-tree` means that the partition is being
+ * refilled, and `ended` that the round is unknown.
  */
 export const ROUND_REJECT_REASONS = [
   "busy",

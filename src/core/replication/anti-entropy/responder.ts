@@ -192,10 +192,10 @@ export class AntiEntropyResponder {
 
   #onKeys(now: Instant, session: ResponderSession, request: LeafKeysRequest): void {
     const { id, from, leaves } = request;
-    const { hasher, store, config } = this.#deps;
+    const { store, config } = this.#deps;
     if (session.listing?.hasLeaves(leaves) !== true) {
       const max = config.listingKeysMax;
-      session.listing = new LeafListing(session.partition, leaves, hasher, store, max);
+      session.listing = new LeafListing(session.partition, leaves, id, store, max);
       session.keys = [];
     }
     const { peer, listing } = session;

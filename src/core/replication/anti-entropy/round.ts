@@ -37,9 +37,9 @@ import type { AntiEntropyResult } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { KeyComparison } from "./key-comparison.ts";
 import type { LeafListing } from "./leaf-listing.ts";
-import type { MerkleTree } from "./merkle-tree.ts";
+import { LEAVES_PER_BRANCH, type MerkleTree } from "../../storage/merkle-tree.ts";
+import { LOAD_POLL_MS } from "../../storage/row-cache.ts";
 import {
-  LEAVES_PER_BRANCH,
   type BranchesResponse,
   type AntiEntropyResponse,
   type AntiEntropyRequest,
@@ -71,6 +71,9 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
 
 /** A batch is merged without interruption, so it is smaller while clients may be waiting. */
 const SYNC_KEYS = { idle: 64, throttled: 8 };
+
+/** 2^32 divided by the golden ratio, whose multiples spread the first leaves of rounds evenly. */
+const ROTATION_STEP = 0x9e3779b9;
 
 type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "sync-request";
 
@@ -239,7 +242,8 @@ export class AntiEntropyRound {
     this.#deps.onCompared(all.map(({ leaf }) => leaf));
     const differing = all.filter(({ leaf }) => !this.#deps.isLeafRecent(now, leaf));
     if (differing.length === 0) return this.end("unstable");
-    const start = ((this.id % differing.length) * ROUND_LEAVES_MAX) % differing.length;
+    const fraction = (Math.imul(this.id, ROTATION_STEP) >>> 0) / 2 ** 32;
+    const start = Math.floor(fraction * differing.length);
     const rotated = [...differing.slice(start), ...differing.slice(0, start)];
     this.#differences = rotated.slice(0, ROUND_LEAVES_MAX);
     this.#branches = branchesOf(this.#differences);
@@ -250,7 +254,7 @@ export class AntiEntropyRound {
   #onSecondPass(now: Instant, differing: readonly LeafDifference[]): void {
     const leaves = persistentLeaves(this.#differences, differing);
     if (leaves.length === 0) return this.end("unstable");
-    this.#keys = new KeyComparison(this.#deps, this.partition, leaves);
+    this.#keys = new KeyComparison(this.#deps, this.partition, leaves, this.id);
     this.#phase = "keys";
     this.#send(now, { kind: "leaf-keys-request", id: this.id, from: 0, leaves });
   }
@@ -278,7 +282,7 @@ export class AntiEntropyRound {
 
   #compare(now: Instant, keys: KeyComparison): void {
     this.#phase = "comparing";
-    if (!keys.compareSlice(now)) return this.#pauseUntil(now);
+    if (!keys.compareSlice(now)) return this.#pauseUntil(keys.isLoading ? now + LOAD_POLL_MS : now);
     this.#keysToSync = keys.keysToSync;
     this.keysCompared = keys.comparedCount;
     this.keysRecent = keys.recentCount;

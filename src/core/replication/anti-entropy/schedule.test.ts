@@ -174,7 +174,7 @@ test("schedule: a report has counters and the status of each pair", () => {
   const report = schedule.report(104, 5, status);
   assert.deepEqual([report.pairs, report.verified, report.oldestMs], [6, 1, 100]);
   assert.deepEqual([report.keysMoved, report.keysUnchanged], [7, 1]);
-  assert.deepEqual(report.pending, { repaired: 1, building: 1, down: 3 });
+  assert.deepEqual(report.pending, { repaired: 1, refilling: 1, down: 3 });
   const one = schedule.report(104, 5, { kind: "status", partition: second.partition, from: 0 });
   assert.deepEqual([one.pairs, one.verified, pendingPairCount(one)], [2, 1, 1]);
   const { pairStatuses: statuses, next } = schedule.report(104, 5, list);

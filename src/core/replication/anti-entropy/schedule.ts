@@ -151,8 +151,8 @@ export class RepairSchedule {
     }
   }
 
-  /** Handles a newly built tree, which makes the partition ready for comparison. */
-  onTree(now: Instant, partition: number): void {
+  /** Handles the end of a refill, which makes the partition ready for comparison. */
+  onRefilled(now: Instant, partition: number): void {
     for (const byPartition of this.#pairs.values()) {
       const pair = byPartition.get(partition);
       if (pair !== undefined && pair.verifiedAt === undefined) this.#setDue(pair, now);

@@ -2,22 +2,13 @@
  * The storage interface that anti-entropy uses. An unreadable row is reported as `DAMAGED`, not as
  * absent, because it needs another replica's copy.
  */
-import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { digestOf } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { DAMAGED, RowScanner } from "../../storage/engine.ts";
+import type { DAMAGED, DigestRead, IndexReader } from "../../storage/engine.ts";
+import type { KeyLoader } from "../../storage/row-cache.ts";
 
-export interface RowScan extends RowScanner {
-  /** Returns the digest of the record in a row. */
-  rowDigest(row: Uint8Array): RecordDigest;
-}
-
-/**
- * A record's digest, or `DAMAGED` if its row is unreadable. An absent key has the absent digest.
- */
-export type DigestRead = RecordDigest | typeof DAMAGED;
-
-export interface AntiEntropyStore extends RowScan {
+export interface AntiEntropyStore extends Omit<IndexReader, "scanDue">, KeyLoader {
+  /** An absent key has the absent digest. */
   digest(partition: number, key: Key): DigestRead;
   /** Returns the encoded record. */
   record(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
@@ -28,10 +19,6 @@ export interface AntiEntropyStore extends RowScan {
 export function isSameDigest(left: DigestRead, right: DigestRead): boolean {
   if (typeof left === "string" || typeof right === "string") return left === right;
   return left.high === right.high && left.low === right.low;
-}
-
-export function isAbsentDigest({ high, low }: RecordDigest): boolean {
-  return high === 0 && low === 0;
 }
 
 /** Merges a received record, unless it is empty. Returns whether the local record changed. */

@@ -129,6 +129,11 @@ export class Collections implements SyncRegistry {
     this.#markers.schedule(now, partition, plainKeyOf(key));
   }
 
+  /** Call this at startup and after every layout change. */
+  onLayout(now: Instant): void {
+    this.#markers.onLayout(now);
+  }
+
   onDiskFull(): void {
     this.#liveChunks.reset();
     for (const collection of this.#loaded.values()) collection.invalidate();

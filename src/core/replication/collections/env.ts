@@ -1,4 +1,5 @@
 /** The interfaces through which large collections use the rest of the node. */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -17,6 +18,8 @@ export interface CollectionStore {
     to: string,
     limit: number,
   ): readonly { readonly key: Key; readonly record: RowRead }[];
+  /** Returns the names of the keyspaces that have rows in a partition. */
+  keyspaces(partition: number): Iterable<string>;
   /** Whether the engine has lost rows whose keys are unknown, so that a range may omit some. */
   hasLostKeys(partition: number): boolean;
   /** Returns false if the record is malformed, or if the row cannot be written now. */
@@ -28,6 +31,8 @@ export interface CollectionsEnv {
   readonly config: CollectionsConfig;
   readonly store: CollectionStore;
   readonly deadlines: DeadlineWheel;
+  /** Paces the search for collections. */
+  readonly job: BackgroundJob;
   readonly send: (to: NodeId, message: CollectionMessage) => void;
   readonly layout: () => Layout;
   readonly isConnected: (peer: NodeId) => boolean;

@@ -1,7 +1,7 @@
 /**
  * Finds the collections whose marker does not match their chunks, and has them normalized. A key's
- * preferred coordinator checks it shortly after one of its rows has changed, and when tombstone GC
- * comes across one of them.
+ * preferred coordinator checks it shortly after one of its rows has changed, and when its header
+ * expires. It also checks all collections with chunks once, when it starts to lead their partition.
  *
  *     marker, key expired          the chunks are cleared, and then the header
  *     marker, no live chunk        the marker is removed; two coordinators emptied the chunks
@@ -11,18 +11,21 @@
  * because repair may deliver a header and its chunks in any order. It runs as of the earliest clock
  * of all replicas, so that a clock that is ahead cannot clear a key that has not expired.
  */
+import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { keyExpiryOf } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { chunkPrefix, type Key, kindOf, plainKeyOf, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { LiveChunks } from "./live-chunks.ts";
 import type { CollectionsEnv } from "./env.ts";
 
 const CHECKS_PER_SLICE = 16;
 const RUNNING_MAX = 16;
+/** The search for collections reads this many per slice, and pauses while this many are due. */
+const SEARCH = { slice: 4, dueMax: 1_024 };
 /** A peer's clock reading is used for this many check delays. */
 const CLOCK_VALID_DELAYS = 2;
 
@@ -35,6 +38,10 @@ export class MarkerChecks {
   readonly #running: Set<Key> = new Set();
   readonly #clocks: Map<NodeId, { readonly cutoffMs: number; readonly at: Instant }> = new Map();
   readonly #clockRequestedAt: Map<NodeId, Instant> = new Map();
+  readonly #searchDeadline: Deadline = new Deadline({ onDeadline: (now) => this.#search(now) });
+  #led: ReadonlySet<number> = new Set();
+  /** The parts of chunk keyspaces that have not been searched for collections yet. */
+  readonly #unsearched: { readonly partition: number; from: string; readonly to: string }[] = [];
 
   constructor(env: CollectionsEnv, liveChunks: LiveChunks) {
     this.#liveChunks = liveChunks;
@@ -48,12 +55,50 @@ export class MarkerChecks {
     if (!this.#deadline.isSet) deadlines.set(this.#deadline, now + config.checkDelayMs);
   }
 
+  /** Call this at startup and after every layout change. */
+  onLayout(now: Instant): void {
+    const { layout, store, deadlines, config } = this.#env;
+    const led = new Set<number>();
+    for (let partition = 0; partition < layout().partitionCount; partition++) {
+      if (!this.#isLed(partition)) continue;
+      led.add(partition);
+      if (this.#led.has(partition)) continue;
+      for (const name of store.keyspaces(partition)) {
+        if (kindOf(name) === "chunk") this.#unsearched.push({ partition, ...prefixBounds(name) });
+      }
+    }
+    this.#led = led;
+    if (this.#unsearched.length > 0) deadlines.set(this.#searchDeadline, now + config.checkDelayMs);
+  }
+
   onClock(now: Instant, peer: NodeId, cutoffMs: number): void {
     this.#clocks.set(peer, { cutoffMs, at: now });
   }
 
   #isLed(partition: number): boolean {
     return this.#env.layout().owners(partition)[0] === this.#env.self;
+  }
+
+  /** Reads one chunk of each collection, and skips the others. */
+  #search(now: Instant): void {
+    const { store, deadlines, config, job } = this.#env;
+    if (this.#dueAt.size >= SEARCH.dueMax) {
+      return deadlines.set(this.#searchDeadline, now + config.checkDelayMs);
+    }
+    for (let count = 0; count < SEARCH.slice; count++) {
+      const rest = this.#unsearched.at(-1);
+      if (rest === undefined) return;
+      const [chunk] = store.range(rest.partition, rest.from, rest.to, 1);
+      if (chunk === undefined) {
+        this.#unsearched.pop();
+        continue;
+      }
+      const key = plainKeyOf(chunk.key);
+      this.schedule(now, rest.partition, key);
+      rest.from = prefixBounds(chunkPrefix(key)).to;
+    }
+    job.charge(now, SLICE_ROWS);
+    deadlines.set(this.#searchDeadline, Math.max(now + 1, job.readyAt));
   }
 
   #runSlice(now: Instant): void {

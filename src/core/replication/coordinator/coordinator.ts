@@ -99,6 +99,8 @@ export interface CoordinatorDeps extends Omit<
   | "onResponded"
   | "restart"
 > {
+  /** The number of requests that wait for their rows. They count toward the in-flight limit. */
+  readonly heldRequests: () => number;
   readonly random: Random;
   readonly scheduler: BackgroundScheduler;
 }
@@ -133,6 +135,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
+  readonly #heldRequests: () => number;
   readonly #scheduler: BackgroundScheduler;
   #inFlight = 0;
   #inFlightBytes = 0;
@@ -166,6 +169,7 @@ export class Coordinator implements CoordinatorEnv {
     this.mayBeBehind = deps.mayBeBehind;
     this.inputSource = deps.inputSource;
     this.#scheduler = deps.scheduler;
+    this.#heldRequests = deps.heldRequests;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
@@ -203,13 +207,14 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   /** Whether the limit on requests in flight admits one more with the default timeout. */
-  hasCapacity(now: Instant): boolean {
-    return this.#limit.admits(now, this.#inFlight, this.config.requestTimeoutMs);
+  hasCapacity(now: Instant, timeoutMs = 0): boolean {
+    const count = this.#inFlight + this.#heldRequests();
+    return this.#limit.admits(now, count, timeoutMs || this.config.requestTimeoutMs);
   }
 
   /** The number of further requests that fit the limit on requests in flight. */
   get freeCapacity(): number {
-    return this.#limit.value - this.#inFlight;
+    return this.#limit.value - this.#inFlight - this.#heldRequests();
   }
 
   /** The recent mean request latency. */
@@ -261,6 +266,14 @@ export class Coordinator implements CoordinatorEnv {
     const operation = this.#operationFor(now, admitted, true);
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
     this.#start(now, operation);
+  }
+
+  /** Rejects a request whose rows the disk cannot deliver in time. */
+  rejectUnloaded(request: ClientRequest, forwarder: NodeId | undefined): void {
+    const detail =
+      `the disk of node ${this.self} has more reads to do than it can finish within the ` +
+      "timeout; nothing was written";
+    this.#reject(request, forwarder, failed("OVERLOADED", detail, { retryAfterMs: 50 }));
   }
 
   /** Runs a step of a transaction's program. It fails if the transaction has ended. */
@@ -348,7 +361,7 @@ export class Coordinator implements CoordinatorEnv {
     timeoutMs: number,
   ): number | undefined {
     if (this.#checkLimits(request) !== undefined || this.hasTooManyOpen) return undefined;
-    if (!this.#limit.admits(now, this.#inFlight, timeoutMs)) return undefined;
+    if (!this.hasCapacity(now, timeoutMs)) return undefined;
     if (this.#inFlightBytes + bytes > this.config.inFlightBytesMax) return undefined;
     if (request.operation === "put" && this.#scheduler.isStallingWrites(now)) return undefined;
     return this.#operations.nextId();
@@ -360,13 +373,16 @@ export class Coordinator implements CoordinatorEnv {
     return open instanceof Slot ? this.#fastPath.promote(now, open) : open;
   }
 
-  /** The reads of writes can exceed the limit. Completed requests then make room for them. */
-  #open(now: Instant, operation: CoordinatorOperation): void {
-    if (this.#operations.size >= this.config.inFlightMax * 3) {
-      for (const id of this.#operations.ids()) {
-        if (this.#operations.get(id)?.hasResponded) this.#operation(now, id)!.stopWaiting(now);
-      }
+  /** Held requests and the reads of writes can exceed the limit. Completed requests then end. */
+  makeRoom(now: Instant): void {
+    if (this.#operations.size + this.#heldRequests() < this.config.inFlightMax * 3) return;
+    for (const id of this.#operations.ids()) {
+      if (this.#operations.get(id)?.hasResponded) this.#operation(now, id)!.stopWaiting(now);
     }
+  }
+
+  #open(now: Instant, operation: CoordinatorOperation): void {
+    this.makeRoom(now);
     this.#operations.set(operation.admitted.id, operation);
     operation.start(now);
   }
@@ -681,17 +697,18 @@ export class Coordinator implements CoordinatorEnv {
 
   #checkOverload(now: Instant, bytes: number, timeoutMs: number): Failed | undefined {
     const { inFlightMax, inFlightBytesMax } = this.config;
-    if (!this.#limit.admits(now, this.#inFlight, timeoutMs)) {
-      const value = this.#inFlight >= inFlightMax ? inFlightMax : this.#limit.value;
+    if (!this.hasCapacity(now, timeoutMs)) {
+      const count = this.#inFlight + this.#heldRequests();
+      const value = count >= inFlightMax ? inFlightMax : this.#limit.value;
       const limitText =
         value === inFlightMax
           ? `request.inFlightMax is ${value}`
           : `its limit is temporarily reduced from ${inFlightMax} (request.inFlightMax) to ` +
             `${value}, because more would not complete within the timeout of ${timeoutMs} ms`;
       const detail =
-        `node ${this.self} is already coordinating ${this.#inFlight} requests for all of its ` +
+        `node ${this.self} is already coordinating ${count} requests for all of its ` +
         `clients, and ${limitText}`;
-      return this.#overloaded(detail, value, this.#inFlight);
+      return this.#overloaded(detail, value, count);
     }
     const after = this.#inFlightBytes + bytes;
     if (after <= inFlightBytesMax || this.#inFlight === 0) return undefined;

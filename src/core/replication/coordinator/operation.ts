@@ -131,9 +131,12 @@ export function requiredReplicas({ request, readNeeded, writeNeeded }: AdmittedR
   return isReadOnly(request.operation) ? readNeeded : writeNeeded;
 }
 
+const ROUNDING_MS = 1e-4;
+
 /** Returns the time until the deadline in whole milliseconds, as messages carry it. */
 export function remainingMs({ deadlineAt }: AdmittedRequest, now: Instant): number {
-  return Math.max(0, Math.ceil(deadlineAt - now));
+  // The subtraction may exceed the timeout by a rounding error, and a peer rejects a longer one.
+  return Math.max(0, Math.ceil(deadlineAt - now - ROUNDING_MS));
 }
 
 export abstract class CoordinatorOperation implements DeadlineTarget {

@@ -16,7 +16,7 @@ import type { RowRead } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
-import { decodeRow, encodeRow } from "./row.ts";
+import { decodeRow, encodeRow } from "../../storage/row.ts";
 
 const ROW_ID = { partition: 0, key: keyOf("b", "k") };
 const NO_TOKEN = { to: nodeId("nobody"), id: 0 };

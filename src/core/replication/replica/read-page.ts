@@ -16,7 +16,7 @@ import {
   type RangeQuery,
 } from "../../protocol/range.ts";
 import { DAMAGED, type RangeReader } from "../../storage/engine.ts";
-import { decodeRow, recordBytesOf, rowDigest } from "./row.ts";
+import { decodeRow, recordBytesOf, rowDigest } from "../../storage/row.ts";
 
 /**
  * The engine reads whole rows, whose size is not known in advance. The first batch is therefore

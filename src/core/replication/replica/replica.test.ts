@@ -17,7 +17,7 @@ import type { Effects } from "../../protocol/effects.ts";
 import { type RowRead, DAMAGED } from "../../storage/engine.ts";
 import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica, type ReplicaWriteResult } from "./replica.ts";
-import { type Row, decodeRow, encodeRow } from "./row.ts";
+import { type Row, decodeRow, encodeRow } from "../../storage/row.ts";
 import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
 
 const SELF = { high: -9, low: 4 };

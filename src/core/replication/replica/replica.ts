@@ -72,7 +72,7 @@ import {
   rowDigest,
   UNRESERVED_HEAD_BYTES,
   wrapRecord,
-} from "./row.ts";
+} from "../../storage/row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 import { DamagedRows } from "./damaged-rows.ts";
 
@@ -452,6 +452,15 @@ export class Replica {
           : encodeRow(reserved, joined);
       this.#persist(rowId, bytes, undefined, this.#unpersisted.seenBy(joined.context, rowId.key));
     }
+    return true;
+  }
+
+  /** Does the work of `repair` without decoding, if the key has no row and the record one value. */
+  storeIfNew(rowId: RowId, record: Uint8Array): boolean {
+    const isNew = this.#read(rowId.partition, rowId.key) === undefined;
+    if (!isNew || this.#unpersisted.get(rowId.key) !== undefined) return false;
+    if (!isSimpleOverwrite(record, undefined, 0, this.#identity)) return false;
+    this.#persist(rowId, wrapRecord(0, record), undefined, undefined);
     return true;
   }
 

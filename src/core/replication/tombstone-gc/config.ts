@@ -1,5 +1,6 @@
 /** The configuration of tombstone GC. */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
+import { DEAD_ENTRIES_MIN } from "../../storage/row-index.ts";
 
 /** The timing and size limits of tombstone GC. */
 export interface TombstoneGcConfig {
@@ -22,7 +23,7 @@ export interface TombstoneGcConfig {
   /** The maximum number of rows in one round, and in one slice of a scan. */
   readonly keysMax: number;
   /**
-   * The maximum number of rows tracked in memory. Further ones are found by scanning. An overdue
+   * The maximum number of rows tracked in memory. Further ones are found in the index. An overdue
    * backlog that grows by this many rows causes the strongest write stall.
    */
   readonly trackedMax: number;
@@ -44,7 +45,7 @@ export const DEFAULT_TOMBSTONE_GC_CONFIG: TombstoneGcConfig = {
   keysMax: SLICE_ROWS,
   trackedMax: 131_072,
   watchedBytesMax: 48 * 1024 * 1024,
-  deadEntriesMin: 4,
+  deadEntriesMin: DEAD_ENTRIES_MIN,
 };
 
 /** Returns the time after which both the leader and the members give up a round. */

@@ -17,6 +17,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
 import type { RowRead } from "../../storage/engine.ts";
+import { LOAD_POLL_MS, type Loading } from "../../storage/row-cache.ts";
 import { GcBacklog } from "./backlog.ts";
 import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import { GcEpochBarrier } from "./epoch-barrier.ts";
@@ -116,6 +117,9 @@ export class GcLeader {
   #released: Round[] = [];
   /** Finished rounds whose remaining rows must go back to the index. */
   readonly #finished: Round[] = [];
+  /** The load of the rows that the next step reads, and when to check it again. */
+  #load: { readonly loading: Loading; readonly next: (now: Instant) => void } | undefined;
+  #checkLoadAt: Instant = 0;
   #watchedBytes = 0;
   #nextId: number;
   /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
@@ -243,6 +247,7 @@ export class GcLeader {
   }
 
   #workAt(): Instant {
+    if (this.#load !== undefined) return this.#checkLoadAt;
     if (this.#finished.length > 0) return 0;
     if (this.#requests.size >= REQUESTS_MAX) return NEVER;
     if (this.#released.length > 0) return 0;
@@ -280,12 +285,17 @@ export class GcLeader {
 
   /** Finishing rounds comes before starting new ones. */
   #runSlice(now: Instant): void {
+    if (this.#load !== undefined) return this.#checkLoad(now);
     const finished = this.#finished.shift();
     if (finished !== undefined) return this.#retire(now, finished);
     const released = this.#released.shift();
     if (released !== undefined) {
-      released.startStep("confirm");
-      return this.#request(now, released);
+      const keys = released.rows.map(({ key }) => key);
+      return this.#afterLoad(now, keys, (at) => {
+        if (!this.#rounds.has(released)) return;
+        released.startStep("confirm");
+        this.#request(at, released);
+      });
     }
     const { config, job } = this.#deps;
     if (this.#downMembers().length > 0) {
@@ -295,11 +305,25 @@ export class GcLeader {
     }
     this.#allUpSince = Math.min(this.#allUpSince, now);
     if (this.#batch.size === 0) this.#batchStartedAt = now;
-    const { rows, bytes } = this.#index.take(now, this.#batch);
-    job.charge(now, rows, bytes);
+    job.charge(now, this.#index.take(now, this.#batch));
     // A scan may find only a few rows per slice, so they are gathered for up to one interval.
     const mayGrow = this.#batch.size < config.keysMax && this.#index.dueAt <= now;
-    if (!mayGrow || now >= this.#batchStartedAt + config.intervalMs) this.#startRounds(now);
+    if (mayGrow && now < this.#batchStartedAt + config.intervalMs) return;
+    this.#afterLoad(now, [...this.#batch.keys()], (at) => this.#startRounds(at));
+  }
+
+  /** Runs no other slice until the rows are loaded. */
+  #afterLoad(now: Instant, keys: readonly Key[], next: (now: Instant) => void): void {
+    this.#load = { loading: this.#deps.store.load(keys), next };
+    this.#checkLoad(now);
+  }
+
+  #checkLoad(now: Instant): void {
+    const { loading, next } = this.#load!;
+    this.#checkLoadAt = now + LOAD_POLL_MS;
+    if (!loading.isDone) return;
+    this.#load = undefined;
+    next(now);
   }
 
   /** Starts one round for each kind of row in the batch. */

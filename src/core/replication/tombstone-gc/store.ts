@@ -1,10 +1,13 @@
 /** The interface through which tombstone GC accesses this node's rows and hints. */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
+import type { IndexReader, RowReader, RowWrite } from "../../storage/engine.ts";
+import type { KeyLoader } from "../../storage/row-cache.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
 
-export interface TombstoneGcStore extends RowReader, RowScanner {
+export interface TombstoneGcStore extends RowReader, Pick<IndexReader, "scanDue">, KeyLoader {
+  /** The wall-clock time before which expired values may be collected. */
+  cutoffMs(): number;
   /**
    * Returns the time until the row is collectable: 0 if it is now, and Infinity if it never will
    * be. This is fast for an ordinary row, because it runs for every write.
@@ -12,10 +15,7 @@ export interface TombstoneGcStore extends RowReader, RowScanner {
   collectableInMs(row: Uint8Array): number;
   /** Returns the row's kind if it is collectable now. */
   kindOf(row: Uint8Array): Collectable | undefined;
-  /**
-   * Reports a row that a scan has read, or that is due but not collectable. Large collections use
-   * this to find their expired headers, and the work that a previous boot has left.
-   */
+  /** Reports a row that is due but not collectable, such as the header of an expired collection. */
   onVisit?(partition: number, key: Key, row: Uint8Array): void;
   digestOf(row: Uint8Array): RecordDigest;
   /** Returns the kind of this node's row if it is collectable and has exactly that digest. */

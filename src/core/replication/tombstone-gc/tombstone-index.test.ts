@@ -1,13 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Key, keyOf } from "../../model/ring/key.ts";
+import type { DueRow } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
+import { rowDueAt } from "../../storage/row-index.test.ts";
+import { rowDeadFromMs } from "../../storage/row.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "./config.ts";
 import { TombstoneIndex, type TrackedRow } from "./tombstone-index.ts";
 
 const PARTITION = 3;
-/** The first byte of a test row is the second in which it expires, or this value. */
-const LIVE = 255;
+const LIVE = Infinity;
 
 class Fixture {
   readonly rows = new MemoryEngine(
@@ -16,13 +18,17 @@ class Fixture {
   );
   readonly index: TombstoneIndex;
   now = 0;
-  scannedRows = 0;
+  scannedEntries = 0;
 
   constructor(trackedMax = 1_000, keysMax = 128) {
     const store = {
-      scan: this.rows.scan.bind(this.rows),
-      collectableInMs: ([second]: Uint8Array): number =>
-        second === LIVE ? Infinity : Math.max(0, second! * 1_000 - this.now),
+      scanDue: (after: DueRow | undefined, limit: number): readonly DueRow[] => {
+        const rows = this.rows.scanDue(after, limit);
+        this.scannedEntries += rows.length;
+        return rows;
+      },
+      cutoffMs: (): number => this.now,
+      collectableInMs: (row: Uint8Array): number => Math.max(0, rowDeadFromMs(row) - this.now),
     };
     this.index = new TombstoneIndex(store, { ...DEFAULT_TOMBSTONE_GC_CONFIG, trackedMax, keysMax });
   }
@@ -33,7 +39,7 @@ class Fixture {
   }
 
   put(name: string, second: number): Key {
-    const [key, row] = [keyOf("b", name), Uint8Array.of(second)];
+    const [key, row] = [keyOf("b", name), rowDueAt(second)];
     this.index.onRow(this.now, PARTITION, key, row);
     this.rows.write([{ partition: PARTITION, key, row }], 0);
     return key;
@@ -42,7 +48,7 @@ class Fixture {
   /** Takes one batch, and collects the rows that are not blocked. */
   take(isBlocked = (_key: Key): boolean => false): Key[] {
     const batch = new Map<Key, TrackedRow>();
-    this.scannedRows += this.index.take(this.now, batch).rows;
+    this.index.take(this.now, batch);
     for (const row of batch.values()) {
       if (isBlocked(row.key)) this.index.retry(this.now, row);
       else this.rows.write([{ ...row, row: undefined }], 0);
@@ -58,16 +64,16 @@ class Fixture {
   }
 }
 
-test("tombstone index: one scan finds the rows of earlier boots, and then nothing is due", () => {
+test("tombstone index: the rows of earlier boots are found, and then nothing is due", () => {
   const fixture = new Fixture();
   const [dead, expiring] = [fixture.put("dead", 0), fixture.put("expiring", 9)];
   fixture.put("live", LIVE);
   fixture.start();
   assert.ok(!fixture.index.report(0).isScanned);
-  assert.deepEqual([fixture.runTo(1_000), fixture.runTo(9_999)], [[dead], []]);
-  assert.deepEqual(fixture.runTo(10_000), [expiring]);
+  assert.deepEqual([fixture.runTo(1_000), fixture.runTo(8_999)], [[dead], []]);
+  assert.deepEqual(fixture.runTo(9_000), [expiring]);
   fixture.start();
-  assert.deepEqual([fixture.index.dueAt, fixture.scannedRows], [Infinity, 3]);
+  assert.equal(fixture.index.dueAt, Infinity);
   assert.ok(fixture.index.report(fixture.now).isScanned);
 });
 
@@ -79,15 +85,19 @@ test("tombstone index: a key is tracked once, at its earliest due time", () => {
   assert.deepEqual([fixture.runTo(2_000).length, fixture.runTo(99_000).length], [1, 0]);
 });
 
-test("tombstone index: distant expiries make room for near ones, and are found when due", () => {
-  const fixture = new Fixture(8).start();
-  fixture.runTo(1_000);
-  fixture.scannedRows = 0;
-  for (let i = 0; i < 100; i++) fixture.put(`far${i}`, 200);
-  const near = fixture.put("near", 5);
-  assert.deepEqual([fixture.runTo(200_000), fixture.scannedRows], [[near], 0]);
-  assert.equal(fixture.runTo(201_000).length, 100);
-  assert.ok(fixture.scannedRows < 110, "one scan finds them all");
+test("tombstone index: an expiry reads one slice, however many other TTLs exist", () => {
+  const keysMax = 16;
+  for (const others of [100, 5_000]) {
+    const fixture = new Fixture(8, keysMax).start();
+    for (let i = 0; i < others; i++) fixture.put(`far${i}`, 200 + (i % 50));
+    fixture.runTo(1_000);
+    fixture.scannedEntries = 0;
+    const near = fixture.put("near", 5);
+    assert.deepEqual([fixture.runTo(199_000), fixture.scannedEntries], [[near], keysMax]);
+    fixture.scannedEntries = 0;
+    assert.equal(fixture.runTo(250_000).length, others);
+    assert.equal(fixture.scannedEntries, others, "each entry is read once");
+  }
 });
 
 test("tombstone index: a wall clock that jumps ahead brings expiry forward", () => {
@@ -97,7 +107,7 @@ test("tombstone index: a wall clock that jumps ahead brings expiry forward", () 
   fixture.runTo(1_000);
   fixture.index.observeWall(1_000, 561_000);
   fixture.index.observeWall(9_000, 561_000);
-  assert.equal(fixture.index.dueAt, 41_000);
+  assert.equal(fixture.index.dueAt, 40_000);
 });
 
 test("tombstone index: the retry delay of a blocked row doubles up to its limit", () => {

@@ -1,28 +1,26 @@
 /**
- * Tracks when the rows of the partitions that this node leads become collectable. Rows are tracked
- * as they are written, and those of earlier boots are found by one scan of each partition.
+ * Finds the collectable rows of the partitions that this node leads. The engine lists rows by the
+ * second in which they become collectable, and a cursor follows the clock through that index:
  *
- *     written ─▶ tracked ──due──▶ taken ─▶ collected
- *                 ▲   │             └─ blocked: tracked again, with a growing delay
- *               scan  └─ no capacity: dropped, and the partition is scanned when it is due
+ *     index    tombstones · expired values ·····▶│····· values that will expire
+ *                                              cursor
  *
- * Each partition has a queue with a fixed capacity. A full queue drops its later half and records
- * only when the first dropped row is due. A partition is therefore scanned again only when it is
- * known to have a collectable row, and each scan finds at least half a queue of rows.
+ * A row that is written behind the cursor, such as a tombstone, is tracked in memory instead. So is
+ * a row that a round has failed to collect, with a growing delay. If too many rows are tracked, the
+ * cursor later starts again from the beginning.
  *
- * A scan takes its turn in the same order of due times as the rows. Neither can starve the other,
- * and a scan advances only as fast as its results are taken.
- *
- * An entry is not updated when its row gets a later expiry, so the caller must check the row.
+ * The scan and the tracked rows take turns in the order of their due times, so neither can starve
+ * the other. A row may change after it is tracked, so the caller must check it.
  */
 import { Heap } from "../../base/heap.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { PartitionCursor } from "../../storage/partition-cursor.ts";
+import type { DueRow } from "../../storage/engine.ts";
+import { dueSecondOf } from "../../storage/row-index.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
-type Rows = Pick<TombstoneGcStore, "scan" | "collectableInMs" | "onVisit">;
+type Rows = Pick<TombstoneGcStore, "scanDue" | "collectableInMs" | "cutoffMs">;
 
 export interface TrackedRow {
   readonly partition: number;
@@ -39,53 +37,33 @@ interface Entry extends TrackedRow {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Bounds the time that it takes to sort a full queue. */
-const QUEUE_CAPACITY_MAX = 2_048;
 /** Bounds the exponent of the retry delay. */
 const DOUBLINGS_MAX = 20;
 
-function compareEntries(left: Entry, right: Entry): number {
-  return left.dueAt - right.dueAt || left.sequence - right.sequence;
-}
-
-class PartitionQueue {
-  readonly partition: number;
-  /** The current entry of each key. The heap may also contain entries that were replaced. */
-  readonly entries: Map<Key, Entry> = new Map();
-  readonly heap: Heap<Entry> = new Heap((left, right) => compareEntries(left, right) < 0);
-  /** When the next scan must start, because an untracked row may be due. */
-  rescanAt: number;
-  /** The running scan. `overdueSince` is NEVER for the first scan, which may find nothing. */
-  scan: { cursor: PartitionCursor; sliceAt: number; overdueSince: number } | undefined = undefined;
-  hasBeenScanned = false;
-
-  constructor(partition: number, scanAt: number) {
-    this.partition = partition;
-    this.rescanAt = scanAt;
-  }
-
-  get scanAt(): number {
-    return this.scan?.sliceAt ?? this.rescanAt;
-  }
-
-  get entryAt(): number {
-    return this.heap.peek()?.dueAt ?? NEVER;
-  }
-
-  get dueAt(): number {
-    return Math.min(this.entryAt, this.scanAt);
-  }
+function isEarlier(left: Entry, right: Entry): boolean {
+  return (left.dueAt - right.dueAt || left.sequence - right.sequence) < 0;
 }
 
 export class TombstoneIndex {
   readonly #store: Rows;
   readonly #config: TombstoneGcConfig;
-  #queues: readonly PartitionQueue[] = [];
-  #byPartition: (PartitionQueue | undefined)[] = [];
-  #capacity = 0;
+  #isLed: readonly boolean[] = [];
+  /** The current entry of each tracked key. The heap may also have entries that were replaced. */
+  readonly #entries: Map<Key, Entry> = new Map();
+  readonly #heap: Heap<Entry> = new Heap(isEarlier);
   #sequence = 0;
-  /** The earliest due time of any queue. */
-  #dueAt = NEVER;
+  /** The last row that the scan has passed. */
+  #cursor: DueRow | undefined = undefined;
+  /** When the scan goes on. */
+  #scanAt = NEVER;
+  /** Whether the scan has stopped because of the slice's size, and not at a row of the future. */
+  #isScanning = false;
+  /** Since when the next row of the scan has been due. */
+  #overdueSince = NEVER;
+  /** When the cursor must start again, because an untracked row behind it may be due. */
+  #rewindAt = NEVER;
+  /** The state of the first scan of new partitions. The rows that it finds are not overdue. */
+  #firstScan: "due" | "running" | "done" = "done";
   /** The index's clock minus the node's monotonic clock. */
   #offsetMs = 0;
   #wallOffsetMs: number | undefined = undefined;
@@ -97,7 +75,7 @@ export class TombstoneIndex {
 
   /** When `take` next has work to do. */
   get dueAt(): Instant {
-    return this.#dueAt - this.#offsetMs;
+    return Math.min(this.#entryAt, this.#sliceAt) - this.#offsetMs;
   }
 
   /**
@@ -111,89 +89,97 @@ export class TombstoneIndex {
     this.#wallOffsetMs = Math.max(highest, offsetMs);
   }
 
-  /** Sets the partitions to track. Only those that are new need a scan. */
+  /** Sets the partitions to track. If one of them is new, the cursor starts again. */
   setPartitions(now: Instant, partitions: readonly number[]): void {
-    const scanAt = this.#batchTime(this.#clock(now));
-    this.#queues = partitions.map((at) => this.#byPartition[at] ?? new PartitionQueue(at, scanAt));
-    this.#byPartition = [];
-    for (const queue of this.#queues) this.#byPartition[queue.partition] = queue;
-    const share = Math.floor(this.#config.trackedMax / Math.max(1, partitions.length));
-    this.#capacity = Math.max(2, Math.min(share, QUEUE_CAPACITY_MAX));
-    this.#dueAt = this.#earliest()?.dueAt ?? NEVER;
+    if (!partitions.every((partition) => this.isTracking(partition))) {
+      this.#firstScan = "due";
+      this.#rewindAt = Math.min(this.#rewindAt, this.#batchTime(this.#clock(now)));
+    }
+    const isLed: boolean[] = [];
+    for (const partition of partitions) isLed[partition] = true;
+    this.#isLed = isLed;
+    for (const { partition, key } of this.#entries.values()) {
+      if (!this.isTracking(partition)) this.#entries.delete(key);
+    }
   }
 
   isTracking(partition: number): boolean {
-    return this.#byPartition[partition] !== undefined;
+    return this.#isLed[partition] === true;
   }
 
-  /** Tracks a row if it is collectable or will expire. */
+  /** Makes sure that a row is taken once it is collectable. */
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
-    const queue = this.#byPartition[partition];
-    if (queue === undefined) return;
+    if (!this.isTracking(partition)) return;
     const inMs = this.#store.collectableInMs(row);
-    if (inMs !== NEVER) this.#trackFrom(queue, key, this.#clock(now) + inMs);
+    if (inMs === NEVER) return;
+    const at = this.#clock(now);
+    const dueSecond = inMs === 0 ? 0 : dueSecondOf(Math.floor(this.#store.cutoffMs() + inMs));
+    if (dueSecond > (this.#cursor?.dueSecond ?? 0)) {
+      this.#scanAt = Math.min(this.#scanAt, this.#scanTime(at, dueSecond));
+    } else this.#track({ partition, key, attempts: 0 }, at + inMs, this.#batchTime(at + inMs));
   }
 
   /** Tracks a row again after a round failed to collect it. */
   retry(now: Instant, { partition, key, attempts }: TrackedRow): void {
-    const queue = this.#byPartition[partition];
-    if (queue === undefined) return;
+    if (!this.isTracking(partition)) return;
     const { intervalMs, retryMsMax } = this.#config;
     const at = this.#clock(now);
     const delayMs = Math.min(intervalMs * (1 << Math.min(attempts, DOUBLINGS_MAX)), retryMsMax);
     const dueAt = Math.ceil((at + delayMs) / intervalMs) * intervalMs;
-    if (dueAt < queue.rescanAt) this.#track(queue, key, at, dueAt, attempts + 1);
+    this.#track({ partition, key, attempts: attempts + 1 }, at, dueAt);
   }
 
   /**
    * Moves due rows to `batch`, oldest first, until it is full or a slice of work is done. Returns
-   * the cost of the scans in rows and bytes.
+   * the cost of the scan in rows.
    */
-  take(
-    now: Instant,
-    batch: Map<Key, TrackedRow>,
-  ): { readonly rows: number; readonly bytes: number } {
+  take(now: Instant, batch: Map<Key, TrackedRow>): number {
     const { keysMax } = this.#config;
     const at = this.#clock(now);
-    let cost = { rows: 0, bytes: 0 };
-    let steps = 0;
-    while (cost.rows === 0 && steps < keysMax && batch.size < keysMax && this.#dueAt <= at) {
-      const queue = this.#earliest()!;
-      if (queue.scanAt < queue.entryAt) cost = this.#scan(queue, at);
-      const until = Math.min(at, queue.scanAt);
-      for (; queue.entryAt <= until && steps < keysMax && batch.size < keysMax; steps++) {
-        const entry = queue.heap.pop()!;
-        if (queue.entries.get(entry.key) !== entry) continue;
-        queue.entries.delete(entry.key);
-        batch.set(entry.key, entry);
-      }
-      this.#dueAt = this.#earliest()!.dueAt;
+    const isScanDue = this.#sliceAt <= at && this.#sliceAt < this.#entryAt;
+    const cost = isScanDue && batch.size < keysMax ? this.#scan(at, batch) : 0;
+    const until = Math.min(at, this.#sliceAt);
+    for (let steps = 0; this.#entryAt <= until && steps < keysMax; steps++) {
+      if (batch.size >= keysMax) break;
+      const entry = this.#heap.pop()!;
+      if (this.#entries.get(entry.key) !== entry) continue;
+      this.#entries.delete(entry.key);
+      batch.set(entry.key, entry);
     }
     return cost;
   }
 
   /** Returns how long the oldest due row has been waiting. */
   lagMs(now: Instant): number {
-    let since = NEVER;
-    for (const { entryAt, scan, rescanAt, hasBeenScanned } of this.#queues) {
-      const scanSince = scan?.overdueSince ?? (hasBeenScanned ? rescanAt : NEVER);
-      since = Math.min(since, entryAt, scanSince);
-    }
-    return Math.max(0, this.#clock(now) - since);
+    const scanSince = this.#isScanning ? this.#overdueSince : this.#sliceAt;
+    // Until the first scan starts, only the rows that this node has written are known to be due.
+    const since = { due: this.#scanAt, running: NEVER, done: scanSince }[this.#firstScan];
+    return Math.max(0, this.#clock(now) - Math.min(this.#entryAt, since));
   }
 
-  /** Counts the tracked rows that are collectable. There may be more unless `isScanned`. */
+  /** Counts the known rows that are collectable. There may be more unless `isScanned`. */
   report(now: Instant): { collectable: number; blocked: number; isScanned: boolean } {
     const at = this.#clock(now);
-    const report = { collectable: 0, blocked: 0, isScanned: true };
-    for (const { entries, scan, rescanAt, hasBeenScanned } of this.#queues) {
-      if (!hasBeenScanned || scan !== undefined || rescanAt <= at) report.isScanned = false;
-      for (const { collectableAt, attempts } of entries.values()) {
-        if (collectableAt <= at) report.collectable++;
-        if (attempts > 0) report.blocked++;
-      }
+    const isScanned = this.#firstScan === "done" && this.#sliceAt > at;
+    const report = { collectable: 0, blocked: 0, isScanned };
+    for (const { collectableAt, attempts } of this.#entries.values()) {
+      if (collectableAt <= at) report.collectable++;
+      if (attempts > 0) report.blocked++;
+    }
+    if (this.#scanAt > at) return report;
+    for (const row of this.#store.scanDue(this.#cursor, this.#config.keysMax)) {
+      if (this.#isDue(row) && this.#isWanted(row)) report.collectable++;
     }
     return report;
+  }
+
+  get #entryAt(): number {
+    return this.#heap.peek()?.dueAt ?? NEVER;
+  }
+
+  /** A scan reaches the present before the cursor starts again, so that it cannot be starved. */
+  get #sliceAt(): number {
+    return this.#isScanning ? this.#scanAt : Math.min(this.#scanAt, this.#rewindAt);
   }
 
   /** Due times are integers, so that converting between the clocks is exact. */
@@ -207,74 +193,66 @@ export class TombstoneIndex {
     return (Math.ceil(at / intervalMs) + 1) * intervalMs;
   }
 
-  #earliest(): PartitionQueue | undefined {
-    let earliest = this.#queues[0];
-    for (const queue of this.#queues) if (queue.dueAt < earliest!.dueAt) earliest = queue;
-    return earliest;
+  /** Returns the time at which the scan takes the rows of this second. */
+  #scanTime(at: number, dueSecond: number): number {
+    const { intervalMs } = this.#config;
+    return Math.ceil((at + dueSecond * 1_000 - this.#store.cutoffMs()) / intervalMs) * intervalMs;
   }
 
-  #scan(queue: PartitionQueue, at: number): { rows: number; bytes: number } {
-    if (queue.scan === undefined) {
-      const cursor = new PartitionCursor(this.#store, queue.partition);
-      const overdueSince = queue.hasBeenScanned ? queue.rescanAt : NEVER;
-      queue.scan = { cursor, sliceAt: queue.rescanAt, overdueSince };
-      queue.rescanAt = NEVER;
-    }
-    const { scan } = queue;
-    // The collectable rows sort first and fill at most half of the queue, so none is dropped.
-    const { entries } = scan.cursor.read(Math.min(this.#config.keysMax, this.#capacity >> 1));
-    let bytes = 0;
-    for (const { key, row } of entries) {
-      bytes += row.length;
-      this.#store.onVisit?.(queue.partition, key, row);
-      const inMs = this.#store.collectableInMs(row);
-      if (inMs === 0) this.#track(queue, key, at, scan.sliceAt, 0);
-      else if (inMs !== NEVER) this.#trackFrom(queue, key, at + inMs);
-    }
-    scan.sliceAt = at;
-    if (scan.cursor.isDone) {
-      queue.scan = undefined;
-      queue.hasBeenScanned = true;
-      // The rows of this slice must be taken before the next scan can displace them.
-      queue.rescanAt = Math.max(queue.rescanAt, at);
-    }
-    return { rows: Math.max(1, entries.length), bytes };
+  #isDue({ dueSecond }: DueRow): boolean {
+    return dueSecond * 1_000 <= this.#store.cutoffMs();
   }
 
-  #trackFrom(queue: PartitionQueue, key: Key, collectableAt: number): void {
-    const dueAt = this.#batchTime(collectableAt);
-    if (dueAt < queue.rescanAt || !queue.hasBeenScanned) {
-      this.#track(queue, key, collectableAt, dueAt, 0);
-    }
+  #isWanted({ partition, key }: DueRow): boolean {
+    return this.isTracking(partition) && !this.#entries.has(key);
   }
 
-  #track(
-    queue: PartitionQueue,
-    key: Key,
-    collectableAt: number,
-    dueAt: number,
-    attempts: number,
-  ): void {
-    const known = queue.entries.get(key);
+  #scan(at: number, batch: Map<Key, TrackedRow>): number {
+    if (!this.#isScanning) {
+      this.#overdueSince = this.#sliceAt;
+      if (this.#rewindAt <= at) this.#rewind();
+    }
+    const limit = this.#config.keysMax - batch.size;
+    const rows = this.#store.scanDue(this.#cursor, limit);
+    const future = rows.find((row) => !this.#isDue(row));
+    for (const row of rows) {
+      if (row === future) break;
+      this.#cursor = row;
+      if (this.#isWanted(row)) batch.set(row.key, { ...row, attempts: 0 });
+    }
+    this.#isScanning = future === undefined && rows.length === limit;
+    if (this.#isScanning) {
+      this.#scanAt = at;
+      const cursorDueAt = this.#scanTime(at, this.#cursor!.dueSecond);
+      this.#overdueSince = Math.max(this.#overdueSince, cursorDueAt);
+    } else {
+      this.#scanAt = future === undefined ? NEVER : this.#scanTime(at, future.dueSecond);
+      if (this.#firstScan === "running") this.#firstScan = "done";
+      // The tracked rows get their turn before the next scan.
+      this.#rewindAt = Math.max(this.#rewindAt, at);
+    }
+    return Math.max(1, rows.length);
+  }
+
+  #rewind(): void {
+    this.#cursor = undefined;
+    this.#rewindAt = NEVER;
+    if (this.#firstScan === "due") this.#firstScan = "running";
+  }
+
+  #track(row: TrackedRow, collectableAt: number, dueAt: number): void {
+    const { partition, key, attempts } = row;
+    const known = this.#entries.get(key);
     if (known !== undefined && (known.dueAt <= dueAt || known.attempts > 0)) return;
-    const { partition } = queue;
-    const entry = { partition, key, attempts, collectableAt, dueAt, sequence: this.#sequence++ };
-    queue.entries.set(key, entry);
-    queue.heap.push(entry);
-    if (dueAt < this.#dueAt) this.#dueAt = dueAt;
-    if (queue.heap.size > this.#capacity) this.#dropLaterHalf(queue);
-  }
-
-  #dropLaterHalf(queue: PartitionQueue): void {
-    const sorted = [...queue.entries.values()].sort(compareEntries);
-    for (const { key, dueAt, attempts } of sorted.splice(this.#capacity >> 1)) {
-      queue.entries.delete(key);
+    if (this.#heap.size >= this.#config.trackedMax) {
       // A scan cannot know that a row was blocked, so it must not come sooner than any retry.
-      const scanAt = attempts === 0 ? dueAt : dueAt + this.#config.retryMsMax;
-      queue.rescanAt = Math.min(queue.rescanAt, scanAt);
+      const rewindAt = attempts === 0 ? dueAt : dueAt + this.#config.retryMsMax;
+      this.#rewindAt = Math.min(this.#rewindAt, rewindAt);
+      this.#entries.delete(key);
+      return;
     }
-    queue.heap.clear();
-    for (const entry of sorted) queue.heap.push(entry);
-    this.#dueAt = this.#earliest()!.dueAt;
+    const entry = { partition, key, attempts, collectableAt, dueAt, sequence: this.#sequence++ };
+    this.#entries.set(key, entry);
+    this.#heap.push(entry);
   }
 }

@@ -31,6 +31,7 @@ import type { DiskReserve } from "./reserve.ts";
 import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
+import { DAMAGED_SUMMARY } from "../row-index.ts";
 
 const SLICE_BYTES = 32 * 1024;
 /**
@@ -140,7 +141,8 @@ function* moveLiveRecords(
   const move = (kind: number, partition: number, key: Key, row: Uint8Array): void => {
     const offset = writer.append(kind, false, partition, key, row);
     const length = kind === KIND_ROW ? recordLength(key, row.length) : DAMAGED_LENGTH;
-    index.set(partition, key, writer.segment.number, offset, length);
+    const summary = kind === KIND_ROW ? index.summaryOf(partition, row) : DAMAGED_SUMMARY;
+    index.set(partition, key, writer.segment.number, offset, length, summary);
   };
   let isUnreadable = false;
   /** Retries a row that the segment reader could not read. */

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
+import { NO_SUMMARY } from "../row-index.ts";
 import { keysInRange } from "./corrupt-region.ts";
 import { LogIndex } from "./log-index.ts";
 import { Segment } from "./segment.ts";
@@ -11,10 +12,12 @@ test("keysInRange: returns the keys in the range, except one rewritten between s
   segments.add(new Segment(1, 1));
   segments.add(new Segment(2, 100_000));
   const index = new LogIndex({ high: 1, low: 2 }, segments);
-  for (let i = 0; i < 20_000; i++) index.set(i % 3, keyOf("b", `${i}`), 1, 100 * i, 100);
+  for (let i = 0; i < 20_000; i++) {
+    index.set(i % 3, keyOf("b", `${i}`), 1, 100 * i, 100, NO_SUMMARY);
+  }
   const search = keysInRange(index, 1, 1000, 2000);
   assert.equal(search.next().done, false);
-  index.set(0, keyOf("b", "12"), 2, 30, 100);
+  index.set(0, keyOf("b", "12"), 2, 30, 100, NO_SUMMARY);
   let step = search.next();
   while (step.done !== true) step = search.next();
   const found = step.value.map(({ key }) => key).toSorted();

@@ -18,6 +18,7 @@ import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../engine.ts";
+import { summaryOf } from "../row-index.ts";
 import { runTask } from "./disk-task.ts";
 import { collectHints, storeHints } from "./hint-job.ts";
 import { DAMAGED_LENGTH } from "./log-index.ts";
@@ -203,8 +204,9 @@ for (const [store, writes] of Object.entries(STORES)) {
         const offset = writer.append(kind, at < write.length - 1, partition, key, bytes);
         const length = kind === KIND_ROW ? recordLength(key, bytes.length) : DAMAGED_LENGTH;
         const { number } = writer.segment;
+        const stored = kind === KIND_ROW ? bytes : DAMAGED;
         if (kind === KIND_REMOVED) index.remove(partition, key, number, offset);
-        else index.set(partition, key, number, offset, length);
+        else index.set(partition, key, number, offset, length, summaryOf(partition, stored));
       }
       writer.flush();
       disk.settle();

@@ -1,14 +1,16 @@
 /**
  * The codec for hint files, which are unrelated to hinted handoff. A hint file lists the positions
- * of the records of a sealed segment that were live when it was written, and the keys that the
- * segment removes. Recovery reads it instead of the segment. See `docs/internals/formats/log.md`.
+ * and summaries of the records of a sealed segment that were live when it was written, and the keys
+ * that the segment removes. Recovery reads it instead of the segment. See
+ * `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
+import type { RowSummary } from "../row-index.ts";
 import { LOG_VERSION } from "./segment.ts";
 
-const MAGIC = 0x47524d48;
+const MAGIC = 0x47524d49;
 const HEADER_BYTES = 14;
 const TAIL_BYTES = 10;
 const FIRST_BYTES = 64 * 1024;
@@ -29,11 +31,14 @@ export class HintWriter {
     writer.u32(segmentBytes);
   }
 
-  add(partition: number, key: Key, offset: number, length: number): void {
+  add(partition: number, key: Key, offset: number, length: number, summary: RowSummary): void {
     const writer = this.#writer;
     writer.u16(partition);
     writer.u32(offset);
     writer.u32(length);
+    writer.u32(summary.high);
+    writer.u32(summary.low);
+    writer.u32(summary.dueSecond);
     writer.binary(key);
     if (writer.length - this.#checkedBytes >= CHECKSUM_STEP_BYTES) this.#extendChecksum();
   }
@@ -54,7 +59,13 @@ export class HintWriter {
 }
 
 /** Receives each entry of a hint file, in order. */
-export type HintVisitor = (partition: number, key: Key, offset: number, length: number) => void;
+export type HintVisitor = (
+  partition: number,
+  key: Key,
+  offset: number,
+  length: number,
+  summary: RowSummary,
+) => void;
 
 /**
  * Visits every entry and returns the last sequence number of the segment. Returns undefined and
@@ -80,8 +91,9 @@ export function readHints(
     const partition = reader.u16();
     const offset = reader.u32();
     const length = reader.u32();
+    const summary = { high: reader.u32(), low: reader.u32(), dueSecond: reader.u32() };
     const key = reader.binary() as Key;
-    if (!reader.failed) visit(partition, key, offset, length);
+    if (!reader.failed) visit(partition, key, offset, length, summary);
   }
   return lastSequence;
 }

@@ -20,6 +20,7 @@ import type { LogWriter } from "./log-writer.ts";
 import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
+import { DAMAGED_SUMMARY, NO_SUMMARY } from "../row-index.ts";
 
 const SLICE_BYTES = 32 * 1024;
 
@@ -64,11 +65,19 @@ export function* collectHints(
   let lastSequence = segment.firstSequence - 1;
   let hasCorruptRegion = false;
   let isUnreadable = false;
+  const addRow = (partition: number, key: Key, offset: number, row: Uint8Array): void =>
+    hints.add(
+      partition,
+      key,
+      offset,
+      recordLength(key, row.length),
+      index.summaryOf(partition, row),
+    );
   const addUnread = (partition: number, key: Key, offset: number): void => {
     const row = rereadRow(disk, segment, offset, key.length);
     if (row === UNREADABLE) isUnreadable = true;
-    const isRow = row !== UNREADABLE && row !== undefined;
-    hints.add(partition, key, offset, isRow ? recordLength(key, row.length) : DAMAGED_LENGTH);
+    if (typeof row === "object") addRow(partition, key, offset, row);
+    else hints.add(partition, key, offset, DAMAGED_LENGTH, DAMAGED_SUMMARY);
   };
   let sliceEnd = SLICE_BYTES;
   let found = reader.next();
@@ -85,10 +94,12 @@ export function* collectHints(
     const number = index.keys.find(header.partition, key);
     if (header.kind === KIND_REMOVED) {
       // If the key has a row again, that row already hides older records.
-      if (number === NO_KEY_ID) hints.add(header.partition, key, reader.offset, REMOVED_LENGTH);
+      if (number === NO_KEY_ID) {
+        hints.add(header.partition, key, reader.offset, REMOVED_LENGTH, NO_SUMMARY);
+      }
     } else if (index.isAt(number, segment.number, reader.offset)) {
       const isIntact = header.kind === KIND_ROW && reader.isIntact;
-      if (isIntact) hints.add(header.partition, key, reader.offset, header.length);
+      if (isIntact) addRow(header.partition, key, reader.offset, reader.row());
       else addUnread(header.partition, key, reader.offset);
     }
     if (reader.offset >= sliceEnd) {

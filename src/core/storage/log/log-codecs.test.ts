@@ -8,6 +8,7 @@ import { crc32c } from "../../base/crc32c.ts";
 import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
+import { DAMAGED_SUMMARY } from "../row-index.ts";
 import { HintWriter, readHints } from "./hint-file.ts";
 import { isRowIntact, readHeader, RecordHeader, recordLength, writeRecord } from "./log-record.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
@@ -202,28 +203,32 @@ test("manifest: rejects a segment count of 2^32 - 1 without allocating", () => {
 
 const LONG: Key = keyOf("b", "k".repeat(198));
 const HINTS = bytesOf(
-  `47524d48 0001 00000003 00001000 0005 0000001e 00000000 03 622f6b 0006 0000003d 0000012c c801 622f
-   ${"6b".repeat(198)} 00000000000c 0dcfe36e`.replaceAll("\n", ""),
+  `47524d49 0001 00000003 00001000
+   0005 0000001e 00000000 00000000 00000000 fffffffe 03 622f6b
+   0006 0000003d 0000012c 89abcdef 01234567 6553f100 c801 622f
+   ${"6b".repeat(198)} 00000000000c 1e457656`.replaceAll("\n", ""),
 );
 
 test("hint file: matches the documented bytes and detects bit flips and truncation", () => {
   const writer = new HintWriter(3, 4096);
-  writer.add(5, KEY, 30, 0);
-  writer.add(6, LONG, 61, 300);
+  const summary = { high: 0x89ab_cdef, low: 0x0123_4567, dueSecond: 1_700_000_000 };
+  writer.add(5, KEY, 30, 0, DAMAGED_SUMMARY);
+  writer.add(6, LONG, 61, 300, summary);
   assert.equal(hexOf(writer.finish(12)), hexOf(HINTS));
   const met: unknown[] = [];
   const read = (bytes: Uint8Array, segment = 3, segmentBytes = 4096): number | undefined =>
     readHints(bytes, segment, segmentBytes, (...entry) => met.push(entry));
   assert.equal(read(HINTS), 12);
   assert.deepEqual(met.splice(0), [
-    [5, KEY, 30, 0],
-    [6, LONG, 61, 300],
+    [5, KEY, 30, 0, DAMAGED_SUMMARY],
+    [6, LONG, 61, 300, summary],
   ]);
   for (const [bit, wrong] of flipped(HINTS)) assert.equal(read(wrong), undefined, `bit ${bit}`);
   for (let length = 0; length < HINTS.length; length++) {
     assert.equal(read(HINTS.subarray(0, length)), undefined);
   }
   assert.equal(read(HINTS, 4), undefined);
+  assert.equal(read(resealed(HINTS, 3, 0x48, HINTS.length - 4)), undefined, "another magic");
   assert.equal(read(HINTS, 3, 4097), undefined);
   assert.equal(read(resealed(HINTS, 5, 2, HINTS.length - 4)), undefined);
   assert.deepEqual(met, [], "an entry of an invalid file was visited");

@@ -4,7 +4,8 @@
  *
  *     write  ─▶ LogWriter: record ─▶ batch ─▶ append ─▶ sync ─▶ completed
  *            └▶ LogIndex: key ─▶ position of the record           (visible immediately)
- *     get    ─▶ LogIndex ─▶ TailCache, or the disk with both checksums verified
+ *     get    ─▶ LogIndex ─▶ TailCache, RowCache, or the disk with both checksums verified
+ *     load   ─▶ the disk, in the background ─▶ RowCache
  *     work   ─▶ JobRunner: hint files, compaction, refilling the reserve; then Scrub
  *     start  ─▶ recoverLog
  *
@@ -16,7 +17,10 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { isOrdered, type Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import {
+  type DueRow,
+  type LeafSlice,
   type RowAddress,
+  type RowRange,
   type Engine,
   type EngineEvents,
   type EngineStats,
@@ -31,6 +35,9 @@ import {
 } from "../engine.ts";
 import { NO_POSITION } from "../hash-slots.ts";
 import { FIRST_POSITION, NO_KEY_ID } from "../key-table.ts";
+import type { MerkleTree } from "../merkle-tree.ts";
+import { NOT_CACHED, RowCache } from "../row-cache.ts";
+import { isDamagedSummary, leafFilter } from "../row-index.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
@@ -57,7 +64,12 @@ import type { Segments } from "./segments.ts";
 import type { LogActivity } from "./log-activity.ts";
 
 /** The approximate memory per key for its index entries and its position in the log. */
-const INDEX_ENTRY_BYTES = 58;
+const INDEX_ENTRY_BYTES = 70;
+const ROW_CACHE_BYTES_DEFAULT: number = 16 * 1024 * 1024;
+/** Checking this many keys in memory takes as long as reading one row. */
+const KEYS_PER_ROW = 16;
+/** A page of a range ends at about this size, whatever its limit. */
+const RANGE_LOAD_BYTES_MAX: number = 1024 * 1024;
 
 /**
  * After a job finds the disk full, background jobs pause for this many calls of `work`. The pause
@@ -70,6 +82,7 @@ const BACKOFF_ROUNDS_MAX = 256;
 const DEBT_SEGMENTS_MIN = 8;
 
 export class LogEngine implements Engine {
+  readonly keepsOnlyKeys = true;
   readonly findings: RecoveryFindings;
   readonly #disk: Disk;
   readonly #events: EngineEvents;
@@ -85,6 +98,10 @@ export class LogEngine implements Engine {
     compactionsFailed: 0,
   };
   readonly #tailCache: TailCache;
+  readonly #rowCache: RowCache;
+  /** The ranges that are being loaded, by the token of their rows, which is negative. */
+  readonly #rangeLoads: Map<number, { readonly token: number; left: number }> = new Map();
+  #lastRangeToken = 0;
   readonly #manifest: ManifestFile;
   readonly #reserve: DiskReserve;
   readonly #writer: LogWriter;
@@ -119,6 +136,8 @@ export class LogEngine implements Engine {
     this.#index = log.index;
     this.#manifest = log.manifest;
     this.#tailCache = new TailCache(options.chunkBytes, options.tailCacheBytes);
+    const cacheBytes = options.rowCacheBytes ?? ROW_CACHE_BYTES_DEFAULT;
+    this.#rowCache = new RowCache(cacheBytes, (token) => this.#onLoaded(token));
     this.#reserve = log.reserve;
     this.#writer = new LogWriter({
       disk,
@@ -187,18 +206,59 @@ export class LogEngine implements Engine {
     return this.#index.isAbsent(partition, key) ? undefined : DAMAGED;
   }
 
+  get isSlow(): boolean {
+    return this.#disk.isSlow === true;
+  }
+
+  loadRow(partition: number, key: Key, token: number | undefined): boolean {
+    const index = this.#index;
+    const number = index.keys.find(partition, key);
+    if (number === NO_KEY_ID || !this.isSlow) return false;
+    const segment = index.segmentOf(number);
+    const [offset, length] = [index.offsetOf(number), index.lengthOf(number)];
+    if (length === DAMAGED_LENGTH || this.#tailCache.find(segment, offset + length - 1)) {
+      return false;
+    }
+    return this.#rowCache.load(partition, key, token, (load) => {
+      this.#counts.diskReads++;
+      this.#disk.readLater!(this.#segments.get(segment).file, offset, length, (bytes) => {
+        const isIntact =
+          bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length);
+        const row = isIntact ? bytes.subarray(RECORD_HEADER_BYTES + key.length) : DAMAGED;
+        this.#rowCache.finishLoad(load, row);
+      });
+    });
+  }
+
+  loadRange(
+    { partition, from, to, isReverse, limit }: RowRange,
+    token: number | undefined,
+  ): boolean {
+    const { ordered } = this.#index.keys.keyspaces;
+    const rowToken = --this.#lastRangeToken;
+    let [left, bytes] = [0, 0];
+    for (const [key, number] of ordered.range(partition, from, to, isReverse, limit)) {
+      if (this.loadRow(partition, key, token === undefined ? token : rowToken)) left++;
+      if ((bytes += this.#index.lengthOf(number)) > RANGE_LOAD_BYTES_MAX) break;
+    }
+    if (left > 0 && token !== undefined) this.#rangeLoads.set(rowToken, { token, left });
+    return left > 0;
+  }
+
   write(writes: readonly RowWrite[], token: number): boolean {
     if (this.#isClosed) return false;
     const bytes = lengthOf(writes);
+    if (this.keyLimitShare >= 1 && writes.some((write) => this.#addsKey(write))) {
+      return this.#reject(token);
+    }
     if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#hasSpaceFor(bytes))) {
       this.#isLowOnSpace = !this.isFull;
-      this.#counts.writesRejected++;
-      this.#rejectedTokens.push(token);
-      return false;
+      return this.#reject(token);
     }
     this.#counts.rowsWritten += writes.length;
     for (let index = 0; index < writes.length; index++) {
       const { partition, key, row } = writes[index]!;
+      this.#rowCache.onWrite(key);
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
         // Removing an absent key needs no record, except in a multi-row write, where the previous
@@ -210,7 +270,8 @@ export class LogEngine implements Engine {
       }
       const offset = this.#writer.append(KIND_ROW, hasMore, partition, key, row);
       const length = recordLength(key, row.length);
-      this.#index.set(partition, key, this.#writer.segment.number, offset, length);
+      const summary = this.#index.summaryOf(partition, row);
+      this.#index.set(partition, key, this.#writer.segment.number, offset, length, summary);
     }
     this.#writer.complete(token);
     return true;
@@ -243,16 +304,51 @@ export class LogEngine implements Engine {
   }
 
   /**
-   * Verifies all sealed segments over many calls of `work`. `done` is called once, or never if the
-   * engine is closed first.
+   * Verifies the sealed segments from number `from` on, over many calls of `work`. `done` is called
+   * once, or never if the engine is closed first.
    */
-  scrub(done: (result: ScrubResult) => void): void {
-    this.#scrub ??= new Scrub({
-      disk: this.#disk,
-      segments: this.#segments,
-      index: this.#index,
-    });
+  scrub(done: (result: ScrubResult) => void, from = 0): void {
+    const deps = { disk: this.#disk, segments: this.#segments, index: this.#index };
+    this.#scrub ??= new Scrub(deps, from);
     this.#scrub.addListener(done);
+  }
+
+  /** The number of the segment at which the running scrub is, if any. */
+  get scrubPosition(): number | undefined {
+    return this.#scrub?.position;
+  }
+
+  tree(partition: number): MerkleTree {
+    return this.#index.rows.tree(partition);
+  }
+
+  hasDamagedRows(partition: number): boolean {
+    return this.#index.rows.hasDamagedRows(partition);
+  }
+
+  /** Checks every key of the partition, but reads no row. */
+  scanLeaves(
+    partition: number,
+    leaves: readonly number[],
+    from: ScanPosition | undefined,
+    limit: number,
+  ): LeafSlice {
+    const { keys } = this.#index;
+    const isWanted = leafFilter(leaves);
+    const numbers: number[] = [];
+    const end = keys.walk(partition, from ?? FIRST_POSITION, limit * KEYS_PER_ROW, numbers);
+    const entries = numbers.flatMap((number): LeafSlice["entries"] => {
+      const key = keys.keyOf(number);
+      if (!isWanted(key)) return [];
+      const summary = this.#index.summaryAt(number);
+      const { high, low } = summary;
+      return [{ key, digest: isDamagedSummary(summary) ? DAMAGED : { high, low } }];
+    });
+    return { entries, next: end === NO_POSITION ? undefined : end };
+  }
+
+  scanDue(after: DueRow | undefined, limit: number): readonly DueRow[] {
+    return this.#index.rows.scanDue(after, limit, (number) => this.#index.keys.keyOf(number));
   }
 
   scan(
@@ -304,7 +400,11 @@ export class LogEngine implements Engine {
   }
 
   get heapBytes(): number {
-    return this.#index.keys.keyspaces.heapBytes;
+    return this.#index.keys.keyspaces.heapBytes + this.#index.rows.bytes;
+  }
+
+  get keyLimitShare(): number {
+    return this.#index.keys.limitShare;
   }
 
   get memoryBytes(): number {
@@ -337,6 +437,24 @@ export class LogEngine implements Engine {
         onClosed();
       });
     });
+  }
+
+  #reject(token: number): false {
+    this.#counts.writesRejected++;
+    this.#rejectedTokens.push(token);
+    return false;
+  }
+
+  #addsKey({ partition, key, row, canUseReserve }: RowWrite): boolean {
+    if (row === undefined || canUseReserve === true) return false;
+    return this.#index.keys.find(partition, key) === NO_KEY_ID;
+  }
+
+  #onLoaded(token: number): void {
+    const range = this.#rangeLoads.get(token);
+    if (range !== undefined && --range.left > 0) return;
+    this.#rangeLoads.delete(token);
+    this.#events.loaded?.(range?.token ?? token);
   }
 
   #stepScrub(): void {
@@ -375,6 +493,8 @@ export class LogEngine implements Engine {
       const at = offset - chunk.start;
       return chunk.bytes.subarray(at + RECORD_HEADER_BYTES + key.length, at + length);
     }
+    const cached = this.#rowCache.get(partition, key);
+    if (cached !== NOT_CACHED && cached !== undefined) return cached;
     this.#counts.diskReads++;
     const { file } = this.#segments.get(segment);
     const bytes = records?.read(number, file) ?? this.#disk.read(file, offset, length);

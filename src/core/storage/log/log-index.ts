@@ -2,9 +2,9 @@
  * The in-memory index of the log engine, which maps each key to its current record. It is rebuilt
  * from the log at every startup, so it is never ahead of the recovered log.
  *
- *     key ID → segment · offset · record length (0 if the row is damaged)
+ *     key ID → segment · offset · record length (0 if the row is damaged) · summary
  *
- * An entry takes about 50 bytes in addition to the key, all outside the garbage-collected heap.
+ * An entry takes about 60 bytes in addition to the key, all outside the garbage-collected heap.
  * Removed keys take no memory: a key that is not found is absent. The exception is a log that has
  * lost records with unknown keys. A missing key may have been among them, so the index then tracks
  * the keys removed after the loss.
@@ -12,11 +12,12 @@
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { KeyTable, NO_KEY_ID } from "../key-table.ts";
+import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { PartitionTable } from "../partition-table.ts";
 import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_ROWS_MAX, type RowAddress } from "../engine.ts";
+import { DAMAGED_SUMMARY, NO_SUMMARY, RowIndex, type RowSummary, summaryOf } from "../row-index.ts";
 
 /** The length that marks a damaged row. */
 export const DAMAGED_LENGTH = 0;
@@ -26,13 +27,18 @@ export const REMOVED_LENGTH = 1;
 const SEGMENT = 0;
 const OFFSET = 1;
 const LENGTH = 2;
-const FIELDS = 3;
+const DIGEST_HIGH = 3;
+const DIGEST_LOW = 4;
+const DUE_SECOND = 5;
+const FIELDS = 6;
 
 export class LogIndex {
   readonly keys: KeyTable;
   /** The length of the longest record that each partition has had. */
   readonly longest: PartitionTable<number> = new PartitionTable();
+  readonly rows: RowIndex<number> = new RowIndex();
   readonly #segments: Segments;
+  readonly #deadEntriesMin: number | undefined;
   /** The fields of a key are adjacent, so that reading them takes one cache miss. */
   readonly #entries: PagedUint32Array = new PagedUint32Array();
   /** The keys removed after the last loss, by partition. Empty if nothing was lost. */
@@ -41,7 +47,8 @@ export class LogIndex {
   readonly damaged: RowAddress[] = [];
   #rowBytes = 0;
 
-  constructor(secret: HashSecret, segments: Segments) {
+  constructor(secret: HashSecret, segments: Segments, deadEntriesMin?: number) {
+    this.#deadEntriesMin = deadEntriesMin;
     this.keys = new KeyTable(secret);
     this.#segments = segments;
   }
@@ -63,6 +70,19 @@ export class LogIndex {
     return this.#entries.get(keyId * FIELDS + LENGTH);
   }
 
+  summaryAt(keyId: number): RowSummary {
+    const at = keyId * FIELDS;
+    return {
+      high: this.#entries.get(at + DIGEST_HIGH),
+      low: this.#entries.get(at + DIGEST_LOW),
+      dueSecond: this.#entries.get(at + DUE_SECOND),
+    };
+  }
+
+  summaryOf(partition: number, row: Uint8Array): RowSummary {
+    return summaryOf(partition, row, this.#deadEntriesMin);
+  }
+
   /** Returns whether the current record of the key is at this position. */
   isAt(keyId: number, segment: number, offset: number): boolean {
     return (
@@ -71,15 +91,24 @@ export class LogIndex {
   }
 
   /** Makes the record at this position the current record of the key. */
-  set(partition: number, key: Key, segment: number, offset: number, length: number): void {
+  set(
+    partition: number,
+    key: Key,
+    segment: number,
+    offset: number,
+    length: number,
+    summary: RowSummary,
+  ): void {
     let keyId = this.keys.find(partition, key);
     if (length > (this.longest.get(partition) ?? 0)) this.longest.set(partition, length);
     let before = 0;
+    const summaryBefore = keyId === NO_KEY_ID ? NO_SUMMARY : this.summaryAt(keyId);
     if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
     else before = this.#release(keyId, key);
     this.#entries.set(keyId * FIELDS + SEGMENT, segment);
     this.#entries.set(keyId * FIELDS + OFFSET, offset);
     this.#entries.set(keyId * FIELDS + LENGTH, length);
+    this.#setSummary(partition, key, keyId, summaryBefore, summary);
     this.#segments.get(segment).liveBytes += liveBytesOf(length, key);
     this.#addBytes(partition, key, rowBytesOf(length) - before);
     if (length === DAMAGED_LENGTH) this.#onDamaged(partition, key);
@@ -90,6 +119,7 @@ export class LogIndex {
     const keyId = this.keys.find(partition, key);
     if (keyId !== NO_KEY_ID) {
       this.#addBytes(partition, key, -this.#release(keyId, key));
+      this.rows.update(partition, key, this.summaryAt(keyId), NO_SUMMARY, keyId);
       this.keys.remove(partition, key);
     }
     const segments = this.#segments;
@@ -116,7 +146,35 @@ export class LogIndex {
     this.#addBytes(partition, key, -this.#release(keyId, key));
     this.#entries.set(keyId * FIELDS + LENGTH, DAMAGED_LENGTH);
     this.#segments.get(this.segmentOf(keyId)).liveBytes += liveBytesOf(DAMAGED_LENGTH, key);
+    this.#setSummary(partition, key, keyId, this.summaryAt(keyId), DAMAGED_SUMMARY);
     this.#onDamaged(partition, key);
+  }
+
+  /** Call this at the end of recovery. A lost record may have replaced any row before it. */
+  summarizeLoss(): void {
+    if (this.#segments.loss === undefined) return;
+    for (let partition = 0; partition < this.keys.partitions; partition++) {
+      const keyIds: number[] = [];
+      this.keys.walk(partition, FIRST_POSITION, Infinity, keyIds);
+      for (const keyId of keyIds) {
+        if (!this.#segments.isBeforeLoss(this.segmentOf(keyId), this.offsetOf(keyId))) continue;
+        const key = this.keys.keyOf(keyId);
+        this.#setSummary(partition, key, keyId, this.summaryAt(keyId), DAMAGED_SUMMARY);
+      }
+    }
+  }
+
+  #setSummary(
+    partition: number,
+    key: Key,
+    keyId: number,
+    before: RowSummary,
+    after: RowSummary,
+  ): void {
+    this.rows.update(partition, key, before, after, keyId);
+    this.#entries.set(keyId * FIELDS + DIGEST_HIGH, after.high);
+    this.#entries.set(keyId * FIELDS + DIGEST_LOW, after.low);
+    this.#entries.set(keyId * FIELDS + DUE_SECOND, after.dueSecond);
   }
 
   #onDamaged(partition: number, key: Key): void {

@@ -13,6 +13,10 @@ export interface LogOptions extends LogSizes {
   readonly hashSecret: HashSecret;
   /** Eight random bytes, used as the store ID if the log is new. */
   readonly newStoreId: Uint8Array;
+  /** The size of the cache of loaded rows. */
+  readonly rowCacheBytes?: number;
+  /** See `summaryOf`. */
+  readonly deadEntriesMin?: number;
 }
 
 export interface LogSizes {

@@ -33,6 +33,7 @@ import {
 } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
 import { Segments } from "./segments.ts";
+import { DAMAGED_SUMMARY, type RowSummary } from "../row-index.ts";
 
 /**
  * The problems that recovery found. All counts are zero for a healthy log after a clean shutdown.
@@ -64,6 +65,7 @@ interface PendingEntry {
   readonly key: Key;
   readonly offset: number;
   readonly length: number;
+  readonly summary: RowSummary;
 }
 
 export function recoverLog(
@@ -102,7 +104,7 @@ class LogRecovery {
   constructor(disk: Disk, options: LogOptions) {
     this.#disk = disk;
     this.#files = new Map(disk.list().map(({ name, bytes }) => [name, bytes]));
-    this.#index = new LogIndex(options.hashSecret, this.#segments);
+    this.#index = new LogIndex(options.hashSecret, this.#segments, options.deadEntriesMin);
     this.#reserve = new DiskReserve(disk, options.reserveBytes);
     const { manifest, newerVersion, isPaired } = readManifests(disk, this.#files);
     this.#manifest = manifest;
@@ -125,6 +127,7 @@ class LogRecovery {
       if (problem !== undefined) return { problem };
     }
     this.#sealAfterLoss(numbers.at(-1) ?? 0);
+    this.#index.summarizeLoss();
     const store = this.#store ?? this.#newStoreId;
     const manifest = new ManifestFile(
       this.#disk,
@@ -228,10 +231,11 @@ class LogRecovery {
     const bytes = this.#disk.read(segment.hintFile, 0, this.#files.get(segment.hintFile) ?? 0);
     if (bytes === UNREADABLE) return false;
     const { number, end } = segment;
-    const lastSequence = readHints(bytes, number, end, (partition, key, offset, hinted) => {
+    const lastSequence = readHints(bytes, number, end, (partition, key, offset, hinted, stored) => {
       // A removal has no row to read, so it is valid even if the segment is unreadable.
       const length = isReadable || hinted === REMOVED_LENGTH ? hinted : DAMAGED_LENGTH;
-      this.#applyEntry(segment, { partition, key, offset, length });
+      const summary = isReadable ? stored : DAMAGED_SUMMARY;
+      this.#applyEntry(segment, { partition, key, offset, length, summary });
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
     });
     if (lastSequence === undefined) return false;
@@ -272,7 +276,10 @@ class LogRecovery {
       this.#sequence = header.sequence;
       const length = lengthOf(header, isIntact);
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
-      open.push({ partition: header.partition, key: reader.key(), offset: reader.offset, length });
+      const { partition } = header;
+      const isRow = length > REMOVED_LENGTH;
+      const summary = isRow ? this.#index.summaryOf(partition, reader.row()) : DAMAGED_SUMMARY;
+      open.push({ partition, key: reader.key(), offset: reader.offset, length, summary });
       if (!header.hasMore) {
         this.#applyEntries(segment, open);
         open = [];
@@ -291,9 +298,12 @@ class LogRecovery {
     for (const entry of entries) this.#applyEntry(segment, entry);
   }
 
-  #applyEntry({ number }: Segment, { partition, key, offset, length }: PendingEntry): void {
+  #applyEntry(
+    { number }: Segment,
+    { partition, key, offset, length, summary }: PendingEntry,
+  ): void {
     if (length === REMOVED_LENGTH) this.#index.remove(partition, key, number, offset);
-    else this.#index.set(partition, key, number, offset, length);
+    else this.#index.set(partition, key, number, offset, length, summary);
   }
 
   /**

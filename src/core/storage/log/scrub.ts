@@ -37,9 +37,15 @@ export class Scrub {
   #damagedRows = 0;
   #check: Generator<number, SegmentCheck, unknown> | undefined = undefined;
 
-  constructor(deps: ScrubDeps) {
+  /** Skips the segments before number `from`. */
+  constructor(deps: ScrubDeps, from: number) {
     this.#deps = deps;
-    this.#pending = [...deps.segments].filter(({ isSealed }) => isSealed);
+    this.#pending = [...deps.segments].filter(({ isSealed, number }) => isSealed && number >= from);
+  }
+
+  /** The number of the segment that is being checked, if any. */
+  get position(): number | undefined {
+    return this.#pending[this.#next]?.number;
   }
 
   /** Adds a callback for the result. Callers that arrive during a scrub share it. */

@@ -1,29 +1,72 @@
 import assert from "node:assert/strict";
+import { existsSync, statSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { temporaryDirectory } from "../temporary-directory.test.ts";
 import { DiskSpaceGuard } from "./disk-space-guard.ts";
 
 const MIB = 1024 * 1024;
 
-test("disk space guard: reserves space for a whole write and releases it after the commit", () => {
-  let freeBytes = 74 * MIB;
-  const guard = new DiskSpaceGuard(() => freeBytes);
-  assert.ok(guard.tryReserve(1, 4 * MIB, false));
-  assert.ok(!guard.tryReserve(1, 4 * MIB, false), "pending writes count against the free space");
-  assert.ok(guard.tryReserve(1, 100, false));
+test("disk space guard: reserves space for a whole write and releases it after the commit", (t) => {
+  const reserveFile = join(temporaryDirectory(t), "reserve");
+  let freeBytes = 26 * MIB;
+  const guard = new DiskSpaceGuard({
+    reserveFile,
+    reserveBytes: 4_096,
+    freeBytes: () => freeBytes,
+  });
+  assert.ok(guard.tryReserve(1, 4 * MIB, () => false));
+  assert.ok(
+    !guard.tryReserve(1, 4 * MIB, () => false),
+    "pending writes count against the free space",
+  );
+  assert.ok(guard.tryReserve(1, 100, () => false));
   guard.onCommitStarted();
-  assert.ok(!guard.tryReserve(1, 4 * MIB, false), "writes in flight count against the free space");
+  assert.ok(
+    !guard.tryReserve(1, 4 * MIB, () => false),
+    "writes in flight count against the free space",
+  );
   guard.onCommitStarted();
-  assert.ok(guard.tryReserve(1, 4 * MIB, false));
-  freeBytes = 64 * MIB;
+  assert.ok(guard.tryReserve(1, 4 * MIB, () => false));
+  freeBytes = 16 * MIB;
   guard.onCommitStarted();
-  assert.ok(!guard.tryReserve(0, 1, false));
-  assert.ok(guard.tryReserve(1, 1, true), "a removal may use the reserved bytes");
+  assert.ok(!guard.tryReserve(0, 1, () => false));
+  assert.ok(
+    guard.tryReserve(1, 1, () => true),
+    "a removal may use the headroom",
+  );
   freeBytes = 10 * 1024;
   guard.onCommitStarted();
-  assert.ok(!guard.tryReserve(1, 1, true), "a removal may not exceed the free space");
-  freeBytes = 80 * MIB;
+  assert.ok(!guard.tryReserve(1, 1, () => true), "a removal may not exceed the free space");
+  freeBytes = 32 * MIB;
   assert.ok(
-    guard.tryReserve(1, 100, false),
+    guard.tryReserve(1, 100, () => false),
     "the free space is checked again when a write does not fit",
   );
+});
+
+test("disk space guard: releases the reserve on a full disk, and writes it again later", (t) => {
+  const reserveFile = join(temporaryDirectory(t), "reserve");
+  let diskBytes = 64 * MIB;
+  const freeBytes = (): number => diskBytes - (existsSync(reserveFile) ? MIB : 0);
+  const options = { reserveFile, reserveBytes: MIB, freeBytes };
+  const guard = new DiskSpaceGuard(options);
+  assert.equal(statSync(reserveFile).size, MIB);
+
+  diskBytes = MIB;
+  guard.onCommitStarted();
+  assert.deepEqual([existsSync(reserveFile), guard.isFull], [false, true]);
+  assert.ok(!guard.tryReserve(1, 1, () => false));
+  assert.ok(guard.tryReserve(1, 1, () => true));
+
+  diskBytes = 16.5 * MIB;
+  assert.deepEqual([guard.isFull, existsSync(reserveFile)], [true, false]);
+  diskBytes = 18 * MIB;
+  assert.deepEqual([guard.isFull, statSync(reserveFile).size], [false, MIB]);
+
+  DiskSpaceGuard.releaseIfFull(options);
+  assert.ok(existsSync(reserveFile));
+  diskBytes = MIB;
+  DiskSpaceGuard.releaseIfFull(options);
+  assert.ok(!existsSync(reserveFile), "recovery needs space too");
 });

@@ -1,43 +1,76 @@
 /**
- * Checks that the disk has space for an LMDB or LevelDB write before the write becomes visible. If
- * a commit ran out of space, rows that were already read would be lost and the node would have to
- * stop. Writes are therefore rejected well before the disk is full. Writes that only remove rows
- * eventually free space, so they may use the reserved bytes.
+ * Checks that the disk has space for a write to an ordered database, before the write becomes
+ * visible. If a commit ran out of space, rows that were already read would be lost and the node
+ * would have to stop. Writes are therefore rejected well before the disk is full:
  *
- *     free bytes  -  reserved bytes  -  needs of uncommitted writes   >=   need of this write
+ *     free bytes  -  headroom  -  needs of uncommitted writes   >=   need of this write
  *
- * A row needs more than its own size: LMDB rewrites the pages on the path to it, and LevelDB writes
- * it twice, to its log and later to a table.
+ * A row needs more than its own size: LMDB rewrites the pages on the path to it, and RocksDB writes
+ * it twice, to its log and later to a table. The headroom is for compaction, and for writes that
+ * free space or keep the cluster working.
+ *
+ * Another process may take the headroom. A reserve file is then deleted to replace it. The file is
+ * written again once there is space.
  */
-const RESERVED_BYTES = 64 * 1024 * 1024;
+import { closeSync, openSync, rmSync, statSync, writeSync } from "node:fs";
+
+const HEADROOM_BYTES_MIN = 16 * 1024 * 1024;
+/** A compaction writes its new files before it deletes the old ones. */
+const HEADROOM = { shareOfStore: 1 / 4, bytesMax: 2 * 1024 ** 3 };
 const ROW_PAGES_BYTES = 16 * 1024;
 const ROW_COPIES = 2;
 const FULL_BELOW_BYTES = 4 * ROW_PAGES_BYTES;
+const ZEROS_BYTES = 1024 * 1024;
+
+export interface DiskSpaceOptions {
+  readonly reserveFile: string;
+  readonly reserveBytes: number;
+  readonly freeBytes: () => number;
+}
 
 export class DiskSpaceGuard {
-  readonly #freeBytes: () => number;
-  /** The free bytes minus the reserved bytes, as of the last check. */
-  #available = 0;
+  /** The size of the keys and rows, which the engine keeps current. */
+  storeBytes = 0;
+  readonly #options: DiskSpaceOptions;
+  #hasReserve: boolean;
+  /** The free bytes as of the last check. */
+  #freeBytes = 0;
   /** The estimated needs of pending writes; `#inFlight` covers the running commit. */
   #pending = 0;
   #inFlight = 0;
 
-  constructor(freeBytes: () => number) {
-    this.#freeBytes = freeBytes;
+  constructor(options: DiskSpaceOptions) {
+    this.#options = options;
+    const size = statSync(options.reserveFile, { throwIfNoEntry: false })?.size ?? 0;
+    this.#hasReserve = size === options.reserveBytes;
+    if (!this.#hasReserve) rmSync(options.reserveFile, { force: true });
+    this.#refresh();
+  }
+
+  /** Deletes the reserve file if the disk has almost no other space. */
+  static releaseIfFull({ reserveFile, freeBytes }: DiskSpaceOptions): void {
+    if (freeBytes() < HEADROOM_BYTES_MIN / 2) rmSync(reserveFile, { force: true });
   }
 
   /** Whether there is no space for a few small rows. */
   get isFull(): boolean {
-    if (this.#available < FULL_BELOW_BYTES) this.#refresh();
-    return this.#available < FULL_BELOW_BYTES;
+    if (this.#freeBytes - this.#keptBytes < FULL_BELOW_BYTES) this.#refresh();
+    return this.#freeBytes - this.#keptBytes < FULL_BELOW_BYTES;
   }
 
-  /** Reserves space for a write. Returns false and reserves nothing if it does not fit. */
-  tryReserve(rows: number, bytes: number, isRemoval: boolean): boolean {
+  /** Whether enough of the headroom is left for a compaction. */
+  get canCompact(): boolean {
+    return this.#options.freeBytes() >= this.#headroomBytes / 2;
+  }
+
+  /**
+   * Reserves space for a write. Returns false and reserves nothing if it does not fit.
+   * `mayUseHeadroom` is called only if that is the only space left.
+   */
+  tryReserve(rows: number, bytes: number, mayUseHeadroom: () => boolean): boolean {
     const need = rows * ROW_PAGES_BYTES + bytes * ROW_COPIES;
-    const allowance = isRemoval ? RESERVED_BYTES : 0;
-    if (!this.#has(need - allowance)) this.#refresh();
-    if (!this.#has(need - allowance)) return false;
+    if (!this.#has(need + this.#keptBytes)) this.#refresh();
+    if (!this.#has(need + this.#keptBytes) && !(this.#has(need) && mayUseHeadroom())) return false;
     this.#pending += need;
     return true;
   }
@@ -49,11 +82,51 @@ export class DiskSpaceGuard {
     this.#refresh();
   }
 
+  onCommitEnded(): void {
+    this.#inFlight = 0;
+  }
+
+  get #headroomBytes(): number {
+    const { shareOfStore, bytesMax } = HEADROOM;
+    return HEADROOM_BYTES_MIN + Math.min(this.storeBytes * shareOfStore, bytesMax);
+  }
+
+  /** The free bytes that ordinary writes must leave. */
+  get #keptBytes(): number {
+    return this.#headroomBytes + (this.#hasReserve ? 0 : this.#options.reserveBytes);
+  }
+
   #has(need: number): boolean {
-    return this.#available - this.#inFlight - this.#pending >= need;
+    return this.#freeBytes - this.#inFlight - this.#pending >= need;
   }
 
   #refresh(): void {
-    this.#available = this.#freeBytes() - RESERVED_BYTES;
+    const { freeBytes, reserveFile } = this.#options;
+    this.#freeBytes = freeBytes();
+    if (this.#hasReserve && this.#freeBytes < this.#headroomBytes / 2) {
+      rmSync(reserveFile, { force: true });
+      this.#hasReserve = false;
+    } else if (!this.#hasReserve && this.#freeBytes >= this.#keptBytes) {
+      this.#hasReserve = this.#writeReserve();
+    } else return;
+    this.#freeBytes = freeBytes();
+  }
+
+  #writeReserve(): boolean {
+    const { reserveFile, reserveBytes } = this.#options;
+    const zeros = new Uint8Array(ZEROS_BYTES);
+    let descriptor: number | undefined = undefined;
+    try {
+      descriptor = openSync(reserveFile, "w", 0o600);
+      for (let left = reserveBytes; left > 0;) {
+        left -= writeSync(descriptor, zeros, 0, Math.min(left, ZEROS_BYTES));
+      }
+      return true;
+    } catch {
+      rmSync(reserveFile, { force: true });
+      return false;
+    } finally {
+      if (descriptor !== undefined) closeSync(descriptor);
+    }
   }
 }

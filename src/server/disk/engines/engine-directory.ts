@@ -1,5 +1,5 @@
 /**
- * The directory of an LMDB or LevelDB store. These libraries sync their files but usually not the
+ * The directory of an ordered database. A library may sync its files but not the
  * directory, and a file whose directory entry is lost in a power failure is lost with all its
  * synced data. This class syncs the directory.
  *
@@ -7,7 +7,7 @@
  * is unchanged. Timestamps are coarse, so a recent mtime may hide a later change and is not
  * trusted.
  */
-import { mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
+import { mkdirSync, statfsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 
@@ -37,10 +37,6 @@ export class EngineDirectory {
     const isFresh = Date.now() - mtimeMs < MTIME_GRANULARITY_MS;
     await syncDirectory(this.path);
     this.#syncedMtimeMs = isFresh ? undefined : mtimeMs;
-  }
-
-  isEmpty(): boolean {
-    return readdirSync(this.path).length === 0;
   }
 
   freeBytes(): number {

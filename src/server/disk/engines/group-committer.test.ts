@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GroupCommitter, type CommitBatch } from "./group-committer.ts";
-import { newMark } from "./engine-totals.ts";
-import { KeyspaceJournal } from "./keyspace-journal.ts";
+import { JOURNAL_BOUNDS } from "./database-keys.ts";
+import type { CommitBatch } from "./database.ts";
+import { GroupCommitter } from "./group-committer.ts";
+import type { OrderedStore } from "./ordered-store.ts";
+import { SummaryJournal } from "./summary-journal.ts";
 
 interface Sent {
   readonly dbKeys: string[];
@@ -29,8 +31,9 @@ class Fixture {
       completed: (token: number, result: string): void => void this.log.push(`${token} ${result}`),
       failed: (problem: string): void => void this.log.push(problem),
     };
-    const totals = { keys: 0, bytes: 0, mark: newMark(), keyspaces: new KeyspaceJournal() };
-    this.committer = new GroupCommitter(database, events, totals, () => 2 ** 40);
+    const space = { onCommitStarted: (): void => {}, onCommitEnded: (): void => {} };
+    const store = { database, journal: new SummaryJournal(), space, onCommitted: (): void => {} };
+    this.committer = new GroupCommitter(store as unknown as OrderedStore, events);
   }
 
   write(token: number): void {
@@ -58,7 +61,7 @@ test("group commit: runs one commit at a time and batches the writes made meanwh
   await tick();
   assert.deepEqual(log, ["1 durable", "2 durable"]);
   assert.deepEqual(
-    sent.map(({ dbKeys }) => dbKeys.filter((dbKey) => dbKey !== "\0")),
+    sent.map(({ dbKeys }) => dbKeys.filter((dbKey) => dbKey < JOURNAL_BOUNDS.from)),
     [
       ["place 1", "place 2"],
       ["place 3", "place 4"],

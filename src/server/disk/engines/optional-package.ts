@@ -1,18 +1,16 @@
 /**
- * Loads the LMDB and LevelDB packages on demand. They contain native code, so they are optional
+ * Loads the RocksDB and LMDB packages on demand. They contain native code, so they are optional
  * peer dependencies that the operator installs only for the chosen engine.
  */
 export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
   readonly packageName: string;
 
-  constructor(packageName: string, cause: unknown) {
-    super(
-      `could not load the "${packageName}" package: run npm install ` +
-        `${packageName}@<version> with the version listed under peerDependencies in ` +
-        "package.json",
-      { cause },
-    );
+  constructor(packageName: string, cause: unknown, remedy?: string) {
+    const install =
+      `run npm install ${packageName}@<version> with the version listed under ` +
+      "peerDependencies in package.json";
+    super(`could not load the "${packageName}" package: ${remedy ?? install}`, { cause });
     this.packageName = packageName;
   }
 }

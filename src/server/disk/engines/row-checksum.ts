@@ -1,5 +1,5 @@
 /**
- * Adds a checksum to each row stored in LMDB or LevelDB, because neither verifies values on read.
+ * Adds a checksum to each row in an ordered database, because LMDB and others verify no values.
  *
  *     stored   [CRC-32C of the row u32 | row]
  *
@@ -13,7 +13,7 @@ export const CHECKSUM_BYTES = 4;
 
 /** Returns a copy of the row with its checksum prepended. The copy is never modified. */
 export function withChecksum(row: Uint8Array): Uint8Array {
-  // Allocate from the buffer pool, so that LMDB looks up one address per pool instead of per row.
+  // With the buffer pool, the library looks up one address per pool instead of one per row.
   const stored = Buffer.allocUnsafe(CHECKSUM_BYTES + row.length);
   stored.writeUInt32BE(crc32c(row, 0, row.length, 0), 0);
   stored.set(row, CHECKSUM_BYTES);

@@ -20,26 +20,42 @@ export interface StorageEngine {
 }
 
 /**
- * An ordered map from bytes to bytes. Keys can be somewhat longer than 4 KiB, and neither keys nor
- * values are empty. Gramme never modifies an array that it has passed or received, and the database
- * must not do so either.
+ * An ordered map from bytes to bytes. Keys have at most 1,900 bytes, and neither keys nor values
+ * are empty. Gramme never modifies an array that it has passed or received, and the database must
+ * not do so either. Reads must reflect every completed write, and may reflect the one in progress.
  */
 export interface EngineDatabase {
-  /**
-   * Returns the value synchronously, or undefined if the key is absent. Throw if the value is
-   * unreadable. The result must reflect every completed write, and may reflect the one in progress.
-   */
+  /** Returns the value synchronously, or undefined if there is none. Throw if it is unreadable. */
   get(key: Uint8Array): Uint8Array | undefined;
+  /**
+   * Returns the first `limit` entries in the range synchronously, or all if there are fewer. Throw
+   * if a part of the range is unreadable.
+   */
+  entries(range: EngineKeyRange): readonly EngineEntry[];
   /**
    * Applies the changes atomically, and returns or resolves only when they would survive a power
    * failure. Each key occurs once, and only one write is in progress at a time. If it fails, the
    * node stops.
    */
   write(changes: EngineChange[]): void | Promise<void>;
-  /** Returns the first `limit` keys in the range, or all of them if there are fewer. */
-  keys(range: EngineKeyRange): readonly Uint8Array[] | Promise<readonly Uint8Array[]>;
+  /** Like `get`, but off the event loop. Gramme calls it while `get` has to wait for the disk. */
+  getLater?(key: Uint8Array): Promise<Uint8Array | undefined>;
+  /** Reads a range off the event loop, so that `entries` then finds it in a cache. */
+  prefetch?(range: EngineKeyRange): Promise<void>;
+  /** Drops the old values in a range. Gramme calls it on a full disk, and after many removals. */
+  compact?(gte: Uint8Array, lt: Uint8Array): Promise<void>;
+  /** The memory that grows with the number of keys. It counts toward the node's `maxMemory`. */
+  readonly indexBytes?: number;
+  /** The disk space that completed writes will still take, such as a write buffer's flush. */
+  readonly unflushedBytes?: number;
   /** Releases the files. It is called once, when no other call is in progress. */
   close(): void | Promise<void>;
+}
+
+/** A key and its value. */
+export interface EngineEntry {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
 }
 
 /** Sets or deletes one key. A deleted key need not exist. */
@@ -47,11 +63,12 @@ export type EngineChange =
   | { readonly type: "put"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly type: "del"; readonly key: Uint8Array };
 
-/** The keys greater than `gt` and less than `lt`, in the order of `Buffer.compare`. */
+/** The keys from `gte` up to, but not including, `lt`, in the order of `Buffer.compare`. */
 export interface EngineKeyRange {
-  readonly gt: Uint8Array;
+  /** It is always less than `lt`. */
+  readonly gte: Uint8Array;
   readonly lt: Uint8Array;
-  /** Starts at the greatest key, and returns the keys in descending order. */
+  /** Starts at the greatest key, and returns the entries in descending order. */
   readonly reverse: boolean;
   readonly limit: number;
 }

@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Key, keyOf } from "../../model/ring/key.ts";
+import type { LeafSlice, ScanPosition } from "../engine.ts";
+import { KeyArena } from "../key-arena.ts";
+import { keyHash, leafOf } from "../merkle-tree.ts";
+import { rowDueAt } from "../row-index.test.ts";
+import { rowDigest } from "../row.ts";
+import { LogEngine } from "./log-engine.ts";
+import { OpenedEngine, OPTIONS, PlainDisk, recovered } from "./plain-disk.test.ts";
+import type { ScrubResult } from "./scrub.ts";
+import { SEGMENT_HEADER_BYTES } from "./segment.ts";
+
+const PARTITIONS = [0, 1, 2];
+const KEYS: readonly Key[] = Array.from({ length: 300 }, (_, n) => keyOf("b", `k${n}`));
+
+/** Returns an engine whose sealed segments have hint files, and hold rows of all kinds. */
+function filled(): OpenedEngine {
+  const opened = new OpenedEngine(new PlainDisk());
+  for (let n = 0; n < KEYS.length + 60; n++) {
+    const second = [Infinity, 0, 1_000 - n, Infinity, 5, 5, 1_000 + n][n % 7]!;
+    const row = n % 11 === 0 ? undefined : rowDueAt(second, new Uint8Array(40));
+    opened.engine.write([{ partition: n % 3, key: KEYS[n % KEYS.length]!, row }], 0);
+    opened.settle();
+  }
+  opened.drain();
+  return opened;
+}
+
+function sealedOf({ log }: OpenedEngine): { readonly number: number; readonly file: string }[] {
+  const sealed = [...log.segments].filter(({ isSealed }) => isSealed);
+  assert.ok(sealed.length >= 4, `${sealed.length} sealed segments`);
+  return sealed;
+}
+
+/** Key IDs change with a restart, and with them the order of the rows of one second. */
+function indexesOf(engine: LogEngine): { readonly roots: unknown; readonly due: string[] } {
+  const rows = engine.scanDue(undefined, Infinity);
+  return {
+    roots: PARTITIONS.map((partition) => engine.tree(partition).root),
+    due: rows.map(({ partition, key, dueSecond }) => `${dueSecond} ${partition} ${key}`).toSorted(),
+  };
+}
+
+test("log index: a restart restores trees and due rows, and reads no row that has a hint", (t) => {
+  const before = filled();
+  const expected = indexesOf(before.engine);
+  assert.ok(expected.due.length > 100);
+  before.close();
+  const disk = before.disk.copy();
+  const read = t.mock.method(disk, "read");
+  assert.deepEqual(indexesOf(new OpenedEngine(disk).engine), expected);
+  const sealed = new Set(sealedOf(before).map(({ file }) => file));
+  for (const [file, offset, length] of read.mock.calls.map((call) => call.arguments)) {
+    assert.ok(!sealed.has(file) || offset + length <= SEGMENT_HEADER_BYTES, `${file} was read`);
+  }
+  for (const file of disk.files.keys()) if (file.endsWith(".hint")) disk.files.delete(file);
+  assert.deepEqual(indexesOf(new OpenedEngine(disk).engine), expected, "without hint files");
+});
+
+test("log index: listing leaves reads no row", () => {
+  const { engine, disk } = filled();
+  const leaves = KEYS.slice(0, 150).map((key) => leafOf(keyHash(key)));
+  const expected = KEYS.flatMap((key) => {
+    const row = engine.get(1, key);
+    const isListed = typeof row === "object" && leaves.includes(leafOf(keyHash(key)));
+    return isListed ? [{ key, digest: rowDigest(row) }] : [];
+  });
+  assert.ok(expected.length > 30);
+  disk.bytesRequested = 0;
+  const listed: LeafSlice["entries"][number][] = [];
+  let position: ScanPosition | undefined = undefined;
+  do {
+    const slice = engine.scanLeaves(1, leaves, position, 1);
+    listed.push(...slice.entries);
+    position = slice.next;
+  } while (position !== undefined);
+  listed.sort((left, right) => KEYS.indexOf(left.key) - KEYS.indexOf(right.key));
+  assert.deepEqual([listed, disk.bytesRequested], [expected, 0]);
+});
+
+test("log scrub: after a restart, a scrub resumes at the segment that it had reached", () => {
+  const before = filled();
+  const sealed = sealedOf(before);
+  const { number: from } = sealed[2]!;
+  before.engine.scrub(() => assert.fail("the interrupted scrub has finished"));
+  while (before.engine.scrubPosition !== from) before.engine.work(1);
+  before.close();
+  const { engine } = new OpenedEngine(before.disk);
+  const results: ScrubResult[] = [];
+  engine.scrub((result) => results.push(result), from);
+  assert.equal(engine.scrubPosition, from);
+  for (let step = 0; step < 1_000 && results.length === 0; step++) engine.work(1);
+  assert.deepEqual([results[0]?.segments, engine.scrubPosition], [sealed.length - 2, undefined]);
+});
+
+test("log index: a full key arena rejects new keys, and accepts other writes", (t) => {
+  const disk = new PlainDisk();
+  const results: string[] = [];
+  const engine = new LogEngine(disk, OPTIONS, recovered(disk), {
+    completed: (token, result) => (results[token] = result),
+    failed: (problem) => assert.fail(problem),
+  });
+  const write = (key: Key, row: Uint8Array | undefined, token: number): boolean =>
+    engine.write([{ partition: 0, key, row }], token);
+  const [stored, added] = [KEYS[0]!, KEYS[1]!];
+  write(stored, rowDueAt(1), 0);
+  // Filling the arena would take 4 GiB.
+  t.mock.getter(KeyArena.prototype, "isFull", () => true);
+  assert.equal(engine.keyLimitShare, 1);
+  const accepted = [write(added, rowDueAt(1), 1), write(stored, rowDueAt(2), 2)];
+  assert.deepEqual([...accepted, write(stored, undefined, 3)], [false, true, true]);
+  engine.flush();
+  disk.settle();
+  assert.deepEqual(results, ["durable", "full", "durable", "durable"]);
+  assert.equal(engine.get(0, added), undefined);
+});

@@ -1,0 +1,171 @@
+/**
+ * The storage engine on RocksDB, a log-structured merge tree. It suits data that does not fit in
+ * memory. Each batch is one transaction, followed by a sync of the write-ahead log.
+ *
+ * Its memory comes out of the node's budget:
+ *
+ *     1/5   two write buffers, of which one is being flushed
+ *     1/5   the filters and indexes of the table files, and a cache of their blocks
+ *
+ * The library keeps filters and indexes outside of its cache, so the cache shrinks as they grow.
+ * They also count as the node's indexes, so a node that cannot hold them refuses new keys.
+ */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import type { SyncKind } from "../../../core/storage/engine.ts";
+import { MissingPackageError, rejectAsMissing } from "./optional-package.ts";
+import { asBuffer, type GetRangeOptions, LibraryRanges } from "./library-ranges.ts";
+import type { EngineDatabase, EngineEntry, StorageEngine } from "./storage-engine.ts";
+
+export interface RocksDbOptions {
+  readonly sync: SyncKind;
+  readonly syncIntervalMs: number;
+  /** The memory budget of the node. */
+  readonly memoryBytes: number;
+}
+
+/** The part of the package that is used. It cannot be installed on Node.js 20, types included. */
+interface RocksDbPackage {
+  readonly RocksDatabase: {
+    config(options: object): void;
+    open(path: string, options: object): RocksDatabase;
+  };
+}
+
+type Values = readonly (Uint8Array | undefined)[];
+
+interface RocksDatabase {
+  getBinarySync(key: Uint8Array): Uint8Array | undefined;
+  getManyBinary(keys: Uint8Array[]): Values | Promise<Values>;
+  getRange(options: GetRangeOptions): Iterable<EngineEntry>;
+  transaction(write: (transaction: RocksTransaction) => void, options: object): Promise<void>;
+  compact(options: object): Promise<void>;
+  syncWal(): Promise<void>;
+  getDBIntProperty(name: string): number | undefined;
+  close(): void;
+}
+
+interface RocksTransaction {
+  putSync(key: Uint8Array, value: Uint8Array): void;
+  removeSync(key: Uint8Array): void;
+}
+
+const PACKAGE: string = "@harperfast/rocksdb-js";
+const MIB = 1024 * 1024;
+const WRITE_BUFFER = { share: 1 / 10, bytesMax: 128 * MIB };
+const CACHE_SHARE = { max: 1 / 5, min: 1 / 32 };
+const RESIZE_INTERVAL_MS = 1_000;
+/** A thread reads the keys of a batch one after the other, so a batch must be small. */
+const BATCH_KEYS_MAX = 4;
+const DATA_FILE = /^\d+\.(log|sst|blob)$/;
+const LOG_LEVEL_WARN = 2;
+
+export function rocksDbEngine(options: RocksDbOptions): StorageEngine {
+  return { name: "rocksdb", open: (path) => open(path, options) };
+}
+
+async function open(path: string, settings: RocksDbOptions): Promise<EngineDatabase> {
+  const { sync, syncIntervalMs, memoryBytes } = settings;
+  const { RocksDatabase } = await loadPackage();
+  // Without this file, RocksDB would create a new database and delete the data files.
+  if (
+    !existsSync(join(path, "CURRENT")) &&
+    readdirSync(path).some((name) => DATA_FILE.test(name))
+  ) {
+    throw new Error("the file CURRENT is missing");
+  }
+  // Only one transaction runs at a time, so it needs no locks.
+  RocksDatabase.config({ commitThreads: 1, occValidation: "serial", verificationTableEntries: 0 });
+  const options = {
+    keyEncoding: "binary",
+    encoding: "binary",
+    writeBufferSize: Math.floor(Math.min(memoryBytes * WRITE_BUFFER.share, WRITE_BUFFER.bytesMax)),
+    maxWriteBufferNumber: 2,
+    maxWriteBufferSizeToMaintain: 1,
+    // About 2 % of the reads of an absent key then read a block of a table file.
+    bloomFilterBitsPerKey: 8,
+    parallelismThreads: 2,
+    infoLogLevel: LOG_LEVEL_WARN,
+    maxLogFileSize: MIB,
+  };
+  const database = RocksDatabase.open(path, options);
+  const ranges = new LibraryRanges({
+    database,
+    reversesFlags: false,
+    workerData: () => ({ url: import.meta.resolve(PACKAGE), path, options }),
+  });
+  let indexBytes = 0;
+  const resizeCache = (): void => {
+    indexBytes = database.getDBIntProperty("rocksdb.estimate-table-readers-mem") ?? 0;
+    const bytes = Math.max(
+      memoryBytes * CACHE_SHARE.max - indexBytes,
+      memoryBytes * CACHE_SHARE.min,
+    );
+    RocksDatabase.config({ blockCacheSize: Math.floor(bytes) });
+  };
+  resizeCache();
+  const timers = [setInterval(resizeCache, RESIZE_INTERVAL_MS).unref()];
+  /** The periodic syncs run one after the other. A failed one fails the next write. */
+  let synced = Promise.resolve();
+  let syncError: { readonly error: unknown } | undefined = undefined;
+  const syncLater = (): void => {
+    synced = synced.then(() => database.syncWal()).catch((error) => void (syncError ??= { error }));
+  };
+  if (sync === "interval") timers.push(setInterval(syncLater, syncIntervalMs).unref());
+  return {
+    get: (key) => database.getBinarySync(asBuffer(key)),
+    getLater: batchedGets(database),
+    entries: (range) => ranges.entries(range),
+    prefetch: (range) => ranges.prefetch(range),
+    compact: (gte, lt) => database.compact({ start: asBuffer(gte), end: asBuffer(lt) }),
+    get indexBytes(): number {
+      return indexBytes;
+    },
+    get unflushedBytes(): number {
+      return database.getDBIntProperty("rocksdb.cur-size-all-mem-tables") ?? 0;
+    },
+    write: async (changes) => {
+      if (syncError !== undefined) throw syncError.error;
+      const write = (transaction: RocksTransaction): void => {
+        for (const change of changes) {
+          if (change.type === "del") transaction.removeSync(asBuffer(change.key));
+          else transaction.putSync(asBuffer(change.key), change.value);
+        }
+      };
+      await database.transaction(write, { disableSnapshot: true, retryOnBusy: true });
+      if (sync === "always") await database.syncWal();
+    },
+    // Closing flushes the write buffers to synced tables, whatever the sync policy.
+    close: async () => {
+      for (const timer of timers) clearInterval(timer);
+      await Promise.all([synced, ranges.close()]);
+      database.close();
+    },
+  };
+}
+
+/** Gets that start together share a task of the thread pool, which costs more than a read. */
+function batchedGets(database: RocksDatabase): NonNullable<EngineDatabase["getLater"]> {
+  let batch: { readonly keys: Uint8Array[]; readonly values: Promise<Values> } | undefined;
+  return async (key) => {
+    if (batch === undefined || batch.keys.length === BATCH_KEYS_MAX) {
+      const keys: Uint8Array[] = [];
+      const values = Promise.resolve().then(() => {
+        if (batch?.keys === keys) batch = undefined;
+        return database.getManyBinary(keys);
+      });
+      batch = { keys, values };
+    }
+    const index = batch.keys.push(asBuffer(key)) - 1;
+    return (await batch.values)[index];
+  };
+}
+
+async function loadPackage(): Promise<RocksDbPackage> {
+  const [major, minor] = process.versions.node.split(".").map(Number) as [number, number];
+  if (major < 24 && (major !== 22 || minor < 18)) {
+    const problem = `needs Node.js 22.18 or later, or 24, and this is ${process.versions.node}`;
+    throw new MissingPackageError(PACKAGE, undefined, `it ${problem}; upgrade Node.js`);
+  }
+  return (await import(PACKAGE).catch(rejectAsMissing(PACKAGE))) as RocksDbPackage;
+}
