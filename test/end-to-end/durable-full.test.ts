@@ -103,10 +103,13 @@ test(
   async (t) => {
     const disks = new SmallDisks();
     try {
-      const dir = join(disks.mount("n0", 170 * MIB), "data");
+      // The write buffer follows the size of the disk at the start.
+      const disk = disks.mount("n0", 4_096 * MIB);
+      const dir = join(disk, "data");
       const args = ["--engine", "rocksdb", "--max-memory", "512MiB"];
       const cluster = await DurableCluster.start({ count: 1, args, dirOf: () => dir });
       try {
+        disks.resize(disk, 240 * MIB);
         await verifyRows(cluster, await fill(cluster, 16 * MIB, t));
       } finally {
         await cluster.end();
@@ -174,9 +177,11 @@ async function fill(cluster: DurableCluster, fitsBytes: number, t: TestContext):
     }
   }
   assert.ok(rows.size * VALUE.length > fitsBytes, `only ${rows.size} values fit`);
+  const unavailable = rejections.find(({ code }) => code === "UNAVAILABLE");
+  const logs = cluster.indices.map((index) => cluster.stderrOf(index)).join("\n");
   assert.ok(
-    rejections.every(({ code }) => code !== "UNAVAILABLE"),
-    "a full node must not be reported as unavailable",
+    unavailable === undefined,
+    `a full node is unavailable: ${unavailable?.message}\n${logs}`,
   );
   t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${rejections[0]!.message}`);
   const { code, stderr } = command;

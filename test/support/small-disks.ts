@@ -21,6 +21,10 @@ export class SmallDisks {
     return path;
   }
 
+  resize(path: string, bytes: number): void {
+    execFileSync("mount", ["-o", `remount,size=${bytes}`, path], { stdio: "pipe" });
+  }
+
   release(): void {
     for (const path of this.#mounted) execFileSync("umount", [path]);
     rmSync(this.root, { recursive: true, force: true });

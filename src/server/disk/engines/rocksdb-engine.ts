@@ -10,7 +10,7 @@
  * The library keeps filters and indexes outside of its cache, so the cache shrinks as they grow.
  * They also count as the node's indexes, so a node that cannot hold them refuses new keys.
  */
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { SyncKind } from "../../../core/storage/engine.ts";
 import { MissingPackageError, rejectAsMissing } from "./optional-package.ts";
@@ -52,7 +52,9 @@ interface RocksTransaction {
 
 const PACKAGE: string = "@harperfast/rocksdb-js";
 const MIB = 1024 * 1024;
-const WRITE_BUFFER = { share: 1 / 10, bytesMax: 128 * MIB };
+const WRITE_BUFFER = { share: 1 / 10, shareOfDisk: 1 / 32, bytesMax: 128 * MIB };
+/** Each write buffer has a log file, for which RocksDB allocates this many times its size at once. */
+const LOG_PREALLOCATION = 1.1;
 const CACHE_SHARE = { max: 1 / 5, min: 1 / 32 };
 const RESIZE_INTERVAL_MS = 1_000;
 /** A thread reads the keys of a batch one after the other, so a batch must be small. */
@@ -76,10 +78,15 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
   }
   // Only one transaction runs at a time, so it needs no locks.
   RocksDatabase.config({ commitThreads: 1, occValidation: "serial", verificationTableEntries: 0 });
+  const { blocks, bsize } = statfsSync(path);
+  const { share, shareOfDisk, bytesMax } = WRITE_BUFFER;
+  const writeBufferSize = Math.floor(
+    Math.min(memoryBytes * share, blocks * bsize * shareOfDisk, bytesMax),
+  );
   const options = {
     keyEncoding: "binary",
     encoding: "binary",
-    writeBufferSize: Math.floor(Math.min(memoryBytes * WRITE_BUFFER.share, WRITE_BUFFER.bytesMax)),
+    writeBufferSize,
     maxWriteBufferNumber: 2,
     maxWriteBufferSizeToMaintain: 1,
     // About 2 % of the reads of an absent key then read a block of a table file.
@@ -122,7 +129,10 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
       return indexBytes;
     },
     get unflushedBytes(): number {
-      return database.getDBIntProperty("rocksdb.cur-size-all-mem-tables") ?? 0;
+      const buffered = database.getDBIntProperty("rocksdb.cur-size-all-mem-tables") ?? 0;
+      // The next log appears before the flush. The current one takes its space at its first write.
+      const logs = database.getDBIntProperty("rocksdb.num-entries-active-mem-table") === 0 ? 2 : 1;
+      return buffered + logs * writeBufferSize * LOG_PREALLOCATION;
     },
     write: async (changes) => {
       if (syncError !== undefined) throw syncError.error;
