@@ -156,8 +156,9 @@ export class Membership {
   }
 
   /**
-   * Announces directly to every live member that this node is leaving, so that they stop sending it
-   * requests. The node keeps gossiping while `advance` is called, but no longer probes.
+   * Announces directly to every member that this node is leaving, so that they stop sending it
+   * requests. A member that is marked as down may have just reconnected. The node keeps gossiping
+   * while `advance` is called, but no longer probes.
    */
   leave(now: Instant): void {
     const { self, members, effects } = this.#env;
@@ -166,15 +167,14 @@ export class Membership {
     this.#pushPull.stop();
     this.#rejoin.stop();
     this.#gossiper.broadcast(now, self.update);
-    for (const member of members.values()) {
-      if (isUp(member)) effects.send(member.id, gossip(self.sender, [self.update]));
-    }
+    for (const { id } of members.values()) effects.send(id, gossip(self.sender, [self.update]));
   }
 
   /** Called when the transport has completed a handshake with a peer. */
   onConnected(now: Instant, id: NodeId, generation: number): void {
-    const { members, self } = this.#env;
-    if (id === self.id || self.hasLeft || this.#peerFilter.isRemoved(id)) return;
+    const { members, self, effects } = this.#env;
+    if (id === self.id || this.#peerFilter.isRemoved(id)) return;
+    if (self.hasLeft) return effects.send(id, gossip(self.sender, [self.update]));
     const member = members.get(id);
     const isKnown = member !== undefined && isUp(member) && member.generation >= generation;
     if (!isKnown) this.#pushPull.schedule(now, id);
