@@ -1,4 +1,4 @@
-/** Tests the membership check of nodes that restart with `--bootstrap-expect`. */
+/** Tests restarts with new addresses, and the membership check of `--bootstrap-expect`. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,11 +7,22 @@ import { test } from "node:test";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { gramme, RunningProcess } from "../support/cli.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
-import { output } from "../support/growing-cluster.ts";
+import { GrowingCluster, output, putAndGet } from "../support/growing-cluster.ts";
 import { waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const WITHIN_MS = 60_000;
+
+test("restarts: new addresses in --peers are used after the layout has changed", async (context) => {
+  const cluster = await GrowingCluster.start(3, 3);
+  context.after(() => cluster.end());
+  await cluster.apply(["--remove", "n2", "--replicas", "2"]);
+  await cluster.settled();
+  await Promise.all([0, 1].map((index) => cluster.running(index).stop()));
+  cluster.addresses = (await freePorts(3)).map(at);
+  await Promise.all([0, 1].map((index) => cluster.startMember(index)));
+  await putAndGet(cluster.addresses.slice(0, 2), 10);
+});
 
 test("restarts: members that were declared lost neither confirm each other nor add themselves", async (context) => {
   const root = mkdtempSync(join(tmpdir(), "gramme-restarts-"));

@@ -16,7 +16,8 @@ const WITHIN_MS = 20_000;
 
 export class GrowingCluster {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-growing-"));
-  readonly addresses: readonly string[];
+  /** A test may replace these while the nodes are down. */
+  addresses: readonly string[];
   readonly #initialMembers: number;
   readonly #args: readonly string[];
   readonly #isDurable: boolean;

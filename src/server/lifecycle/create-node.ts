@@ -167,6 +167,11 @@ export function createHost(
   const members = settings.members.map((member) =>
     member.id === id ? { ...member, address: formatAddress(advertise) } : member,
   );
+  // The stored layout replaces the configured members, which may have newer addresses.
+  const moved = members.flatMap((member) => {
+    const stored = storage?.persistedLayout?.node(member.id)?.address ?? member.address;
+    return member.id === id || [stored, ""].includes(member.address) ? [] : [member.address];
+  });
   const host = new Host({
     id,
     actor: storage?.identity.actor ?? randomActorId(),
@@ -175,7 +180,7 @@ export function createHost(
     ...coreSettingsOf(settings),
     rebalance: DEFAULT_LAYOUT_CONFIG,
     layout: layout ?? initialLayout({ ...settings, members }),
-    seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
+    seeds: [...new Set([...settings.seeds, ...moved, ...(storage?.addresses ?? [])])],
     trustRestoredData: settings.trustRestoredData,
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),

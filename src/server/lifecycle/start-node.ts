@@ -332,7 +332,10 @@ async function serve(
     listener,
     advertise,
     resolver,
-    isSeed: (seed) => settings.seeds.includes(seed) || storage?.addresses.includes(seed) === true,
+    isSeed: (seed) =>
+      settings.seeds.includes(seed) ||
+      settings.members.some(({ address }) => address === seed) ||
+      storage?.addresses.includes(seed) === true,
     seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),
     status: (peers, isAdmin) =>
