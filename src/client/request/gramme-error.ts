@@ -147,7 +147,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
   OUT_OF_MEMORY:
-    "Delete keys, raise --max-memory, add nodes, or run gramme convert --engine rocksdb",
+    "Delete keys, raise --max-memory, or add nodes. On the log engine, you can also run " +
+    "gramme convert --engine rocksdb",
   DISK_FULL: "Delete keys, enlarge the volumes, or add nodes",
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
