@@ -72,6 +72,7 @@ const STALE_KEYS = 1_000;
 const EXPIRING_KEYS = 20_000;
 const SMALL_STORE_KEYS = 20_000;
 const CONNECTIONS = 256;
+const PACED_PER_SECOND = 5_100;
 /** The longest join, in multiples of `LargeOptions.seconds`. */
 const JOIN_LENGTHS_MAX = 10;
 const MB = 1e6;
@@ -194,7 +195,10 @@ async function expiryMicroseconds(cluster: Cluster): Promise<number> {
   return Math.round((cpuMicroseconds(cluster.pids) - before) / EXPIRING_KEYS);
 }
 
-/** All gets go to one node with R=1. Another connection reads one key again and again. */
+/**
+ * All gets go to one node with R=1, first as fast as possible and then at a fixed rate. Another
+ * connection reads one key again and again.
+ */
 async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
   const [library, flag] = [join(dir, "slow-reads.so"), join(dir, "slow-reads")];
   execFileSync("cc", ["-shared", "-fPIC", "-O2", "-o", library, "bench/large/slow-reads.c"]);
@@ -214,16 +218,33 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
       drive(CONNECTIONS, seconds, getRandom),
       cachedLatencies(node.redisPort, seconds),
     ]);
+    const readCalls = ioCounter(pid, "syscr") - readsBefore;
+    const [paced, pacedCached] = await Promise.all([
+      drive(CONNECTIONS, seconds, paceOf(getRandom)),
+      cachedLatencies(node.redisPort, seconds),
+    ]);
     return {
       perSecond: Math.round(cold.length / seconds),
       p99Ms: p99Of(cold),
       cachedP99Ms: p99Of(cached),
-      readCallsPerGet: round((ioCounter(pid, "syscr") - readsBefore) / cold.length),
+      readCallsPerGet: round(readCalls / cold.length),
+      pacedPerSecond: Math.round(paced.length / seconds),
+      pacedCachedP99Ms: p99Of(pacedCached),
     };
   } finally {
     rmSync(flag);
     for (const client of clients) client.close();
   }
+}
+
+/** Spreads the requests of all slots evenly over time. Late requests do not wait. */
+function paceOf(run: (slot: number) => Promise<unknown>): typeof run {
+  let nextAt = performance.now();
+  return async (slot) => {
+    const waitMs = (nextAt += 1_000 / PACED_PER_SECOND) - performance.now();
+    if (waitMs > 0) await sleep(waitMs);
+    return run(slot);
+  };
 }
 
 async function cachedLatencies(port: number, seconds: number): Promise<number[]> {
@@ -259,10 +280,13 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
   await using cluster = await startWithoutScrub(dir);
   const run = operationsOf(grammeTarget(cluster), "B", keys / 2);
   const counts = { requests: 0, failed: 0 };
+  const latencies: number[] = [];
   const isDone = new AbortController();
   const clients = inParallel(8, 8, async (slot) => {
     for (; !isDone.signal.aborted; counts.requests++) {
+      const sentAt = performance.now();
       await run(slot).catch((error: unknown) => console.error(++counts.failed, String(error)));
+      latencies.push(performance.now() - sentAt);
       await sleep(5);
     }
   });
@@ -281,7 +305,8 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
   const rows = await node.metric("gramme_rows ");
   const rowMB = (await node.metric("gramme_row_bytes ")) / MB;
   const isComplete = !(await isChanging());
-  return { seconds, isComplete, rows, megabytesPerSecond: round(rowMB / seconds), ...counts };
+  const megabytesPerSecond = round(rowMB / seconds);
+  return { seconds, isComplete, rows, megabytesPerSecond, p99Ms: p99Of(latencies), ...counts };
 }
 
 /** Puts plain keys one by one, and tuple keys in batches. Returns the time of the slowest write. */

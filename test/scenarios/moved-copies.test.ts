@@ -69,6 +69,27 @@ test("copies: values are transferred once, however often they are verified", () 
   assert.ok(bytes > KEYS * 2_000 && bytes < 1.05 * KEYS * 2_000, `${bytes} bytes`);
 });
 
+test("copies: a busy node sends pages of the configured size", () => {
+  for (const transferPageRows of [8, 100]) {
+    const config = { backgroundPercentMax: 99, transferPageRows };
+    const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, config });
+    sim.runFor(2_000);
+    const client = sim.client("c1");
+    for (let index = 0; index < 150; index++) client.put(`{one}${index}`, "v");
+    sim.runFor(3_000);
+    let rowsMax = 0;
+    sim.observe({
+      onSend: (_from, _to, message) => {
+        if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
+        rowsMax = Math.max(rowsMax, message.payload.rows.length);
+      },
+    });
+    sim.changeMembers([N1, N3], N1, () => {});
+    assert.ok(sim.runUntil(() => !sim.layout.node(N2), { within: 60_000 }));
+    assert.equal(rowsMax, transferPageRows);
+  }
+});
+
 test("copies: a member does not leave while a remaining replica lacks its rows", () => {
   // Disable hints, or the member would be waiting for hint delivery instead.
   const config = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };

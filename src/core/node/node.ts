@@ -731,6 +731,7 @@ export class Node {
       ...deps,
       self: deps.id,
       config: deps.rebalance,
+      pageRows: () => deps.config.transferPageRows,
       random: deps.random.fork("layout"),
       rows: transferStore(deps, this.#rowAccess),
       gcEpoch: () => this.#tombstoneGc.gcEpoch,

@@ -130,6 +130,7 @@ export interface TombstoneSettings {
 export interface BackgroundSettings {
   /** Maximum percentage of a node's time for background work, even when idle. Default: 100. */
   readonly percentMax: number;
+  readonly transferPageRows: number;
 }
 
 /** Settings of the gossip protocol, which spreads the state of members. */
@@ -318,6 +319,12 @@ const BACKGROUND = section<BackgroundSettings>({
     "backgroundPercentMax",
     integer,
     "Maximum percentage of a node's time for background work, even when idle",
+    RELOADABLE,
+  ),
+  transferPageRows: boundedSetting(
+    "transferPageRows",
+    integer,
+    "Rows per page when a busy node sends a partition; larger pages move data faster and delay requests more",
     RELOADABLE,
   ),
 });

@@ -22,7 +22,7 @@ import type { DiskWriteResult } from "../../storage/engine.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
-import { pageCost, TransferSender } from "./transfer-sender.ts";
+import { PAGE_ROWS, pageCost, TransferSender } from "./transfer-sender.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import type { LayoutConfig } from "./layout-config.ts";
@@ -58,6 +58,8 @@ export interface ClusterLayoutDeps {
   /** The operator accepts the stored data as current. See `LayoutFreshness.trust`. */
   readonly trustRestoredData?: boolean;
   readonly config: LayoutConfig;
+  /** See `NodeConfig.transferPageRows`. */
+  readonly pageRows: () => number;
   readonly random: Random;
   readonly rows: RowStore;
   readonly effects: Pick<
@@ -407,11 +409,17 @@ export class ClusterLayout {
   }
 
   #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): number {
-    const { config, job } = this.#deps;
+    const { config, job, pageRows } = this.#deps;
     const isRefill = this.#isRefillRequest(to, request);
     if (isRefill) this.#servesRefillUntil = now + config.repeatMs;
     this.#reportBacklog(now);
-    const response = this.#sender.respond(to, request, !isRefill && job.isThrottled(now));
+    // A page is merged without interruption, so it is smaller while clients may be waiting.
+    const isSmall = request.kind === "rows-request" && !isRefill && job.isThrottled(now);
+    const response = this.#sender.respond(
+      to,
+      request,
+      Math.max(pageRows(), isSmall ? 1 : PAGE_ROWS),
+    );
     this.#send(to, response ?? { kind: "rows-rejected", id: request.id });
     const rows = this.#sender.lastRows(to, request);
     const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);

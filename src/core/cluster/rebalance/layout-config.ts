@@ -1,6 +1,6 @@
 /** Limits and timeouts for layout changes and refills. */
 export interface LayoutConfig {
-  /** The approximate size of the rows in one page. A single record may be larger. */
+  /** The largest size of the rows in one page. The last record may exceed it. */
   readonly pageBytes: number;
   /** The maximum number of partitions that a node receives at the same time. */
   readonly transfersMax: number;
@@ -17,7 +17,7 @@ export interface LayoutConfig {
 }
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
-  pageBytes: 128 * 1024,
+  pageBytes: 1024 * 1024,
   transfersMax: 8,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,

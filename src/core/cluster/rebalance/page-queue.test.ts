@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { TransferPageRequest } from "./messages.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { PageQueue } from "./page-queue.ts";
-import { PAGE_ROWS_MAX } from "./transfer-sender.ts";
+import { PAGE_ROWS } from "./transfer-sender.ts";
 
 const A = nodeId("a");
 const B = nodeId("b");
@@ -42,7 +42,7 @@ test("page queue: after a full page, handles one page per call of advance", () =
   const handled: number[] = [];
   const handle = (_now: number, _from: string, { id }: TransferPageRequest): number => {
     handled.push(id);
-    return id <= 2 ? PAGE_ROWS_MAX / 2 : PAGE_ROWS_MAX;
+    return id <= 2 ? PAGE_ROWS / 2 : PAGE_ROWS;
   };
   const queue = new PageQueue({ job: { readyAt: 0 }, handle });
   for (const id of [1, 2, 3, 4]) queue.enqueue(100, A, request(id));
@@ -64,7 +64,7 @@ test("page queue: copies only the messages that have to wait", () => {
     job: { readyAt: 0 },
     handle: (_now, _from, { bytes }) => {
       handled.push([bytes[0]!, bytes === frame]);
-      return PAGE_ROWS_MAX;
+      return PAGE_ROWS;
     },
     copy: ({ id, bytes }) => ({ id, bytes: bytes.slice() }),
   });

@@ -11,7 +11,7 @@
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { PAGE_ROWS_MAX } from "./transfer-sender.ts";
+import { PAGE_ROWS } from "./transfer-sender.ts";
 
 export interface PageQueueDeps<Message> {
   readonly job: Pick<BackgroundJob, "readyAt">;
@@ -42,7 +42,7 @@ export class PageQueue<Message extends { readonly id: number }> {
     const name = `${message.id} ${from}`;
     if (this.#waiting.size >= WAITING_MAX && !this.#waiting.has(name)) return;
     this.#waiting.set(name, { from, message });
-    if (this.#rowsSinceAdvance < PAGE_ROWS_MAX) this.#handleNext(now);
+    if (this.#rowsSinceAdvance < PAGE_ROWS) this.#handleNext(now);
     const { copy } = this.#deps;
     if (copy === undefined || !this.#waiting.has(name)) return;
     this.#waiting.set(name, { from, message: copy(message) });

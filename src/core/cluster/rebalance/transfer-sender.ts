@@ -26,12 +26,10 @@ interface SenderScan {
 }
 
 /** Sending or merging this many small rows takes about 1 ms. */
-export const PAGE_ROWS_MAX = 64;
+export const PAGE_ROWS = 64;
 const SLICE_ROWS = 16;
 /** The minimum size that a row counts as, because a smaller row costs both sides as much work. */
 const ROW_BYTES_MIN = 1024;
-/** A page is merged without interruption, so it is smaller while clients may be waiting. */
-const PAGE_BYTES_THROTTLED = 8 * ROW_BYTES_MIN;
 
 /** Returns the measured cost of sending or receiving a page, in scanned rows. */
 export function pageCost(rows: number, isMetadata: boolean): number {
@@ -82,9 +80,9 @@ export class TransferSender {
   respond(
     from: NodeId,
     request: TransferPageRequest,
-    isThrottled = false,
+    rowsMax: number = PAGE_ROWS,
   ): TransferPageResponse | undefined {
-    const pageBytes = Math.min(this.#pageBytes, isThrottled ? PAGE_BYTES_THROTTLED : Infinity);
+    const pageBytes = Math.min(this.#pageBytes, rowsMax * ROW_BYTES_MIN);
     const response = this.#page(from, request, pageBytes);
     if (response === undefined || request.kind === "rows-request") return response;
     const rows = response.rows.map(({ key, record }) => ({ key, record: recordMetadata(record) }));
@@ -145,13 +143,12 @@ export class TransferSender {
     const gcEpoch = this.#gcEpoch();
     if (scan.gcEpoch !== gcEpoch) this.#refresh(partition, scan);
     let bytes = 0;
-    const isFull = (): boolean => bytes >= pageBytes || rows.length === PAGE_ROWS_MAX;
-    while (!isFull()) {
+    while (bytes < pageBytes) {
       if (scan.buffered.length === 0 && cursor.isDone) break;
       if (scan.buffered.length === 0) this.#readSlice(cursor, scan);
       let taken = 0;
       for (const { key, row } of scan.buffered) {
-        if (isFull()) break;
+        if (bytes >= pageBytes) break;
         if (row === DAMAGED) scan.isDamaged = true;
         const record = row === DAMAGED ? EMPTY_BYTES : this.#rows.recordIn(row);
         rows.push({ key, record });
