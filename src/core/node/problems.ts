@@ -56,7 +56,8 @@ function kind(level: ProblemLevel, alert: string, nextStep: string): ProblemKind
 }
 
 const MORE_MEMORY =
-  "Raise --max-memory, add nodes, or delete keys. On the log engine, you can also run gramme convert --engine rocksdb.";
+  "Raise --max-memory, add nodes, or delete keys. On the log engine, you can also run " +
+  "gramme convert --engine rocksdb.";
 
 /** In the order in which problems are listed. */
 export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {

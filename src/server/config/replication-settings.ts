@@ -324,7 +324,7 @@ const BACKGROUND = section<BackgroundSettings>({
   transferPageRows: boundedSetting(
     "transferPageRows",
     integer,
-    "Rows per page when a busy node sends a partition; larger pages move data faster and delay requests more",
+    "Rows per page when a busy node sends a partition; more is faster, and delays requests",
     RELOADABLE,
   ),
 });

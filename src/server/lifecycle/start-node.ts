@@ -334,7 +334,7 @@ async function serve(
     resolver,
     isSeed: (seed) =>
       settings.seeds.includes(seed) ||
-      settings.members.some(({ address }) => address === seed) ||
+      settings.members.some((member) => member.address === seed) ||
       storage?.addresses.includes(seed) === true,
     seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),

@@ -53,7 +53,7 @@ interface RocksTransaction {
 const PACKAGE: string = "@harperfast/rocksdb-js";
 const MIB = 1024 * 1024;
 const WRITE_BUFFER = { share: 1 / 10, shareOfDisk: 1 / 32, bytesMax: 128 * MIB };
-/** Each write buffer has a log file, for which RocksDB allocates this many times its size at once. */
+/** RocksDB allocates each log file at once, as this multiple of the size of a write buffer. */
 const LOG_PREALLOCATION = 1.1;
 const CACHE_SHARE = { max: 1 / 5, min: 1 / 32 };
 const RESIZE_INTERVAL_MS = 1_000;
@@ -78,11 +78,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
   }
   // Only one transaction runs at a time, so it needs no locks.
   RocksDatabase.config({ commitThreads: 1, occValidation: "serial", verificationTableEntries: 0 });
-  const { blocks, bsize } = statfsSync(path);
-  const { share, shareOfDisk, bytesMax } = WRITE_BUFFER;
-  const writeBufferSize = Math.floor(
-    Math.min(memoryBytes * share, blocks * bsize * shareOfDisk, bytesMax),
-  );
+  const writeBufferSize = writeBufferBytes(path, memoryBytes);
   const options = {
     keyEncoding: "binary",
     encoding: "binary",
@@ -129,10 +125,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
       return indexBytes;
     },
     get unflushedBytes(): number {
-      const buffered = database.getDBIntProperty("rocksdb.cur-size-all-mem-tables") ?? 0;
-      // The next log appears before the flush. The current one takes its space at its first write.
-      const logs = database.getDBIntProperty("rocksdb.num-entries-active-mem-table") === 0 ? 2 : 1;
-      return buffered + logs * writeBufferSize * LOG_PREALLOCATION;
+      return unflushedBytesOf(database, writeBufferSize);
     },
     write: async (changes) => {
       if (syncError !== undefined) throw syncError.error;
@@ -152,6 +145,19 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
       database.close();
     },
   };
+}
+
+function writeBufferBytes(path: string, memoryBytes: number): number {
+  const { blocks, bsize } = statfsSync(path);
+  const { share, shareOfDisk, bytesMax } = WRITE_BUFFER;
+  return Math.floor(Math.min(memoryBytes * share, blocks * bsize * shareOfDisk, bytesMax));
+}
+
+function unflushedBytesOf(database: RocksDatabase, writeBufferSize: number): number {
+  const buffered = database.getDBIntProperty("rocksdb.cur-size-all-mem-tables") ?? 0;
+  // The next log appears before the flush. The current one takes its space at its first write.
+  const logs = database.getDBIntProperty("rocksdb.num-entries-active-mem-table") === 0 ? 2 : 1;
+  return buffered + logs * writeBufferSize * LOG_PREALLOCATION;
 }
 
 /** Gets that start together share a task of the thread pool, which costs more than a read. */
