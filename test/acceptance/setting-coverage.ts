@@ -5,6 +5,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli-redis", "cli: a setting maps a database to a bucket", ["redis.databases"]],
   ["test/scenarios/hint-expiry", "hint expiry: a write that a fallback", ["hints.expiryMs"]],
   ["test/scenarios/handoff", "handoff: when disabled", ["hints.enabled"]],
+  ["test/scenarios/moved-copies", "copies: a busy node", ["background.transferPageRows"]],
   ["test/scenarios/read-repair", "read repair: when disabled", ["request.readRepair"]],
   ["test/scenarios/intervals", "intervals: ", ["gossip.intervalMs", "antiEntropy.intervalMs"]],
   [
