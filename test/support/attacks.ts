@@ -14,7 +14,7 @@ export const PORT_NAMES = ["native", "http", "grpc", "redis"] as const;
 
 export interface AttackTarget {
   readonly ports: Readonly<Record<(typeof PORT_NAMES)[number], number>>;
-  /** A token for the default bucket, in which the key `large` has a value of 1 MiB. */
+  /** A token for the buckets `default` and `db0`, in which the key `large` has a value of 1 MiB. */
   readonly token: string;
 }
 
@@ -31,6 +31,8 @@ const HTTP2_PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SILENT_CONNECTIONS = 1_500;
 const SLOW_READERS = 40;
 const READS_EACH = 250;
+/** One such reply fits in the buffers of a node with 512 MiB. */
+const MGET_KEYS = 40;
 const WATCHES_EACH = 250;
 /** A gRPC frame with a `GetRequest` for the key `large`. */
 const GET_LARGE = Buffer.from("\0\0\0\0\x07\x12\x05large", "latin1");
@@ -73,10 +75,8 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
     const commands = `AUTH ${token}\r\n${"GET large\r\n".repeat(READS_EACH)}`;
     return repeat(SLOW_READERS * scale, () => send(ports.redis, commands));
   },
-  "unread redis MGET replies": ({ ports, token }, scale) => {
-    const commands = `AUTH ${token}\r\nMGET${" large".repeat(READS_EACH)}\r\n`;
-    return repeat(SLOW_READERS * scale, () => send(ports.redis, commands));
-  },
+  "unread redis MGET replies": sendMgets(MGET_KEYS),
+  "redis MGETs larger than the budget": sendMgets(READS_EACH),
   "COMMAND INFO of 9 MB": async ({ ports, token }) => {
     const names = 1_000_000;
     const head = `*${names + 2}\r\n$7\r\nCOMMAND\r\n$4\r\nINFO\r\n`;
@@ -93,14 +93,23 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   },
 };
 
-/** Stores the key `large`, which the attacks read. */
+/** Stores the key `large`, which the attacks read. The Redis port reads it from `db0`. */
 export async function prepareTarget({ ports, token }: AttackTarget): Promise<void> {
-  const { status } = await fetch(`http://${HOST}:${ports.http}/v1/kv/default/large`, {
-    method: "PUT",
-    headers: { authorization: `Bearer ${token}` },
-    body: new Uint8Array(MIB),
-  });
-  if (status !== 204) throw new Error(`the put returned ${status}`);
+  for (const bucket of ["default", "db0"]) {
+    const { status } = await fetch(`http://${HOST}:${ports.http}/v1/kv/${bucket}/large`, {
+      method: "PUT",
+      headers: { authorization: `Bearer ${token}` },
+      body: new Uint8Array(MIB),
+    });
+    if (status !== 204) throw new Error(`the put into ${bucket} returned ${status}`);
+  }
+}
+
+function sendMgets(keys: number): Attack {
+  return ({ ports, token }, scale) => {
+    const commands = `AUTH ${token}\r\nMGET${" large".repeat(keys)}\r\n`;
+    return repeat(SLOW_READERS * scale, () => send(ports.redis, commands));
+  };
 }
 
 async function repeat(count: number, open: () => Promise<Closable>): Promise<readonly Closable[]> {
