@@ -31,8 +31,8 @@ const HTTP2_PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SILENT_CONNECTIONS = 1_500;
 const SLOW_READERS = 40;
 const READS_EACH = 250;
-/** One such reply fits in the buffers of a node with 512 MiB. */
-const MGET_KEYS = 40;
+/** One such reply fits in the buffers of a node with 512 MiB, and ten do not. */
+const MGET_KEYS = 16;
 const WATCHES_EACH = 250;
 /** A gRPC frame with a `GetRequest` for the key `large`. */
 const GET_LARGE = Buffer.from("\0\0\0\0\x07\x12\x05large", "latin1");
