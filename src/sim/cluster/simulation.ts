@@ -411,22 +411,23 @@ export class Simulation implements RunView {
 
   /** The rows that garbage collection has yet to remove. */
   get tombstones(): readonly NodeKey[] {
-    return this.#tombstones(0);
+    return this.#tombstones((wallMs) => wallMs);
   }
 
   /**
-   * Like `tombstones`, without the values that expired less than `EXPIRY_MARGIN_MS` ago. A clock
-   * that has jumped back stands still until it has caught up, so the margin can outlast a run.
+   * Like `tombstones`, without the values that expired less than `EXPIRY_MARGIN_MS` before the last
+   * whole second, because engines list due rows by the second. A clock that has jumped back stands
+   * still until it has caught up, so that delay can outlast a run.
    */
   get collectableTombstones(): readonly NodeKey[] {
-    return this.#tombstones(EXPIRY_MARGIN_MS);
+    return this.#tombstones((wallMs) => Math.floor((wallMs - EXPIRY_MARGIN_MS) / 1_000) * 1_000);
   }
 
-  #tombstones(marginMs: number): readonly NodeKey[] {
+  #tombstones(cutoffOf: (wallMs: number) => number): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
     const members = this.members.map((node) => this.node(node));
     const clockMs = Math.min(...this.nodes.map((node) => this.#host(node).wall.read(this.now)));
-    const cutoff = (ms: number): number => Math.max(0, Math.min(ms, wallMs) - marginMs);
+    const cutoff = (ms: number): number => Math.max(0, cutoffOf(Math.min(ms, wallMs)));
     return deadRows(members, cutoff(wallMs), cutoff(clockMs));
   }
 
