@@ -85,8 +85,8 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
     writeBufferSize,
     maxWriteBufferNumber: 2,
     maxWriteBufferSizeToMaintain: 1,
-    // About 2 % of the reads of an absent key then read a block of a table file.
-    bloomFilterBitsPerKey: 8,
+    // About 6 % of the reads of an absent key then read a block of a table file.
+    bloomFilterBitsPerKey: 6,
     parallelismThreads: 2,
     infoLogLevel: LOG_LEVEL_WARN,
     maxLogFileSize: MIB,
