@@ -183,5 +183,14 @@ async function loadPackage(): Promise<RocksDbPackage> {
     const problem = `needs Node.js 22.18 or later, or 24, and this is ${process.versions.node}`;
     throw new MissingPackageError(PACKAGE, undefined, `it ${problem}; upgrade Node.js`);
   }
-  return (await import(PACKAGE).catch(rejectAsMissing(PACKAGE))) as RocksDbPackage;
+  // The package finds the C library in a diagnostic report. By default, a report looks up the name
+  // of every open socket, which blocks the process for seconds if DNS does not respond.
+  const report = process.report as typeof process.report & { excludeNetwork: boolean };
+  const { excludeNetwork } = report;
+  report.excludeNetwork = true;
+  try {
+    return (await import(PACKAGE).catch(rejectAsMissing(PACKAGE))) as RocksDbPackage;
+  } finally {
+    report.excludeNetwork = excludeNetwork;
+  }
 }
