@@ -459,14 +459,14 @@ test("a node that has left neither probes nor refutes", () => {
 test("a leave is also announced to a member that is marked as down, or connects later", () => {
   const harness = new Harness();
   harness.gossip(B, [stateUpdate(A, "left")]);
-  const toldSince = (from: number): readonly NodeId[] =>
+  const receiversSince = (from: number): readonly NodeId[] =>
     harness.sent.slice(from).flatMap(({ to, message }) => (message.kind === "gossip" ? [to] : []));
   const beforeLeave = harness.sent.length;
   harness.membership.leave(harness.now);
-  assert.ok(toldSince(beforeLeave).includes(A));
+  assert.ok(receiversSince(beforeLeave).includes(A));
   const beforeConnection = harness.sent.length;
   harness.membership.onConnected(harness.now, A, 2);
-  assert.deepEqual(toldSince(beforeConnection), [A]);
+  assert.deepEqual(receiversSince(beforeConnection), [A]);
 });
 
 test("a member that the layout removed is dropped, and gossip about it is ignored", () => {
