@@ -21,6 +21,13 @@ function temporaryDirectory(t: TestContext): string {
   return dir;
 }
 
+/** A slow replica gets a hint, and a node that stops with a hint has reason to warn. */
+async function hintsDelivered(node: RunningProcess): Promise<void> {
+  for (const [, target] of node.log.matchAll(/stored \d+ hints? for (db-\d)/g)) {
+    await output(node, new RegExp(`delivered \\d+ hints? to ${target}`));
+  }
+}
+
 /** Starts three nodes one after another, restarts one of them, and stops them in turn. */
 async function assertHealthyLife(
   argsOf: (index: number) => readonly string[],
@@ -42,6 +49,7 @@ async function assertHealthyLife(
     await output(nodes[1]!, /db-2 has shut down/);
     nodes[0] = await start(2);
     await output(nodes[0], /^ready /m);
+    await Promise.all(nodes.map(hintsDelivered));
     assert.deepEqual(await Promise.all(nodes.map((node) => node.stop())), [0, 0, 0]);
   } finally {
     await Promise.all(all.map((node) => node.stop("SIGKILL")));
