@@ -31,7 +31,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/gateway": ["http grpc redis", "backend", "auth"],
   "src/gateway/redis": ["*", "commands", "session", "lua", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
-  "src/client": ["*", "remote", "api", "scan", "request"],
+  "src/client": ["*", "remote", "api", "journal", "scan", "request"],
   "src/net": ["tls *", "tcp", "auth", "fs"],
   "src/sim": [
     "*",
@@ -45,7 +45,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "src/core": [
     "wire",
-    "node",
+    "node feed",
     "cluster replication",
     "consensus",
     "kademlia retry",
@@ -58,6 +58,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/core/replication": [
     "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
       "key-watch admission",
+    "journal",
   ],
   "src/core/consensus": ["commit-log", "paxos"],
   "src/core/model": ["ring crdt", "causality"],

@@ -42,6 +42,17 @@ export type {
 } from "./api/bucket.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
+export type {
+  Change,
+  ChangedMember,
+  ChangeOfKey,
+  MembersChange,
+  DeleteChange,
+  Gap,
+  PutChange,
+} from "./api/change.ts";
+export type { ChangeBatch, Changes, ChangesOptions } from "./api/changes.ts";
+export type { JournalSettings } from "../core/model/ring/catalogue.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type {

@@ -260,6 +260,7 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
   maxBytes: v.nullish(COUNT),
   maxKeys: v.nullish(COUNT),
   policy: v.nullish(v.picklist(LIMIT_POLICIES)),
+  journal: v.nullish(v.strictObject({ retentionMs: COUNT, maxBytes: v.exactOptional(COUNT) })),
 });
 
 const HINT_REPORT = v.object({

@@ -85,6 +85,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     [
       "bucket list|show|set|unset --json",
       "bucket set --mode --r --w --ttl --max-bytes --max-keys --policy",
+      "bucket set --journal --journal-max-bytes",
     ],
   ],
   [

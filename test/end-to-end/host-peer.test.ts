@@ -69,6 +69,7 @@ async function wire(t: TestContext, changes: Partial<ServerLimits>): Promise<Wir
   const received: Message[] = [];
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
+    clusterTime: 0,
     id: nodeId("n1"),
     limits: { ...validate(LIMITS, {}), ...changes },
     socketEnv: { tick: new Tick(), pool: new WriterPool() },
@@ -270,6 +271,7 @@ test("peer: no message from a peer can crash a node", async (t) => {
 test("peer: an address where another member is connected is not dialed", async () => {
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
+    clusterTime: 0,
     id: nodeId("n1"),
     limits: validate(LIMITS, {}),
     socketEnv: { tick: new Tick(), pool: new WriterPool() },

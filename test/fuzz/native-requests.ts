@@ -370,6 +370,26 @@ const BULK_REQUESTS = Object.values({
     const [id, from] = [values.unsigned(), values.unsigned()];
     return { kind: "change-feed-request", id, from, prefix: values.text("") };
   },
+  "journal-request": (values) => ({
+    kind: "journal-request",
+    id: values.unsigned(),
+    journal: values.pick(["*", "default", "other"]),
+    author: "",
+    after: values.unsigned(),
+    bytesMax: values.unsigned(),
+    prefix: values.isOdd() ? values.text("default/") : "",
+    leaseMs: values.unsigned(1_000),
+    consumer: values.pick(["", "mirror"]),
+    consumerTime: values.unsigned(),
+    waits: false,
+  }),
+  "versions-request": (values) => {
+    return {
+      kind: "versions-request",
+      id: values.unsigned(),
+      keys: values.list(() => keyFor(values)),
+    };
+  },
 } satisfies Generators<BulkRequest, FuzzedNode>);
 
 /** The parameters of the admin methods that have any. */

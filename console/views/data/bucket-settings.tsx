@@ -11,7 +11,7 @@ import { ErrorState } from "../../components/states.tsx";
 import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings } from "./requests.ts";
 
-type Name = keyof BucketSettings;
+type Name = Exclude<keyof BucketSettings, "journal">;
 type Change = Partial<Record<Name, string | number | boolean | null>>;
 
 interface SettingField {

@@ -6,6 +6,8 @@ import {
   type BucketSettings,
   type BucketSettingsChange,
   DECLARED_MODES,
+  JOURNAL_BYTES_DEFAULT,
+  type JournalSettings,
   LIMIT_POLICIES,
   replacementBy,
   SETTING_NAMES,
@@ -28,8 +30,10 @@ import { bucketOf } from "./scan.ts";
 
 type SettingName = (typeof SETTING_NAMES)[number];
 
-interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs"> {
+interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs" | "journal"> {
   readonly ttl?: number;
+  readonly journal?: number;
+  readonly journalMaxBytes?: number;
 }
 
 interface ListedBucket {
@@ -49,6 +53,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   maxBytes: "max-bytes",
   maxKeys: "max-keys",
   policy: "policy",
+  journal: "journal",
 };
 
 export function defineBucket(command: Command): void {
@@ -121,22 +126,52 @@ function defineSet(command: Command): void {
         "--policy <policy>",
         "at the limit, reject writes (the default) or evict keys",
       ).choices(LIMIT_POLICIES),
+    )
+    .option(
+      "--journal <retention>",
+      "keep a journal of changes for this long, such as 1d",
+      parseRetention,
+    )
+    .option(
+      "--journal-max-bytes <size>",
+      "limit on the journal of each member (default: 256MiB)",
+      parseSize,
     );
   addExamples(command, [
     ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
     ["gramme bucket set bank --sharded false", "a transaction can then cover any keys"],
+    ["gramme bucket set orders --journal 1d", "a change feed can then resume from a cursor"],
     ["gramme bucket set sessions --ttl 30m", ""],
   ]);
   command.action(async (bucket: string, flags: SetFlags) => {
     const { mode, sharded, r, w, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
-    const change = { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy };
+    const change = {
+      mode,
+      sharded,
+      r,
+      w,
+      ttlMs,
+      maxBytes,
+      maxKeys,
+      policy,
+      journal: journalOf(flags),
+    };
     if (Object.values(change).every((value) => value === undefined)) {
       const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";
       throw new CommandError(EXIT.usage, "there is nothing to set", hint);
     }
     await changeSettings(bucket, change, flags);
   });
+}
+
+function journalOf({ journal, journalMaxBytes }: SetFlags): JournalSettings | undefined {
+  if (journalMaxBytes === undefined) {
+    return journal === undefined ? undefined : { retentionMs: journal };
+  }
+  if (journal !== undefined) return { retentionMs: journal, maxBytes: journalMaxBytes };
+  const hint = "also pass the retention, such as --journal 1d";
+  throw new CommandError(EXIT.usage, "--journal-max-bytes needs --journal", hint);
 }
 
 function defineUnset(command: Command): void {
@@ -198,6 +233,10 @@ function printSettings(name: string, settings: BucketSettings, { json }: Cluster
 
 function formatSetting(settings: BucketSettings, name: SettingName): string {
   const value = settings[name];
+  if (typeof value === "object") {
+    const { retentionMs, maxBytes = JOURNAL_BYTES_DEFAULT } = value;
+    return `${formatQuantity(retentionMs, DURATION)}/${formatQuantity(maxBytes, SIZE)}`;
+  }
   if (typeof value !== "number") return String(value ?? "-");
   if (name === "ttlMs") return formatQuantity(value, DURATION);
   return name === "maxBytes" ? formatQuantity(value, SIZE) : String(value);
@@ -206,6 +245,12 @@ function formatSetting(settings: BucketSettings, name: SettingName): string {
 function parseBoolean(text: string): boolean {
   if (text === "true" || text === "false") return text === "true";
   throw new InvalidArgumentError("Expected true or false.");
+}
+
+function parseRetention(text: string): number {
+  const ms = parseQuantity(text, DURATION);
+  if (ms !== undefined && ms > 0) return ms;
+  throw new InvalidArgumentError("Expected a duration with a unit, such as 12h.");
 }
 
 function parseSize(text: string): number {

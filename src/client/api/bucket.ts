@@ -41,7 +41,9 @@ import { MemberSet } from "./collections/member-set.ts";
 import {
   checkCollectionKey,
   type CollectionHandle,
+  RECORD_QUERY,
   requestHandle,
+  storedRecordOf,
 } from "./collections/collection-handle.ts";
 import { CollectionReader } from "./collections/collection-reader.ts";
 import { ValueList } from "./collections/value-list.ts";
@@ -67,12 +69,15 @@ import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
 import { hasPlainValuesOnly } from "./context-update.ts";
 import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
-import { type KeyRef, keyRequest } from "./key-request.ts";
+import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toUserKey } from "../request/user-key.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
+import type { KeyChange } from "../../core/feed/key-changes.ts";
+import { Changes, type ChangesOptions, type ChangesSource } from "./changes.ts";
+import { snapshotOf } from "./snapshot.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
@@ -139,6 +144,12 @@ export type CountOptions = Pick<ScanOptions, "prefix" | "signal" | "r">;
 export type DropOptions = Pick<ReadWriteOptions, "signal" | "timeoutMs">;
 
 const COUNT_OPTIONS: ReadonlySet<string> = new Set<keyof CountOptions>(["prefix", "signal", "r"]);
+const CHANGES_OPTIONS: ReadonlySet<string> = new Set<keyof ChangesOptions>([
+  "cursor",
+  "snapshot",
+  "prefix",
+  "signal",
+]);
 const DROP_OPTIONS: ReadonlySet<string> = new Set<keyof DropOptions>(["signal", "timeoutMs"]);
 
 /** The state shared by all buckets of a store. */
@@ -147,6 +158,8 @@ export interface StoreScope extends CallScope {
   /** Undefined in an overlay or a simulation, which cannot list its keys. */
   readonly pages: ScanPages | undefined;
   readonly changeFeed: ChangeFeedSource | undefined;
+  /** Absent in an overlay or a simulation, which has no journals. */
+  readonly journals?: Pick<ChangesSource<unknown>, "rows" | "open"> | undefined;
   /** Absent in an overlay or a simulation, which cannot change bucket settings. */
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */
@@ -670,6 +683,51 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const removal = { ...replacementBy({}), ...(sharded === false && { sharded }) };
     if (isDeclared) await this.configure(removal);
     return deleted;
+  }
+
+  /**
+   * Follows the changes of a bucket that has the setting `journal`. Every acknowledged write is
+   * delivered at least once, and the writes of one key arrive in their order. A consumer that
+   * stores the cursor of each change can resume from it within the journal's retention.
+   *
+   * @example
+   * ```ts
+   * for await (const change of orders.changes({ cursor, snapshot: true })) {
+   *   if (change.type === "put") await index.add(change.key, change.value);
+   *   await saveCursor(change.cursor);
+   * }
+   * ```
+   */
+  changes(options: ChangesOptions = {}): Changes<V> {
+    checkNames("changes", options, CHANGES_OPTIONS);
+    const { cursor = "", snapshot = false, prefix, signal } = options;
+    if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
+    if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
+    checkScanOptions({ prefix, signal });
+    return this.#changes(options, 0);
+  }
+
+  #changes(options: ChangesOptions, leaseMs: number): Changes<V> {
+    const { journals, isClosed } = this.#scope;
+    toFullKey(this.name, "any");
+    if (isClosed) throw closed();
+    if (journals === undefined) throw scanUnsupported();
+    const rules = { codec: this.#codec, merge: this.#merge, isLww: this.mode === "lww" };
+    const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
+      return this.#contents(selected);
+    };
+    return new Changes({ ...journals, bucket: this.name, rules, leaseMs, contents }, options);
+  }
+
+  async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
+    const query = { operation: "query", value: RECORD_QUERY } as const;
+    const listed = this.#scan({ prefix, signal }, async (key) => {
+      const ref = this.#ref(toUserKey(key));
+      return { key, ref, record: await sendRequest(ref, query, { signal }, storedRecordOf) };
+    });
+    for await (const { key, ref, record } of listed) {
+      yield* snapshotOf(key, record, (dataType) => requestHandle(ref, dataType), { signal });
+    }
   }
 
   /**

@@ -100,6 +100,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   close(): Promise<void> {
     this.#scope.isClosed = true;
     this.#scope.changeFeed?.close();
+    for (const feed of this.#scope.journals?.open ?? []) feed.close();
     this.#closing ??= this.#scope.backend.close();
     return this.#closing;
   }
@@ -122,6 +123,7 @@ export class OpenStoreScope implements StoreScope {
   readonly updates: KeyQueue;
   readonly pages: KeyPages | undefined;
   readonly changeFeed: ChangeFeedClient | undefined;
+  readonly journals: StoreScope["journals"];
   readonly catalogue: CatalogueClient | undefined;
   readonly admin: AdminBackend | undefined;
   isClosed = false;
@@ -141,6 +143,7 @@ export class OpenStoreScope implements StoreScope {
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
     this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
+    this.journals = rows && { rows, open: new Set() };
     this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
     this.admin = rows;
   }

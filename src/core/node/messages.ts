@@ -7,6 +7,7 @@ import type {
 } from "../cluster/rebalance/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { JournalMessage } from "../replication/journal/messages.ts";
 import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
@@ -33,6 +34,7 @@ export type Message =
   | KeyWatchEnvelope
   | RebalanceEnvelope
   | LogEnvelope
+  | JournalMessage
   | LayoutRequest
   | LayoutResponse
   | ConditionMessage;

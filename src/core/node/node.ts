@@ -61,6 +61,8 @@ import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
+import { Journals, JOURNAL_TOKENS_MIN } from "../replication/journal/journals.ts";
+import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
 import { Replica, type ReplicaWriteResult } from "../replication/replica/replica.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
@@ -126,6 +128,7 @@ export class Node {
   readonly #lostKeys: LostKeys;
   readonly #deps: Pick<NodeDeps, "config" | "rows">;
   readonly #loader: RowLoader;
+  readonly #journals: Journals;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** Orders the commits of linearizable buckets. */
@@ -141,11 +144,11 @@ export class Node {
     load: (keys) => this.#loader.load(keys),
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
-    mergeCopy: (partition, key, record) => {
+    mergeCopy: (partition, key, record, isTransfer) => {
       if (this.logs.hasLogs && this.#replica.recordBytes(partition, key) === DAMAGED) {
         this.logs.recovery.onRowLost(this.#now, partition);
       }
-      return this.#handler.repair(partition, key, record);
+      return this.#handler.repair(partition, key, record, isTransfer);
     },
     hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
@@ -185,6 +188,7 @@ export class Node {
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#deps = deps;
     this.#loader = this.#createLoader(deps);
+    this.#journals = this.#createJournals(deps);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(
@@ -231,6 +235,8 @@ export class Node {
   /** Starts failure detection, hint delivery and the other background work. */
   start(now: Instant): void {
     this.#isStarted = true;
+    this.#now = now;
+    this.#journals.start(now);
     this.#handoff.start(now);
     this.#membership.start(now);
     this.#antiEntropy.onLayout(now);
@@ -436,6 +442,31 @@ export class Node {
         return this.#peerEvents.onGoodbye(now, from);
       case "located":
         return this.#membership.onAddress(from, message.generation, message.address);
+      case "disk-health":
+        return this.#load.disk.onPeerReport(now, from, message);
+      case "condition":
+        return undefined;
+      case "commit-log":
+        return this.#onLogEnvelope(now, from, message);
+      case "clock":
+      case "journal-part":
+      case "journal-part-ack":
+        return this.#journals.receive(now, from, message);
+      case "layout-request":
+        return this.#effects.send(from, layoutResponse(this.layout));
+      case "layout-response":
+        return this.#layouts.onLayoutReceived(now, message.layout);
+      default:
+        return this.#dispatchEnvelope(now, from, message);
+    }
+  }
+
+  #dispatchEnvelope(
+    now: Instant,
+    from: NodeId,
+    message: Extract<Message, { payload: unknown }>,
+  ): void {
+    switch (message.kind) {
       case "membership":
         return this.#membership.receive(now, from, message.payload);
       case "anti-entropy":
@@ -448,16 +479,6 @@ export class Node {
         return this.#collections.receive(now, from, message.payload);
       case "key-watch":
         return this.#keyWatches.receive(now, from, message.payload);
-      case "disk-health":
-        return this.#load.disk.onPeerReport(now, from, message);
-      case "condition":
-        return undefined;
-      case "commit-log":
-        return this.#onLogEnvelope(now, from, message);
-      case "layout-request":
-        return this.#effects.send(from, layoutResponse(this.layout));
-      case "layout-response":
-        return this.#layouts.onLayoutReceived(now, message.layout);
       case "rebalance":
         return this.#layouts.receive(now, from, message.payload);
       default:
@@ -475,6 +496,8 @@ export class Node {
   }
 
   #onCompleted(now: Instant, token: number, answer: DiskWriteResult): void {
+    this.#journals.completed(token, answer);
+    if (token > JOURNAL_TOKENS_MIN) return;
     // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
     if (token < 0) this.#handoff.completed(now, token, answer);
     else if (token > LOG_TOKENS_MIN) this.logs.completed(now, token, answer);
@@ -572,6 +595,34 @@ export class Node {
   hints(now: Instant, command: HintCommand): HintReport {
     this.#now = now;
     return this.#handoff.execute(now, command);
+  }
+
+  /** Reads this member's journal, or one that it has inherited. */
+  readJournal(now: Instant, wallMs: number, query: JournalQuery): JournalResult {
+    this.#now = now;
+    this.#wall.observe(wallMs);
+    return this.#journals.read(query);
+  }
+
+  journalReport(now: Instant): readonly JournalReport[] {
+    this.#now = now;
+    return this.#journals.report();
+  }
+
+  /** See `Journals.shed`. */
+  shedJournals(now: Instant): void {
+    this.#now = now;
+    this.#journals.shed();
+  }
+
+  /** See `Journals.version`. */
+  get journalVersion(): number {
+    return this.#journals.version;
+  }
+
+  /** The host must send this in a `clock` message before the node's next message to a peer. */
+  get clusterTime(): number {
+    return this.#journals.clock.latest;
   }
 
   /** The current GC epoch. New operations are stamped with it. */
@@ -745,7 +796,7 @@ export class Node {
       },
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
       moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
-      hintCount: () => this.#handoff.hintCount,
+      handoffCount: () => this.#handoff.hintCount + this.#journals.handover.pendingCount,
       onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
     });
   }
@@ -789,6 +840,18 @@ export class Node {
     });
   }
 
+  #createJournals(deps: NodeDeps): Journals {
+    return new Journals({
+      ...deps,
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      deadlines: this.#deadlines,
+      random: deps.random.fork("journals"),
+      now: () => this.#now,
+      wallMs: () => this.#wall.lastReadingMs,
+    });
+  }
+
   #createKeyWatches(deps: NodeDeps): KeyWatches {
     return new KeyWatches({
       self: deps.id,
@@ -825,6 +888,7 @@ export class Node {
         () => this.#now,
         () => this.#load.disk,
       ),
+      journals: this.#journals,
       acknowledger: this,
       recordBytesMax: deps.config.recordBytesMax,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
@@ -870,6 +934,7 @@ export class Node {
       onWriteMissed: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
       onHintStored: (key) => this.#tombstoneGc.onHeld(this.layout.partitioner.of(key), key),
       job: this.background.job("hints"),
+      journals: this.#journals,
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {
         const partition = this.layout.partitioner.of(key);
@@ -905,6 +970,7 @@ export class Node {
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
+      stamp: (now) => this.#journals.stampOf(now, now),
       storeHint: (now, rows, target) => this.#handoff.storeLocalHint(now, rows, target, now),
       onLogged: (partition, key) => this.#tombstoneGc.onHeld(partition, key),
     });
@@ -921,6 +987,7 @@ export class Node {
       liveness: this.#peers,
       localReplica: this.#replica,
       hints: this.#handoff,
+      journals: this.#journals,
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
       logs: this.logs,
@@ -976,6 +1043,7 @@ export class Node {
   #onLayout(now: Instant, layout: Layout, before: Layout): void {
     this.background.setMemberCount(layout.nodes.length);
     this.#membership.onLayout(now, layout.nodes, layout.removed);
+    this.#journals.onLayout(now);
     this.logs.onLayout(now, before);
     this.#coordinator.onLayout(now);
     this.#handoff.onLayout(now);

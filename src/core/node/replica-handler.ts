@@ -81,14 +81,16 @@ export class ReplicaHandler {
     message: WriteMessage,
     partition: number = this.#partitionOf(message.key),
   ): void {
-    const { id, epoch, gcEpoch, remainingMs, key, delta } = message;
+    const { id, epoch, gcEpoch, remainingMs, key, delta, stamp } = message;
     const { hasExpired, isGcEpochExpired, replica } = this.#deps;
     if (hasExpired(remainingMs)) return this.#drop(from, "expired");
     if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
     const misplaced = this.#placementError(partition, epoch);
     if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return;
     const keepsChunks = message.isOverwrite && this.#deps.hasUnmarkedChunks(partition, key);
-    const waiter = keepsChunks ? { to: from, id, hasConflict: keepsChunks } : { to: from, id };
+    const waiter = keepsChunks
+      ? { to: from, id, stamp, hasConflict: keepsChunks }
+      : { to: from, id, stamp };
     const problem =
       misplaced ??
       (message.more.length === 0
@@ -144,11 +146,16 @@ export class ReplicaHandler {
    * Merges another replica's record into the local row. Returns "rejected" if the row cannot be
    * written now.
    */
-  repair(partition: number, key: Key, bytes: Uint8Array): "merged" | "malformed" | "rejected" {
-    if (this.#deps.replica.storeIfNew({ partition, key }, bytes)) return "merged";
+  repair(
+    partition: number,
+    key: Key,
+    bytes: Uint8Array,
+    isTransfer = false,
+  ): "merged" | "malformed" | "rejected" {
+    if (this.#deps.replica.storeIfNew({ partition, key }, bytes, isTransfer)) return "merged";
     const record = decodeRecord(bytes);
     if (record === undefined) return "malformed";
-    const isMerged = this.#deps.replica.repair({ partition, key }, { record, bytes });
+    const isMerged = this.#deps.replica.repair({ partition, key }, { record, bytes }, isTransfer);
     return isMerged ? "merged" : "rejected";
   }
 

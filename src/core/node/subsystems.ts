@@ -205,7 +205,7 @@ export function transferStore(
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     recordIn: recordBytesOf,
     // A malformed record counts as merged: the source replica has no usable copy of it either.
-    merge: (partition, key, record) => mergeCopy(partition, key, record) !== "rejected",
+    merge: (partition, key, record) => mergeCopy(partition, key, record, true) !== "rejected",
     dominates: (partition, key, metadata) => {
       const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];
       return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);

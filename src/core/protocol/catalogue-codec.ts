@@ -4,6 +4,8 @@
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
  *     bucket      name · mode, sharded, r, w (u8) · ttlMs, maxBytes, maxKeys (varint) · policy u8
+ *                 · journal
+ *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
  *
  * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
@@ -18,6 +20,7 @@ import {
   checkCatalogue,
   DECLARED_MODES,
   type DeclaredLevel,
+  type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../model/ring/catalogue.ts";
@@ -29,7 +32,8 @@ const BOOLEANS = [false, true];
 export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
-  for (const [bucket, { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy }] of entries) {
+  for (const [bucket, settings] of entries) {
+    const { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
     writer.u8(codeOf(DECLARED_MODES, mode));
     writer.u8(codeOf(BOOLEANS, sharded));
@@ -39,6 +43,8 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     writer.varint(maxBytes ?? 0);
     writer.varint(maxKeys ?? 0);
     writer.u8(codeOf(LIMIT_POLICIES, policy));
+    writer.varint(journal?.retentionMs ?? 0);
+    if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -63,6 +69,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       maxBytes: reader.varint() || undefined,
       maxKeys: reader.varint() || undefined,
       policy: readChoice(reader, LIMIT_POLICIES),
+      journal: readJournal(reader),
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
@@ -76,6 +83,13 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   const isValid =
     !reader.failed && KEYSPACE_EVENT_FLAGS.test(flags) && checkCatalogue(entries) === undefined;
   return isValid ? new Catalogue(entries, flags, placements) : undefined;
+}
+
+function readJournal(reader: ByteReader): JournalSettings | undefined {
+  const retentionMs = reader.varint();
+  if (retentionMs === 0) return undefined;
+  const maxBytes = reader.varint();
+  return maxBytes === 0 ? { retentionMs } : { retentionMs, maxBytes };
 }
 
 function codeOf<Name>(names: readonly Name[], name: Name | undefined): number {

@@ -94,6 +94,8 @@ export interface WriteMessage extends WrittenRows {
   readonly remainingMs: number;
   /** The replica reports it if the row keeps other live dots beside the one of this write. */
   readonly isOverwrite: boolean;
+  /** See `JournalEntry.stamp`. It is 0 for a copy, and while no journal is on. */
+  readonly stamp: number;
 }
 
 export interface WriteAck {
@@ -208,6 +210,7 @@ export interface HintMessage extends WrittenRows {
   readonly gcEpoch: number;
   readonly remainingMs: number;
   readonly target: NodeId;
+  readonly stamp: number;
 }
 
 /** Reads the hint that a fallback stores for this key and target replica. */
@@ -308,8 +311,9 @@ export function write(
   delta: Uint8Array,
   more: readonly RowDelta[] = NO_ROWS,
   isOverwrite = false,
+  stamp = 0,
 ): WriteMessage {
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite, stamp };
 }
 
 export function writeAck(id: number): WriteAck {
@@ -377,8 +381,9 @@ export function hint(
   key: Key,
   delta: Uint8Array,
   more: readonly RowDelta[] = NO_ROWS,
+  stamp = 0,
 ): HintMessage {
-  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta, more };
+  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta, more, stamp };
 }
 
 export function hintRead(

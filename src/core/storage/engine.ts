@@ -12,6 +12,7 @@
  */
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
+import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
 
 export type BuiltInEngineKind = "log" | "rocksdb" | "lmdb";
@@ -26,6 +27,9 @@ export const DAMAGED = "damaged";
  * never modified, so the caller may keep them.
  */
 export type RowRead = Uint8Array | undefined | typeof DAMAGED;
+
+/** The reserved partition of the journals. It follows those of the hints and other system rows. */
+export const JOURNAL_PARTITION: number = 2 * PARTITION_COUNT_MAX + 4;
 
 export const SMALL_ROW_BYTES = 4_096;
 

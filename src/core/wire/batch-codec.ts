@@ -3,7 +3,7 @@
  *
  *     request-batch   │ lowest id u64 │ entry … │
  *       entry         │ flags u8 │ id - lowest id │ epoch │ remainingMs │ key │
- *                       then │ gcEpoch │ delta blob │ or │ digestHigh u32 │ digestLow u32 │
+ *                       then │ gcEpoch │ stamp │ delta blob │ or │ digestHigh u32 │ digestLow u32 │
  *     ack-batch       │ runs of written ids │ runs of matched ids │
  *       runs          │ count │ then each: │ first id u64 │ length │
  *
@@ -43,6 +43,7 @@ export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch
     writeKey(writer, request.key);
     if (request.kind === "write") {
       writer.varint(request.gcEpoch);
+      writer.varint(request.stamp);
       writer.blob(request.delta);
     } else {
       writer.u32(request.digestHigh);
@@ -63,20 +64,16 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
     const epoch = reader.varint();
     const remainingMs = reader.varint();
     const key = readKey(reader);
-    requests.push(
-      isWrite
-        ? write(
-            id,
-            epoch,
-            reader.varint(),
-            remainingMs,
-            key,
-            readBytes(reader),
-            NO_ROWS,
-            isOverwrite,
-          )
-        : read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }),
-    );
+    if (isWrite) {
+      const gcEpoch = reader.varint();
+      const stamp = reader.varint();
+      const delta = readBytes(reader);
+      requests.push(
+        write(id, epoch, gcEpoch, remainingMs, key, delta, NO_ROWS, isOverwrite, stamp),
+      );
+    } else {
+      requests.push(read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }));
+    }
   }
   const isValid = reader.finished && requests.some(({ id }) => id === lowestId);
   return isValid ? requestBatch(requests) : undefined;

@@ -14,6 +14,12 @@ import {
 } from "./change-feed-codec.ts";
 import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import {
+  JOURNAL_REQUEST,
+  JOURNAL_RESPONSE,
+  type JournalRequest,
+  type JournalResponse,
+} from "./journal-codec.ts";
+import {
   MessageTable,
   binary,
   blob,
@@ -89,6 +95,17 @@ export interface BulkRecordRequest {
   readonly key: Key;
 }
 
+/**
+ * Asks for the metadata of the records of some keys, from which a change feed learns whether a
+ * journal entry is current. The `rows-response` omits the keys that the node cannot answer for, and
+ * has an empty record for an absent or unreadable row.
+ */
+export interface BulkVersionsRequest {
+  readonly kind: "versions-request";
+  readonly id: number;
+  readonly keys: readonly Key[];
+}
+
 export interface BulkRowsResponse {
   readonly kind: "rows-response";
   readonly id: number;
@@ -150,8 +167,15 @@ export type BulkRequest =
   | BulkKeysRequest
   | BulkRecordRequest
   | BulkMergeRequest
+  | BulkVersionsRequest
+  | JournalRequest
   | ChangeFeedRequest;
-export type BulkResponse = BulkRowsResponse | BulkMergeResponse | ChangeFeedResponse | BulkRejected;
+export type BulkResponse =
+  | BulkRowsResponse
+  | BulkMergeResponse
+  | JournalResponse
+  | ChangeFeedResponse
+  | BulkRejected;
 
 /** A request without its id. */
 export type BulkRequestBody =
@@ -159,10 +183,13 @@ export type BulkRequestBody =
   | Omit<BulkKeysRequest, "id">
   | Omit<BulkRecordRequest, "id">
   | Omit<BulkMergeRequest, "id">
+  | Omit<BulkVersionsRequest, "id">
+  | Omit<JournalRequest, "id">
   | Omit<ChangeFeedRequest, "id">;
 
 export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
+export const VERSION_KEYS_MAX = 128;
 export const DAMAGED_KEYS_MAX = 4096;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);
@@ -196,6 +223,11 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     code: FRAME_KIND.mergeRequest,
     fields: { id: u64, epoch: varint, records: nonEmpty(restList(keyRecord, MERGE_RECORDS_MAX)) },
   },
+  "versions-request": {
+    code: FRAME_KIND.versionsRequest,
+    fields: { id: u64, keys: restList(key, VERSION_KEYS_MAX) },
+  },
+  "journal-request": JOURNAL_REQUEST,
   "change-feed-request": CHANGE_FEED_REQUEST,
 });
 
@@ -213,6 +245,7 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
     code: FRAME_KIND.mergeResponse,
     fields: { id: u64, results: list(inRange(varint, 0, MERGE_RECORDS_MAX), oneOf(MERGE_RESULTS)) },
   },
+  "journal-response": JOURNAL_RESPONSE,
   "change-feed-response": CHANGE_FEED_RESPONSE,
   "bulk-rejected": {
     code: FRAME_KIND.bulkRejected,

@@ -41,7 +41,14 @@ const MESSAGES = new MessageTable<LogMessage>({
   "log-promised": { code: 2, fields: { partition, ballot, tail } },
   "log-accept": {
     code: 3,
-    fields: { ...request, sequence, canUseReserve: bool, entry, previous: optional(entry) },
+    fields: {
+      ...request,
+      sequence,
+      stamp: varint,
+      canUseReserve: bool,
+      entry,
+      previous: optional(entry),
+    },
   },
   "log-accepted": { code: 4, fields: { partition, ballot, sequence } },
   "log-confirm": { code: 5, fields: { ...request, round: varint } },

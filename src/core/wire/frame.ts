@@ -72,6 +72,7 @@ export const FRAME_KIND = {
   collectionEnvelope: 50,
   logEnvelope: 51,
   keyWatchEnvelope: 55,
+  journalEnvelope: 56,
 
   statusRequest: 64,
   statusResponse: 65,
@@ -86,6 +87,9 @@ export const FRAME_KIND = {
   adminRequest: 84,
   adminResponse: 85,
   recordRequest: 90,
+  journalRequest: 91,
+  journalResponse: 92,
+  versionsRequest: 93,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

@@ -138,6 +138,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
   collectionEnvelope: messageReencoder(FRAME_KIND.collectionEnvelope),
   keyWatchEnvelope: messageReencoder(FRAME_KIND.keyWatchEnvelope),
+  journalEnvelope: messageReencoder(FRAME_KIND.journalEnvelope),
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
@@ -168,6 +169,9 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   mergeResponse: bulkReencoder(FRAME_KIND.mergeResponse, decodeBulkResponse),
   bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),
   recordRequest: bulkReencoder(FRAME_KIND.recordRequest, decodeBulkRequest),
+  journalRequest: bulkReencoder(FRAME_KIND.journalRequest, decodeBulkRequest),
+  journalResponse: bulkReencoder(FRAME_KIND.journalResponse, decodeBulkResponse),
+  versionsRequest: bulkReencoder(FRAME_KIND.versionsRequest, decodeBulkRequest),
   adminRequest: adminReencoder("adminRequest"),
   adminResponse: adminReencoder("adminResponse"),
 };

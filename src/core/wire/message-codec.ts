@@ -2,7 +2,7 @@
  * Encodes and decodes the core's messages as frames. docs/internals/formats/wire.md specifies every
  * body; update it before changing a format here.
  *
- *     write          │ flags u8 │ id u64 │ epoch │ gcEpoch │ remainingMs │ rows │
+ *     write          │ flags u8 │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
  *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
@@ -10,7 +10,7 @@
  *     write-ack      │ id u64 │         also write-conflict, digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
  *     read-repair    │ epoch │ gcEpoch │ key │ record … │
- *     hint           │ id u64 │ epoch │ gcEpoch │ remainingMs │ target │ rows │
+ *     hint           │ id u64 │ epoch │ gcEpoch │ remainingMs │ target │ stamp │ rows │
  *     hint-read      │ id u64 │ epoch │ remainingMs │ target │ key │
  *     disk-health    │ latencyMs │ degraded u8 │
  *
@@ -86,6 +86,8 @@ import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from
 import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
+import type { JournalMessage } from "../replication/journal/messages.ts";
+import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
@@ -154,6 +156,10 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeRebalanceEnvelope(writer, message);
     case "commit-log":
       return encodeLogEnvelope(writer, message);
+    case "clock":
+    case "journal-part":
+    case "journal-part-ack":
+      return encodeJournalMessage(writer, message);
     case "layout-request":
       return endFrame(writer, beginFrame(writer, FRAME_KIND.layoutRequest));
     case "layout-response":
@@ -236,6 +242,8 @@ export function decodeMessage(
       return decodeRebalanceEnvelope(reader);
     case FRAME_KIND.logEnvelope:
       return decodeLogEnvelope(reader);
+    case FRAME_KIND.journalEnvelope:
+      return JOURNAL_MESSAGES.read(reader);
     case FRAME_KIND.layoutRequest:
       return reader.finished ? LAYOUT_REQUEST : undefined;
     case FRAME_KIND.layoutResponse:
@@ -258,6 +266,7 @@ export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void
   writer.varint(message.epoch);
   writer.varint(message.gcEpoch);
   writer.varint(Math.ceil(message.remainingMs));
+  writer.varint(message.stamp);
   writeMoreRows(writer, message.more);
   writeKey(writer, message.key);
   endFrame(writer, frame, message.delta.length);
@@ -269,12 +278,13 @@ function decodeWrite(reader: ByteReader): WriteMessage | undefined {
   const epoch = reader.varint();
   const gcEpoch = reader.varint();
   const remainingMs = reader.varint();
+  const stamp = reader.varint();
   const more = readMoreRows(reader);
   const key = readKey(reader);
   const delta = readRest(reader);
   if (!reader.finished || flags > WRITE_FLAG_OVERWRITE || repeatsKey(key, more)) return undefined;
   const isOverwrite = flags === WRITE_FLAG_OVERWRITE;
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite, stamp };
 }
 
 function writeMoreRows(writer: ByteWriter, more: readonly RowDelta[]): void {
@@ -440,6 +450,7 @@ function encodeHint(writer: ByteWriter, message: HintMessage): void {
   writer.varint(message.gcEpoch);
   writer.varint(Math.ceil(message.remainingMs));
   writer.binary(message.target);
+  writer.varint(message.stamp);
   writeMoreRows(writer, message.more);
   writeKey(writer, message.key);
   writer.raw(message.delta);
@@ -452,11 +463,12 @@ function decodeHint(reader: ByteReader): HintMessage | undefined {
   const gcEpoch = reader.varint();
   const remainingMs = reader.varint();
   const target = readName(reader) as NodeId;
+  const stamp = reader.varint();
   const more = readMoreRows(reader);
   const key = readKey(reader);
   const delta = readRest(reader);
   if (!reader.finished || repeatsKey(key, more)) return undefined;
-  return hint(id, epoch, gcEpoch, remainingMs, target, key, delta, more);
+  return hint(id, epoch, gcEpoch, remainingMs, target, key, delta, more, stamp);
 }
 
 function encodeHintRead(writer: ByteWriter, message: HintReadMessage): void {
@@ -624,6 +636,12 @@ function encodeKeyWatchEnvelope(writer: ByteWriter, { payload }: KeyWatchEnvelop
 function decodeKeyWatchEnvelope(reader: ByteReader): KeyWatchEnvelope | undefined {
   const payload = KEY_WATCH_MESSAGES.read(reader);
   return payload !== undefined && reader.finished ? { kind: "key-watch", payload } : undefined;
+}
+
+function encodeJournalMessage(writer: ByteWriter, message: JournalMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.journalEnvelope);
+  JOURNAL_MESSAGES.write(writer, message);
+  endFrame(writer, frame);
 }
 
 function encodeCondition(writer: ByteWriter, { id, isRequest, json }: ConditionMessage): void {

@@ -4,6 +4,7 @@
  *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
+ *     journal-request, versions-request ─▶ journal-service.ts
  *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
  *
  * Reads are the background job `scans`, so client requests continue however much bulk work is
@@ -67,6 +68,7 @@ import { clientFields } from "../../net/auth/access-events.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { Host } from "../runtime/host.ts";
 import { ChangeFeed } from "./change-feed.ts";
+import { JournalService } from "./journal-service.ts";
 import { ScanCursorCodec } from "./scan-cursor.ts";
 
 /** The sender of the messages that this service injects. It is not a valid node id. */
@@ -133,6 +135,7 @@ interface PendingMergeRecord {
 export class BulkDataService {
   readonly changeFeed: ChangeFeed;
   readonly #host: Host;
+  readonly #journals: JournalService;
   readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
   readonly #queue: FairSlots<QueuedRequest> = new FairSlots(QUEUE_LENGTH_MAX, (evicted) =>
     this.#reject(evicted.request, evicted.requester, "busy"),
@@ -143,10 +146,19 @@ export class BulkDataService {
 
   constructor(host: Host) {
     this.#host = host;
+    this.#journals = new JournalService(host);
     this.changeFeed = new ChangeFeed(host);
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
+    if (request.kind === "versions-request") {
+      return requester.respond(this.#journals.versions(request));
+    }
+    if (request.kind === "journal-request") {
+      return this.#journals.read(request, requester.tokenName ?? requester, (response) =>
+        requester.respond(response ?? this.#rejection(request, "busy")),
+      );
+    }
     const { client } = requester;
     if (
       client !== undefined &&

@@ -1,4 +1,7 @@
 /** The grants that each bulk request needs. */
+import { plainKeyOf } from "../../core/model/ring/key.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
@@ -15,6 +18,13 @@ export function checkBulkPermission(access: TokenAccess, request: BulkRequest): 
     case "keys-request":
     case "change-feed-request":
       return check("read", request.prefix);
+    case "journal-request":
+      if (request.journal === ALL_BUCKETS || request.leaseMs > WATCH_LEASE_MS) {
+        return check("admin") ?? check("read");
+      }
+      return check("read", request.prefix || `${request.journal}/`);
+    case "versions-request":
+      return request.keys.map((key) => check("read", plainKeyOf(key))).find(Boolean);
     case "rows-request":
       return check("admin") ?? check("read");
     case "record-request":

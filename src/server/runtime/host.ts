@@ -80,6 +80,11 @@ import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
+import type {
+  JournalQuery,
+  JournalReport,
+  JournalResult,
+} from "../../core/replication/journal/reads.ts";
 import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
@@ -235,6 +240,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   loadedBytes = 0;
   /** Runs the programs of the transactions that this node coordinates. */
   runProgram: ProgramRunner | undefined = undefined;
+  /** Called at the end of a tick in which journal entries have become readable. */
+  onJournaled: (() => void) | undefined = undefined;
   /** The timeout of requests that do not set their own. */
   requestTimeoutMs: number;
   readonly #gate: RequestGate;
@@ -269,6 +276,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #transport: Transport | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
   #isSuspended = false;
+  #isStarted = false;
+  #journalVersion = 0;
   /** Whether the file system had no space at the last check. The engine learns that by a write. */
   #isDeviceFull = false;
   #lastShortage: Shortage | null = null;
@@ -338,6 +347,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Starts membership and background work. Call it once the node is reachable. */
   start(): void {
     this.#isSuspended = false;
+    this.#isStarted = true;
     this.#node.start(performance.now());
     this.history.start();
     this.health.start();
@@ -388,6 +398,21 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** The current GC epoch. Messages that the server injects into the node must carry it. */
   get gcEpoch(): number {
     return this.#node.gcEpoch;
+  }
+
+  /** See `Node.clusterTime`. */
+  get clusterTime(): number {
+    return this.#node.clusterTime;
+  }
+
+  /** Returns undefined unless the node is running. */
+  readJournal(query: JournalQuery): JournalResult | undefined {
+    if (!this.#isStarted) return undefined;
+    return this.#callNode((now) => this.#node.readJournal(now, Date.now(), query));
+  }
+
+  journals(): readonly JournalReport[] {
+    return this.#callNode((now) => this.#node.journalReport(now)) ?? [];
   }
 
   stats(): EngineStats {
@@ -752,6 +777,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
     this.#drainCompletions();
+    this.#checkJournals();
     this.#engine.flush();
     this.#identityStore?.renewLease();
     const { shortage } = this;
@@ -768,6 +794,17 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
     if (this.#closing !== undefined && this.#isIdle) this.#drain.finish();
+  }
+
+  /** A journal must not take the space that writes need. */
+  #checkJournals(): void {
+    const version = this.#node.journalVersion;
+    if (version === this.#journalVersion && this.#lastShortage === null) return;
+    if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) {
+      this.#callNode((now) => this.#node.shedJournals(now));
+    }
+    if (version !== this.#journalVersion) this.onJournaled?.();
+    this.#journalVersion = version;
   }
 
   get #isIdle(): boolean {

@@ -78,6 +78,12 @@ export class MemoryBudget {
     return this.#exceeds(CLIENT_WRITES_SHARE);
   }
 
+  /** Whether memory is getting low, and removing large rows would help. */
+  get isLowOnRowBytes(): boolean {
+    const holdsRows = this.#engine.memoryBytes !== undefined && !this.#engine.keepsOnlyKeys;
+    return holdsRows && this.#exceeds(CLIENT_WRITES_SHARE * LOW.until);
+  }
+
   /** Returns whether the node is nearly full. The result depends on that of the previous call. */
   checkLow(): boolean {
     this.#isLow = this.#exceeds(CLIENT_WRITES_SHARE * (this.#isLow ? LOW.until : LOW.from));

@@ -63,6 +63,8 @@ export interface PeerDelegate {
   /** Receives the format version of a peer. This node supports it. */
   onFormatVersion(version: number): void;
   readonly traffic: TrafficStats;
+  /** See `Node.clusterTime`. */
+  readonly clusterTime: number;
   receive(from: NodeId, message: Message): void;
   emit(event: NodeEvent): void;
 }
@@ -95,6 +97,8 @@ export class Peer implements FrameHandler, DialDelegate {
   /** Unlike `#lastReceivedAt`, this is not reset while the connection is idle. */
   #lastSeenAt: number | undefined = undefined;
   #hasSent = false;
+  /** The cluster time that was last sent on this connection. */
+  #sentTime = 0;
 
   constructor(id: NodeId, delegate: PeerDelegate) {
     this.id = id;
@@ -223,6 +227,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#dialer.cancel(reason);
     const connection = this.#connection;
     if (connection?.isOpen === true) {
+      this.#sendTime(connection);
       this.#lanes.flushEssential(performance.now(), connection.writer);
     }
     connection?.end(reason);
@@ -242,10 +247,19 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     // Bypass the lanes if no write is in progress and little has been buffered in this tick.
     const isFree = !connection.isWriting && connection.pendingBytes < this.#lanes.writeBytes;
-    if (!isFree) this.#enqueue(connection, message, isLowPriority);
-    else if (message.kind === "write" && message.delta.length >= UNCOPIED_BYTES_MIN) {
+    if (!isFree) return this.#enqueue(connection, message, isLowPriority);
+    this.#sendTime(connection);
+    if (message.kind === "write" && message.delta.length >= UNCOPIED_BYTES_MIN) {
       this.#sendUncopied(connection, message);
     } else this.#encode(connection.writer, message);
+  }
+
+  /** Call this before any message enters the connection. The time never waits in a lane. */
+  #sendTime(connection: FrameSocket): void {
+    const time = this.#delegate.clusterTime;
+    if (time === this.#sentTime) return;
+    this.#sentTime = time;
+    this.#encode(connection.writer, { kind: "clock", time });
   }
 
   /** The delta exceeds `writeBytes`, so later messages wait in the lanes for the next write. */
@@ -359,6 +373,8 @@ export class Peer implements FrameHandler, DialDelegate {
     frames.handler = this;
     frames.reader.limit = this.#delegate.limits.frameBytesMax;
     if (local.formatVersion > remote.formatVersion) this.sendFormatVersion(local.formatVersion);
+    this.#sentTime = 0;
+    this.#sendTime(frames);
     this.#delegate.onPeerConnected(this, remote);
     this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
   }
@@ -390,6 +406,7 @@ export class Peer implements FrameHandler, DialDelegate {
     const connection = this.#connection;
     const lanes = this.#lanes;
     if (connection?.isOpen === true && lanes.frames > 0) {
+      this.#sendTime(connection);
       lanes.drainInto(performance.now(), connection.writer);
     }
     if (this.outboundBytes === 0) this.#isDropping = false;

@@ -171,6 +171,10 @@ export class TcpTransport
 
   // Transport
 
+  get clusterTime(): number {
+    return this.#host.clusterTime;
+  }
+
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
     if (to === BULK_SENDER_ID) this.#bulkData.onReply(message);
     else this.#peers.get(to)?.send(message, isLowPriority);

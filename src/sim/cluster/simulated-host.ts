@@ -40,12 +40,17 @@ import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.t
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../../core/replication/tombstone-gc/participant.ts";
-import type { DiskWriteResult, RowWrite } from "../../core/storage/engine.ts";
+import {
+  type DiskWriteResult,
+  JOURNAL_PARTITION,
+  type RowWrite,
+} from "../../core/storage/engine.ts";
 import type { LogSizes } from "../../core/storage/log/log-options.ts";
 import { type LogProcess, LogStorage } from "../storage/log-storage.ts";
 import { type ModelQueue, ModelStorage } from "../storage/model-storage.ts";
@@ -94,6 +99,8 @@ interface SimulatedHostDeps {
   readonly wire: boolean;
   /** See `SimulationSettings.turnMsMax`. */
   readonly turnMsMax: number;
+  /** The cluster time that the transport sends ahead of each message. All hosts share it. */
+  readonly sentTimes: WeakMap<Message, number>;
   readonly delegate: SimulatedHostDelegate;
 }
 
@@ -302,7 +309,25 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get hello(): Hello {
     const { generation } = this.storage;
     const layout = this.#node?.layout ?? this.#deps.layout;
-    return hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0);
+    return this.#timed(hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0));
+  }
+
+  #timed<Sent extends Message>(message: Sent): Sent {
+    const time = this.#node?.clusterTime ?? 0;
+    if (time > 0) this.#deps.sentTimes.set(message, time);
+    return message;
+  }
+
+  /** Returns undefined if the node is not running. */
+  readJournal(query: JournalQuery): JournalResult | undefined {
+    const node = this.#node;
+    if (node === undefined || this.#isPaused) return undefined;
+    let result: JournalResult | undefined;
+    this.#runStore(() => {
+      result = node.readJournal(this.#scheduler.now + this.#originMs, this.#readWall(), query);
+      this.#scheduleWake(node);
+    });
+    return result;
   }
 
   boot(boot: BootMode): void {
@@ -374,12 +399,13 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   send(to: NodeId, message: Message): void {
     const sent = this.#deps.wire ? roundTrip(message) : message;
     this.#recorder.send(this.id, to, sent);
-    this.#delegate.send(this.#indexes.get(to)!, sent);
+    this.#delegate.send(this.#indexes.get(to)!, this.#timed(sent));
   }
 
   persist(writes: readonly RowWrite[], token: number): boolean {
     const isStored = this.storage.write(writes, token);
-    this.#recordWrite(writes, token, isStored);
+    const rows = writes.filter(({ partition }) => partition !== JOURNAL_PARTITION);
+    if (rows.length > 0) this.#recordWrite(rows, token, isStored);
     return isStored;
   }
 
@@ -632,6 +658,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       received.kind === "forward-request"
         ? forwardRequest(this.#stamped(received.request), received.digest)
         : received;
+    const time = this.#deps.sentTimes.get(message);
+    if (time !== undefined) node.receive(now, from, { kind: "clock", time });
     node.receive(now, from, stamped);
     // Bytes in a message are views of its frame. Overwriting it exposes code that fails to copy
     // them.

@@ -103,6 +103,7 @@ export class Simulation implements RunView {
   readonly exceptions: NodeException[] = [];
   /** The current phase of the run. `runSeed` advances it. */
   phase: Phase = "safety";
+  readonly #sentTimes: WeakMap<Message, number> = new WeakMap();
   readonly #scheduler = new Scheduler();
   readonly #recorder = new Recorder(this.#scheduler);
   readonly #supervisor: Supervisor;
@@ -571,6 +572,7 @@ export class Simulation implements RunView {
       leaseBlock,
       wire,
       turnMsMax,
+      sentTimes: this.#sentTimes,
       wall: new WallClock({
         offsetMs: drawn.between(-wall.offsetMsMax, wall.offsetMsMax),
         driftPpm: drawn.between(-wall.driftPpmMax, wall.driftPpmMax),

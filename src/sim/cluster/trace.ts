@@ -121,6 +121,10 @@ export function messageDigest(message: Message): number {
       return mix(22, textDigest(message.payload.kind));
     case "commit-log":
       return message.messages.reduce((sum, { kind }) => mix(sum, textDigest(kind)), 24);
+    case "clock":
+    case "journal-part":
+    case "journal-part-ack":
+      return mix(56, textDigest(message.kind));
     case "condition":
     case "layout-request":
       return 12;

@@ -228,9 +228,11 @@ export class LogStorage implements SimulatedStorage {
     const isStored = engine.write(writes, number);
     if (engine.isFull) engine.flush();
     if (!isStored) return false;
-    const ledger = this.#ledgerOf(writes[0]!.partition);
     for (const each of this.#ledgers) {
-      each.write(each === ledger ? writes : [], number);
+      each.write(
+        writes.filter(({ partition }) => this.#ledgerOf(partition) === each),
+        number,
+      );
     }
     return true;
   }

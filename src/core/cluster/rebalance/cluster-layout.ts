@@ -78,8 +78,8 @@ export interface ClusterLayoutDeps {
   readonly onPeerRefilling: (now: Instant, peer: NodeId) => void;
   /** See `TransferReceiverDeps`. */
   readonly moveLog: (now: Instant, partition: number, done: (now: Instant) => void) => void;
-  /** The number of hints that this node stores for other nodes. */
-  readonly hintCount: () => number;
+  /** The number of hints and journals that this node must hand over before it can leave. */
+  readonly handoffCount: () => number;
   /** Called when a new layout is durable and takes effect. */
   readonly onAdopted: (now: Instant, layout: Layout, before: Layout) => void;
 }
@@ -226,7 +226,7 @@ export class ClusterLayout {
 
   /** Whether there are no hints, and the owners have verified all stale partitions. */
   get isStaleDataHandedOver(): boolean {
-    return this.#cleanup.isAllVerified && this.#deps.hintCount() === 0;
+    return this.#cleanup.isAllVerified && this.#deps.handoffCount() === 0;
   }
 
   refillReport(now: Instant): RefillReport {
@@ -485,7 +485,7 @@ export class ClusterLayout {
 
   /** Sends this node's progress to the voters, and schedules the next report if one is needed. */
   #reportProgress(now: Instant): void {
-    const { hintCount } = this.#deps;
+    const { handoffCount } = this.#deps;
     const { epoch, voters, change } = this.current;
     // A voter that receives a report with an older epoch responds with the current layout.
     const { isBehind } = this.#freshness;
@@ -499,7 +499,7 @@ export class ClusterLayout {
       epoch,
       transferred: this.#receiver.transferred,
       stalePartitions: this.#cleanup.partitions,
-      pendingHandoffs: this.#cleanup.pendingCount + hintCount(),
+      pendingHandoffs: this.#cleanup.pendingCount + handoffCount(),
       isVoting: this.#register.isVoting,
     };
     for (const voter of allVoters(voters)) this.#send(voter, progress);

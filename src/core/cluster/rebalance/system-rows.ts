@@ -26,6 +26,7 @@ import {
   type EngineStats,
   type RowWrite,
   DAMAGED,
+  JOURNAL_PARTITION,
 } from "../../storage/engine.ts";
 import type { RowStore } from "./row-store.ts";
 import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
@@ -37,10 +38,10 @@ export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
 
-/** Returns the engine's statistics without the layout's system rows and the commit logs. */
+/** Returns the engine's statistics without the system rows, the commit logs and the journals. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "keyspaces" | "stats">): EngineStats {
   let { keys, bytes } = engine.stats();
-  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION]) {
+  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION, JOURNAL_PARTITION]) {
     for (const totals of engine.keyspaces(partition).values()) {
       keys -= totals.keys;
       bytes -= totals.bytes;

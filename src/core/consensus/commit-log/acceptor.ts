@@ -18,6 +18,13 @@ import type { AcceptorRequest, AcceptorResponse, LogAccept, LogRejection } from 
 
 /** This node's rows. The methods that write return false if the disk has no space. */
 export interface ChosenRows {
+  /** Adds a chosen entry to the journals. Its rows must be merged next. */
+  journalChosen(
+    partition: number,
+    rows: readonly RowDelta[],
+    stamp: number,
+    canUseReserve: boolean,
+  ): boolean;
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean;
   /** Merges the changes that this node has planned from its current rows. */
   storeChosen(partition: number, changes: readonly RowChange[]): boolean;
@@ -68,11 +75,13 @@ export class LogAcceptor {
    * Merges the last entry as soon as this node, its leader, knows that it is chosen. `changes` are
    * its rows, unless the entry is inherited from an earlier term.
    */
-  onChosen(partition: number, changes: readonly RowChange[] | undefined): boolean {
+  onChosen(partition: number, changes: readonly RowChange[] | undefined, stamp: number): boolean {
     const log = this.#store.log(partition);
+    const { rows } = log.tail!.entry;
+    if (!this.#rows.journalChosen(partition, rows, stamp, true)) return (log.isMerged = false);
     return (log.isMerged =
       changes === undefined
-        ? this.#rows.mergeChosen(partition, log.tail!.entry.rows, true)
+        ? this.#rows.mergeChosen(partition, rows, true)
         : this.#rows.storeChosen(partition, changes));
   }
 
@@ -82,8 +91,16 @@ export class LogAcceptor {
   }
 
   /** Merges a chosen entry before the log forgets the one before it. */
-  mergePrevious(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean {
-    return this.#rows.mergeChosen(partition, rows, canUseReserve);
+  mergePrevious(
+    partition: number,
+    rows: readonly RowDelta[],
+    canUseReserve: boolean,
+    stamp = 0,
+  ): boolean {
+    return (
+      this.#rows.journalChosen(partition, rows, stamp, canUseReserve) &&
+      this.#rows.mergeChosen(partition, rows, canUseReserve)
+    );
   }
 
   /** Whether the log has a delta of this row, which may still be merged somewhere. */
@@ -94,7 +111,7 @@ export class LogAcceptor {
   }
 
   #accept(now: Instant, request: LogAccept, respond: Respond): LogRejection | undefined {
-    const { partition, ballot, sequence, entry, canUseReserve } = request;
+    const { partition, ballot, sequence, entry, stamp, canUseReserve } = request;
     const { tail, isMerged } = this.#store.log(partition);
     const done = (at: Instant): void => {
       respond(at, { kind: "log-accepted", partition, ballot, sequence });
@@ -108,7 +125,10 @@ export class LogAcceptor {
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
-    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous.rows, canUseReserve)) {
+    if (
+      !(isNext && isMerged) &&
+      !this.mergePrevious(partition, previous.rows, canUseReserve, stamp)
+    ) {
       return "full";
     }
     const next = { ballot, sequence, entry, previous };

@@ -59,6 +59,7 @@ export interface CommitLogsDeps {
   readonly refill: RowRefill;
   /** Reports the epoch in a peer's message, which may reveal a later layout. */
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+  readonly stamp: LogEnv["stamp"];
   readonly storeHint: LogEnv["storeHint"];
   /** Reports a row that has entered a log, so that its tombstone must not be collected. */
   readonly onLogged: (partition: number, key: Key) => void;
@@ -98,6 +99,7 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
       defer: (task) => this.#deferred.push(task),
+      stamp: deps.stamp,
       storeHint: deps.storeHint,
       onFull: (now) => (this.#fullUntil = now + FULL_MS),
     };

@@ -21,6 +21,8 @@ export interface LogEnv {
   /** It is true for this node itself. */
   readonly isUp: (node: NodeId) => boolean;
   readonly gcEpoch: () => number;
+  /** Returns the stamp for an entry that is proposed now. See `JournalEntry.stamp`. */
+  readonly stamp: (now: Instant) => number;
   /** Whether this node's votes on the partition count. */
   readonly canVote: (partition: number) => boolean;
   /** Sends the message at the end of the current input. */

@@ -69,6 +69,8 @@ export interface LogPromised extends OfBallot {
 export interface LogAccept extends LeaderRequest {
   readonly kind: "log-accept";
   readonly sequence: number;
+  /** See `JournalEntry.stamp`. It holds for `entry` and for `previous`. */
+  readonly stamp: number;
   /** Set for an entry that a full disk must not block: one that only deletes, or is inherited. */
   readonly canUseReserve: boolean;
   readonly entry: LogEntry;

@@ -48,6 +48,7 @@ export interface SentEntry {
 interface Round extends SentEntry {
   readonly previous: LogEntry;
   readonly canUseReserve: boolean;
+  readonly stamp: number;
   accepted: number;
   full: number;
 }
@@ -121,8 +122,7 @@ export class Term implements LogTerm, DeadlineTarget {
 
   /** Proposes the latest tail of a quorum again, because it may have been chosen. */
   complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
-    const inherited = { sequence, entry, previous, proposals: [], canUseReserve: true };
-    this.#start(now, { ...inherited, accepted: 0, full: 0 });
+    this.#start(now, { sequence, entry, previous, proposals: [], canUseReserve: true });
   }
 
   isCurrent(key: Key): boolean {
@@ -260,11 +260,12 @@ export class Term implements LogTerm, DeadlineTarget {
     const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
     const entry = { origin: this.ballot, rows };
     const sequence = this.sequence + 1;
-    this.#start(now, { sequence, entry, proposals, previous, canUseReserve, accepted: 0, full: 0 });
+    this.#start(now, { sequence, entry, proposals, previous, canUseReserve });
   }
 
   /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
-  #start(now: Instant, round: Round): void {
+  #start(now: Instant, next: Omit<Round, "stamp" | "accepted" | "full">): void {
+    const round = { ...next, stamp: this.#env.stamp(now), accepted: 0, full: 0 };
     this.#env.deadlines.cancel(this.#idle);
     const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
     if (rejection !== undefined) {
@@ -274,8 +275,7 @@ export class Term implements LogTerm, DeadlineTarget {
     }
     // The log has copied the entries, which may have been views of a receive buffer.
     const { entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
-    const { sequence, proposals, canUseReserve } = round;
-    this.#round = { sequence, entry, proposals, previous, canUseReserve, accepted: 0, full: 0 };
+    this.#round = { ...round, entry, previous };
     const sentBefore = this.#sentTo;
     this.#sentTo = 0;
     this.#sentAt = now;
@@ -298,13 +298,17 @@ export class Term implements LogTerm, DeadlineTarget {
     }
   }
 
-  #acceptOf({ sequence, canUseReserve, entry }: Round, previous: LogEntry | undefined): LogAccept {
+  #acceptOf(
+    { sequence, stamp, canUseReserve, entry }: Round,
+    previous: LogEntry | undefined,
+  ): LogAccept {
     return {
       kind: "log-accept",
       partition: this.#owner.partition,
       ballot: this.ballot,
       epoch: this.voters.epoch,
       sequence,
+      stamp,
       canUseReserve,
       entry,
       previous,
@@ -354,7 +358,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.end(now);
   }
 
-  #onChosen(now: Instant, { sequence, entry, proposals, accepted }: Round): void {
+  #onChosen(now: Instant, { sequence, stamp, entry, proposals, accepted }: Round): void {
     const env = this.#env;
     this.#round = undefined;
     this.sequence = sequence;
@@ -368,6 +372,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const isMerged = env.acceptor.onChosen(
       this.#owner.partition,
       this.isLeading ? changes : undefined,
+      stamp,
     );
     for (const node of entry.rows.length === 0 ? [] : this.voters.nodes) {
       if (!env.isUp(node)) env.storeHint(now, entry.rows, node);

@@ -41,6 +41,16 @@ export interface BucketSettings {
   readonly maxKeys?: number;
   /** Whether a full bucket rejects writes (the default) or evicts the least recently used keys. */
   readonly policy?: LimitPolicy;
+  /** Keeps a journal of the bucket's changes, so that a change feed can resume from a cursor. */
+  readonly journal?: JournalSettings;
+}
+
+/** How much of a bucket's journal each member keeps. It removes the oldest entries first. */
+export interface JournalSettings {
+  /** How long an entry is kept, in milliseconds. */
+  readonly retentionMs: number;
+  /** The limit on the size of the journal on each member. The default is 256 MiB. */
+  readonly maxBytes?: number;
 }
 
 /** A change to a bucket's settings. `null` removes a setting, and omitted settings are kept. */
@@ -57,11 +67,15 @@ export const SETTING_NAMES = [
   "maxBytes",
   "maxKeys",
   "policy",
+  "journal",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 kB at most. */
 export const DECLARED_BUCKETS_MAX = 1_024;
 /** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
+export const JOURNAL_BYTES_DEFAULT: number = 256 * 1024 * 1024;
+/** The longest retention of a journal is a year. */
+export const JOURNAL_RETENTION_MS_MAX: number = 366 * 24 * 60 * 60 * 1000;
 export const REPLICAS_MAX = 16;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
@@ -197,7 +211,10 @@ export function changedSettings(
   change: BucketSettingsChange,
 ): BucketSettings {
   const fields = SETTING_NAMES.map((name) => {
-    return [name, change[name] === undefined ? settings[name] : change[name]] as const;
+    const value = change[name] === undefined ? settings[name] : change[name];
+    if (typeof value !== "object" || value === null) return [name, value] as const;
+    const { retentionMs, maxBytes } = value;
+    return [name, maxBytes === undefined ? { retentionMs } : { retentionMs, maxBytes }] as const;
   });
   return Object.fromEntries(fields.filter(([, value]) => value !== undefined && value !== null));
 }
@@ -241,7 +258,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
 }
 
 function checkSettings(settings: BucketSettings): string | undefined {
-  const { mode, r, w, ttlMs, maxBytes, maxKeys, policy } = settings;
+  const { mode, r, w, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
   if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
     return "a declared bucket needs at least one setting";
   }
@@ -255,7 +272,9 @@ function checkSettings(settings: BucketSettings): string | undefined {
     checkCount("ttlMs", ttlMs, TTL_MS_MAX) ??
     checkCount("maxBytes", maxBytes, Number.MAX_SAFE_INTEGER) ??
     checkCount("maxKeys", maxKeys, Number.MAX_SAFE_INTEGER) ??
-    checkChoice("policy", policy, LIMIT_POLICIES)
+    checkChoice("policy", policy, LIMIT_POLICIES) ??
+    checkCount("journal.retentionMs", journal?.retentionMs, JOURNAL_RETENTION_MS_MAX) ??
+    checkCount("journal.maxBytes", journal?.maxBytes, Number.MAX_SAFE_INTEGER)
   );
 }
 

@@ -51,6 +51,7 @@ import type {
   Liveness,
   LocalCollections,
   LocalHints,
+  LocalJournals,
   LocalReplica,
   LocalSizeLimits,
   RowId,
@@ -117,6 +118,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly liveness: Liveness;
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
+  readonly journals: LocalJournals;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -156,6 +158,7 @@ export class Coordinator implements CoordinatorEnv {
     this.liveness = deps.liveness;
     this.localReplica = deps.localReplica;
     this.hints = deps.hints;
+    this.journals = deps.journals;
     this.logs = deps.logs;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;

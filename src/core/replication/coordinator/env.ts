@@ -95,6 +95,11 @@ export interface BucketLimit {
   wait(now: Instant, request: ClientRequest, resume: (now: Instant) => void): () => void;
 }
 
+export interface LocalJournals {
+  /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
+  stampOf(now: Instant, startedAt: Instant): number;
+}
+
 export interface LocalSizeLimits {
   of(key: Key): BucketLimit | undefined;
   /** Records that a client has read the key. */
@@ -221,6 +226,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly liveness: Liveness;
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
+  readonly journals: LocalJournals;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;

@@ -373,6 +373,7 @@ export class CoordinatorFastPath {
       delta,
       NO_ROWS,
       isValidated,
+      this.#env.journals.stampOf(batch.startedAt, batch.startedAt),
     );
     let direct = slot.awaited;
     if (route.regions !== undefined) {

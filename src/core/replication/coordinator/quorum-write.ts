@@ -261,7 +261,11 @@ export class QuorumWrite {
     const { id, epoch, gcEpoch } = this.#admitted;
     const left = Math.max(0, Math.ceil(this.lingersUntil - now));
     const { key, delta, more } = this.#rows;
-    return write(id, epoch, gcEpoch, left, key, delta, more, this.#isOverwrite);
+    return write(id, epoch, gcEpoch, left, key, delta, more, this.#isOverwrite, this.#stamp(now));
+  }
+
+  #stamp(now: Instant): number {
+    return this.#env.journals.stampOf(now, this.#admitted.startedAt);
   }
 
   /** Returns the bitmask of the replica's region, or 0 if that is the region of this node. */
@@ -308,7 +312,8 @@ export class QuorumWrite {
       this.tracker.expectFallback(replica);
       const left = remainingMs(this.#admitted, now);
       const { key, delta, more } = this.#rows;
-      this.#env.effects.send(node, hint(id, epoch, gcEpoch, left, target, key, delta, more));
+      const message = hint(id, epoch, gcEpoch, left, target, key, delta, more, this.#stamp(now));
+      this.#env.effects.send(node, message);
     } else {
       this.#hintLocally(now, replica);
     }

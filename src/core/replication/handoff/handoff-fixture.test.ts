@@ -22,6 +22,7 @@ import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
+import { NO_JOURNALS } from "../journal/no-journals.test.ts";
 
 export const SELF: NodeId = nodeId("me");
 export const PARTITIONS = 16;
@@ -69,6 +70,7 @@ export class HandoffFixture {
     this.layout = layoutOf(1, owners);
     this.scheduler = new BackgroundScheduler((config.backgroundPercentMax ?? 100) / 100);
     this.handoff = new Handoff({
+      journals: NO_JOURNALS,
       self: SELF,
       config: { ...DEFAULT_CONFIG, hintDeliveryDelayMs: 100, ...config },
       rows: this.engine,

@@ -34,6 +34,8 @@ import {
 } from "../../protocol/messages.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
+import type { JournalWriter } from "../journal/journals.ts";
+import { mergedRow } from "../journal/written-row.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { type HintDeliveryDeps, type InFlightHint, HintDelivery } from "./delivery.ts";
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
@@ -57,6 +59,7 @@ export interface HandoffDeps {
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
   readonly job: BackgroundJob;
+  readonly journals: JournalWriter;
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
@@ -145,9 +148,23 @@ export class Handoff implements DeadlineTarget {
   acceptHint(now: Instant, from: NodeId, hint: HintMessage): HintRejectReason | undefined {
     const { id, target, key } = hint;
     if (!this.#isHolder(target, key) || this.#isLeaving) return "not-owner";
-    return this.#store(now, rowsOf(hint), target, (at, result) => {
+    const stored = (at: Instant, result: DiskWriteResult): void => {
       this.#deps.onStored(at, from, id, result);
-    });
+    };
+    return this.#store(now, rowsOf(hint), target, stored, this.#journaling(hint));
+  }
+
+  /** A hint that counts toward W is also one of the W journals that have the write. */
+  #journaling(hint: HintMessage): Pick<Effects, "persist"> | undefined {
+    const { journals, effects } = this.#deps;
+    if (!journals.covers(hint.key)) return undefined;
+    return {
+      persist: (writes, token) => {
+        const rows = rowsOf(hint).map(({ key, delta }) => mergedRow(key, undefined, delta));
+        const entry = { rows, stamp: hint.stamp, origin: "deltas" } as const;
+        return journals.persist(effects, writes, token, entry);
+      },
+    };
   }
 
   /** Stores a hint for a locally coordinated write that has no fallback. It is not acknowledged. */
@@ -300,12 +317,13 @@ export class Handoff implements DeadlineTarget {
     rows: readonly RowDelta[],
     target: NodeId,
     stored: (now: Instant, result: DiskWriteResult) => void,
+    effects?: Pick<Effects, "persist">,
   ): HintRejectReason | undefined {
     if (!this.#deps.config.hintedHandoff || this.#expired.has(target)) return "full";
     if (this.#isPastHintWindow(now, target)) return "full";
     const first = rows[0]!.key;
     this.#hintedSince.set(target, this.#missingSince(now, target));
-    const rejection = this.#hints.store(this.#partitionOf(first), rows, target, stored);
+    const rejection = this.#hints.store(this.#partitionOf(first), rows, target, stored, effects);
     if (rejection !== undefined) return rejection;
     for (const { key } of rows) {
       this.#deps.onHintStored(key);

@@ -137,13 +137,14 @@ export class HintStore {
 
   /**
    * Merges each delta into its key's hint and adds the target, for all rows or none. Calls `stored`
-   * once the hints are durable or the disk turns out to be full.
+   * once the hints are durable or the disk turns out to be full. `effects` can add to the write.
    */
   store(
     partition: number,
     rows: readonly RowDelta[],
     target: NodeId,
     stored: OnStored,
+    effects?: Pick<Effects, "persist">,
   ): HintRejectReason | undefined {
     const changes: HintChange[] = [];
     for (const { key, delta } of rows) {
@@ -155,7 +156,7 @@ export class HintStore {
       changes.push({ key, before, after: { targets, record } });
     }
     if (!this.#usage.fits(changes)) return "full";
-    this.#replace(partition, changes, stored);
+    this.#replace(partition, changes, stored, effects);
     return undefined;
   }
 
@@ -261,7 +262,12 @@ export class HintStore {
     return Math.max(1, Math.min(SLICE_ROWS_MAX, Math.floor(SCAN_BYTES / meanBytes)));
   }
 
-  #replace(partition: number, changes: readonly HintChange[], stored: OnStored): void {
+  #replace(
+    partition: number,
+    changes: readonly HintChange[],
+    stored: OnStored,
+    effects: Pick<Effects, "persist"> = this.#deps.effects,
+  ): void {
     let isCounted = false;
     const writes: RowWrite[] = [];
     for (const { key, before, after } of changes) {
@@ -271,7 +277,7 @@ export class HintStore {
     }
     const number = this.#pending.nextId();
     this.#pending.set(number, { partition, changes, isCounted, stored });
-    this.#deps.effects.persist(writes, -number);
+    effects.persist(writes, -number);
   }
 
   /**

@@ -17,6 +17,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
 import { decodeRow, encodeRow } from "../../storage/row.ts";
+import { NO_JOURNALS } from "../journal/no-journals.test.ts";
 
 const ROW_ID = { partition: 0, key: keyOf("b", "k") };
 const NO_TOKEN = { to: nodeId("nobody"), id: 0 };
@@ -75,6 +76,7 @@ class Site {
     this.#leaseEnd += LEASE;
     const lease = new EpochLease({ next, end: this.#leaseEnd, bootFloor: this.#floor });
     this.replica = new Replica({
+      journals: NO_JOURNALS,
       recordBytesMax: 100,
       hasLostKeys: () => false,
       identity: this.identity,

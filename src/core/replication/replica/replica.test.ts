@@ -19,6 +19,7 @@ import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica, type ReplicaWriteResult } from "./replica.ts";
 import { type Row, decodeRow, encodeRow } from "../../storage/row.ts";
 import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
+import { NO_JOURNALS } from "../journal/no-journals.test.ts";
 
 const SELF = { high: -9, low: 4 };
 const PEER = { high: 1, low: 1, epoch: 1 };
@@ -58,6 +59,7 @@ class Fixture {
       },
     };
     this.replica = new Replica({
+      journals: NO_JOURNALS,
       recordBytesMax: 100,
       hasLostKeys: () => false,
       identity: SELF,

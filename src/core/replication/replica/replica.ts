@@ -55,6 +55,7 @@ import {
   type RangeReader,
   type RowRead,
   type RowReader,
+  type RowWrite,
   DAMAGED,
 } from "../../storage/engine.ts";
 import type { LocalPage } from "../../protocol/range-page.ts";
@@ -73,6 +74,9 @@ import {
   UNRESERVED_HEAD_BYTES,
   wrapRecord,
 } from "../../storage/row.ts";
+import { type JournalRow, NO_STAMP } from "../journal/entry.ts";
+import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
+import { mergedRow, overwrittenRow, rowAfter } from "../journal/written-row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 import { DamagedRows } from "./damaged-rows.ts";
 
@@ -89,6 +93,7 @@ export interface ReplicaDeps {
   readonly epochs: EpochLease;
   readonly rows: RowReader & RangeReader;
   readonly effects: Effects;
+  readonly journals: JournalWriter;
   readonly acknowledger: Acknowledger;
   /** Limits the existing records that a write of several rows loads. */
   readonly recordBytesMax: number;
@@ -122,6 +127,8 @@ interface Waiter {
   readonly to: NodeId;
   readonly id: number;
   readonly hasConflict?: true;
+  /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
+  readonly stamp?: number;
 }
 
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
@@ -152,6 +159,7 @@ export class Replica {
   readonly #epochs: EpochLease;
   readonly #rows: RowReader & RangeReader;
   readonly #effects: Effects;
+  readonly #journals: JournalWriter;
   readonly #acknowledger: Acknowledger;
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
@@ -180,6 +188,7 @@ export class Replica {
     this.#rows = deps.rows;
     this.damagedRows = new DamagedRows(deps.rows);
     this.#effects = deps.effects;
+    this.#journals = deps.journals;
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
@@ -284,8 +293,9 @@ export class Replica {
     assert(dot !== undefined, "a locally coordinated write has no dot of this node");
     // The new dot uses the reserved epoch or a later one, so the reservation is cleared.
     const bytes = encodeRow(0, joined);
-    this.#persistMinted(rowId, bytes, waiter, dot);
-    return joined === delta ? recordBytesOf(bytes) : encodeRecord(delta);
+    const encoded = joined === delta ? recordBytesOf(bytes) : encodeRecord(delta);
+    this.#persistMinted(rowId, bytes, waiter, dot, this.#entryOf(rowId, bytes, OWN_STAMP, encoded));
+    return encoded;
   }
 
   /**
@@ -304,8 +314,10 @@ export class Replica {
     const { bytes, epoch, n } = next;
     const { high, low } = this.#identity;
     this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-    this.#persistMinted(rowId, bytes, waiter, { epoch, n });
-    return recordBytesOf(bytes);
+    const record = recordBytesOf(bytes);
+    const entry = this.#overwriteEntryOf(key, record, OWN_STAMP);
+    this.#persistMinted(rowId, bytes, waiter, { epoch, n }, entry);
+    return record;
   }
 
   /**
@@ -319,7 +331,8 @@ export class Replica {
     isOverwrite = false,
   ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
-      this.#persist(rowId, wrapRecord(0, delta), waiter, undefined);
+      const entry = this.#overwriteEntryOf(rowId.key, delta, waiter.stamp ?? NO_STAMP);
+      this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
       return undefined;
     }
     const record = decodeRecord(delta);
@@ -336,7 +349,8 @@ export class Replica {
   apply({ partition, key }: RowId, delta: CausalRecord, waiter: Waiter): RejectReason | undefined {
     const merged = this.#merge(partition, { key, delta, isMinted: false });
     if (typeof merged === "string") return merged;
-    this.#persist({ partition, key }, merged.row, waiter, merged.dot);
+    const entry = this.#entryOf({ partition, key }, merged.row, waiter.stamp ?? NO_STAMP, delta);
+    this.#persist({ partition, key }, merged.row, waiter, merged.dot, entry);
     return undefined;
   }
 
@@ -349,13 +363,15 @@ export class Replica {
     changes: readonly RowChange[],
     waiter: Waiter,
   ): readonly RowDelta[] | RejectReason {
-    const merged = this.#mergeRows(partition, changes, waiter);
+    const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    return changes.map(({ key, delta, base }, at) => {
+    const deltas = changes.map(({ key, delta, base }, at) => {
       const { row, isReplaced } = merged[at]!;
       if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
       return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
     });
+    this.#persistRows(partition, merged, waiter, deltas, OWN_STAMP);
+    return deltas;
   }
 
   /** Like `receive`, for several rows. It stores all of them with one atomic write, or none. */
@@ -370,8 +386,10 @@ export class Replica {
       if (delta === undefined) return "malformed";
       changes.push({ key, delta, isMinted: false });
     }
-    const merged = this.#mergeRows(partition, changes, waiter);
-    return typeof merged === "string" ? merged : undefined;
+    const merged = this.#mergeRows(partition, changes);
+    if (typeof merged === "string") return merged;
+    this.#persistRows(partition, merged, waiter, rows, waiter.stamp ?? NO_STAMP);
+    return undefined;
   }
 
   /** Keeps a write in another mode from taking the dots of changes that wait for their log. */
@@ -381,6 +399,28 @@ export class Replica {
 
   releaseDots(changes: readonly RowChange[]): void {
     for (const { key } of changes) this.#reserved.delete(key);
+  }
+
+  /**
+   * Adds a chosen log entry to the journals, as one entry. That comes before its rows, which are
+   * written one by one: after a crash, the log merges them again.
+   */
+  journalChosen(
+    partition: number,
+    deltas: readonly RowDelta[],
+    stamp: number,
+    canUseReserve: boolean,
+  ): boolean {
+    const rows: JournalRow[] = [];
+    let origin: JournaledWrite["origin"] = "rows";
+    for (const { key, delta } of deltas) {
+      if (!this.#journals.covers(key)) continue;
+      const isOverwrite = this.#replacesRow({ partition, key }, delta);
+      const before = isOverwrite ? undefined : this.#read(partition, key);
+      if (before === DAMAGED) origin = "deltas";
+      rows.push(isOverwrite ? overwrittenRow(key, delta) : rowAfter(key, before, delta));
+    }
+    return rows.length === 0 || this.#journals.append({ rows, stamp, origin }, canUseReserve);
   }
 
   /**
@@ -401,7 +441,9 @@ export class Replica {
         this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
       }
       const dot = this.#unpersisted.get(key) && merged.dot;
-      if (!this.#persist({ partition, key }, merged.row, undefined, dot, canUseReserve)) {
+      if (
+        !this.#persist({ partition, key }, merged.row, undefined, dot, undefined, canUseReserve)
+      ) {
         return false;
       }
     }
@@ -413,7 +455,14 @@ export class Replica {
     return rows.every(({ key, delta: bytes }) => {
       const rowId = { partition, key };
       if (this.#replacesRow(rowId, bytes)) {
-        return this.#persist(rowId, wrapRecord(0, bytes), undefined, undefined, canUseReserve);
+        return this.#persist(
+          rowId,
+          wrapRecord(0, bytes),
+          undefined,
+          undefined,
+          undefined,
+          canUseReserve,
+        );
       }
       const delta = decodeRecord(bytes);
       if (delta === undefined) return true;
@@ -431,8 +480,11 @@ export class Replica {
   /**
    * Merges a record from read repair or another background source, without an acknowledgment. An
    * unchanged row is not written. Returns false if the merge needs a new epoch and none is leased.
+   *
+   * A transfer of a new row is not journaled. The journals of its earlier owners have it, and a
+   * whole partition would displace the entries that readers need.
    */
-  repair(rowId: RowId, incoming: EncodedRecord): boolean {
+  repair(rowId: RowId, incoming: EncodedRecord, isTransfer = false): boolean {
     const loaded = this.load(rowId.partition, rowId.key);
     const row = loaded === DAMAGED ? EMPTY_ROW : loaded;
     const reserved =
@@ -450,17 +502,21 @@ export class Replica {
         joined === incoming.record
           ? wrapRecord(reserved, incoming.bytes)
           : encodeRow(reserved, joined);
-      this.#persist(rowId, bytes, undefined, this.#unpersisted.seenBy(joined.context, rowId.key));
+      const dot = this.#unpersisted.seenBy(joined.context, rowId.key);
+      const isMoved = isTransfer && loaded === EMPTY_ROW;
+      const entry = isMoved ? undefined : this.#entryOf(rowId, bytes, NO_STAMP);
+      this.#persist(rowId, bytes, undefined, dot, entry);
     }
     return true;
   }
 
   /** Does the work of `repair` without decoding, if the key has no row and the record one value. */
-  storeIfNew(rowId: RowId, record: Uint8Array): boolean {
+  storeIfNew(rowId: RowId, record: Uint8Array, isTransfer = false): boolean {
     const isNew = this.#read(rowId.partition, rowId.key) === undefined;
     if (!isNew || this.#unpersisted.get(rowId.key) !== undefined) return false;
     if (!isSimpleOverwrite(record, undefined, 0, this.#identity)) return false;
-    this.#persist(rowId, wrapRecord(0, record), undefined, undefined);
+    const entry = isTransfer ? undefined : this.#overwriteEntryOf(rowId.key, record, NO_STAMP);
+    this.#persist(rowId, wrapRecord(0, record), undefined, undefined, entry);
     return true;
   }
 
@@ -493,7 +549,9 @@ export class Replica {
     if (isTombstone !== (kind === "tombstone")) return;
     if (kind === "expired") {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
-      this.#persist(rowId, encodeRow(row.reservedEpoch, deleted), undefined, undefined);
+      const bytes = encodeRow(row.reservedEpoch, deleted);
+      const entry = this.#entryOf(rowId, bytes, NO_STAMP);
+      this.#persist(rowId, bytes, undefined, undefined, entry && { ...entry, origin: "expiry" });
       return;
     }
     this.#persist(rowId, undefined, undefined, undefined);
@@ -521,7 +579,6 @@ export class Replica {
   #mergeRows(
     partition: number,
     changes: readonly RowChange[],
-    waiter: Waiter,
   ): readonly MergedRow[] | RejectReason {
     const merged: MergedRow[] = [];
     let loadedBytes = 0;
@@ -540,7 +597,6 @@ export class Replica {
         this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
       }
     }
-    this.#persistRows(partition, merged, waiter);
     return merged;
   }
 
@@ -580,21 +636,32 @@ export class Replica {
     return dots.length > 1 && dots.some((dot) => compareDots(dot, own) === 0);
   }
 
-  #persistRows(partition: number, rows: readonly MergedRow[], waiter: Waiter): void {
+  #persistRows(
+    partition: number,
+    rows: readonly MergedRow[],
+    waiter: Waiter,
+    deltas: readonly RowDelta[],
+    stamp: number,
+  ): void {
     for (const { key, before, row } of rows) this.#onRow({ partition, key }, before, row);
     this.#lastRow = undefined;
     this.#lastKey = undefined;
     const [first, ...more] = rows.map(({ key, dot }) => ({ key, dot }));
     const token = this.#pending.nextId();
     this.#pending.set(token, { waiter, key: first!.key, dot: first!.dot, more });
-    const isStored = this.#effects.persist(
-      rows.map(({ key, row }) => {
-        // A full replica that lacks a chunk must not block the delete that would free space.
-        const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
-        return canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
-      }),
-      token,
-    );
+    const writes = rows.map(({ key, row }) => {
+      // A full replica that lacks a chunk must not block the delete that would free space.
+      const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
+      return canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
+    });
+    let entry: JournaledWrite | undefined;
+    if (rows.some(({ key }) => this.#journals.covers(key))) {
+      const journaled = rows.map(({ key, before, row }, at) => {
+        return mergedRow(key, before, recordBytesOf(row), deltas[at]!.delta);
+      });
+      entry = { rows: journaled, stamp, origin: "rows" };
+    }
+    const isStored = this.#store(writes, token, entry);
     this.wasRejected = !isStored;
     for (const { key, before, row, dot } of rows) {
       if (dot !== undefined) this.#unpersisted.onWritten(key, dot, isStored);
@@ -643,8 +710,39 @@ export class Replica {
     return (this.#lastRow = this.#get(partition, key));
   }
 
-  #persistMinted(rowId: RowId, row: Uint8Array, waiter: Waiter, dot: LocalDot): void {
-    this.#unpersisted.onWritten(rowId.key, dot, this.#persist(rowId, row, waiter, dot));
+  #persistMinted(
+    rowId: RowId,
+    row: Uint8Array,
+    waiter: Waiter,
+    dot: LocalDot,
+    entry: JournaledWrite | undefined,
+  ): void {
+    this.#unpersisted.onWritten(rowId.key, dot, this.#persist(rowId, row, waiter, dot, entry));
+  }
+
+  /** Returns the journal entry for a row that is about to be stored, if a journal covers it. */
+  #entryOf(
+    { partition, key }: RowId,
+    row: Uint8Array,
+    stamp: number,
+    delta?: Uint8Array | CausalRecord,
+  ): JournaledWrite | undefined {
+    if (!this.#journals.covers(key)) return undefined;
+    const before = this.#lastKey === key ? this.#lastRow : this.#rows.get(partition, key);
+    const encoded =
+      delta === undefined || delta instanceof Uint8Array ? delta : encodeRecord(delta);
+    return { rows: [mergedRow(key, before, recordBytesOf(row), encoded)], stamp, origin: "rows" };
+  }
+
+  /** Like `#entryOf`, for a delta that replaces the row with one plain value. */
+  #overwriteEntryOf(key: Key, record: Uint8Array, stamp: number): JournaledWrite | undefined {
+    if (!this.#journals.covers(key)) return undefined;
+    return { rows: [overwrittenRow(key, record)], stamp, origin: "rows" };
+  }
+
+  #store(writes: readonly RowWrite[], token: number, entry: JournaledWrite | undefined): boolean {
+    if (entry === undefined) return this.#effects.persist(writes, token);
+    return this.#journals.persist(this.#effects, writes, token, entry);
   }
 
   /** Returns false if a full disk has rejected the write. */
@@ -653,6 +751,7 @@ export class Replica {
     row: Uint8Array | undefined,
     waiter: Waiter | undefined,
     dot: LocalDot | undefined,
+    entry?: JournaledWrite,
     canUseReserve = false,
   ): boolean {
     const { partition, key } = rowId;
@@ -660,11 +759,11 @@ export class Replica {
     this.#lastRow = undefined;
     this.#lastKey = undefined;
     this.#onRow(rowId, before, row);
-    const isAwaited = waiter !== undefined || dot !== undefined;
+    const isAwaited = waiter !== undefined || dot !== undefined || entry !== undefined;
     const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
     if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
     const write = canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
-    const isStored = this.#effects.persist([write], token);
+    const isStored = this.#store([write], token, entry);
     this.#onWritten(rowId, before, isStored ? row : before);
     return isStored;
   }

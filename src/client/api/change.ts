@@ -1,0 +1,188 @@
+/** The items of a change feed, and how they are built from the changes of keys. */
+import { binaryToBytes, fromBinary, toBinary } from "../../core/base/utf8.ts";
+import type { PartsChange, KeyChange } from "../../core/feed/key-changes.ts";
+import { TYPE_NAMES } from "../../core/model/crdt/data-type.ts";
+import { scoreOf } from "../../core/model/crdt/score.ts";
+import { type Codec, decodeWith } from "../request/codec.ts";
+import { type Resolver, resolveWith } from "../request/resolver.ts";
+import { toUserKey, type UserKey } from "../request/user-key.ts";
+import type { CollectionType } from "./collections/collection-reader.ts";
+
+/** The fields of every change of a key. */
+export interface ChangeOfKey {
+  /** Identifies the write of this key. A change that is delivered again has the same ID. */
+  readonly id: string;
+  /** The key that has changed. */
+  readonly key: UserKey;
+  /** Resumes the feed after this change, or before it if `endsWrite` is false. */
+  readonly cursor: string;
+  /** False if the next change belongs to the same transaction. */
+  readonly endsWrite: boolean;
+  /** True for the contents with which a feed with `snapshot` begins. */
+  readonly isSnapshot: boolean;
+}
+
+/** A key has a new value. A counter has its total. */
+export interface PutChange<V> extends ChangeOfKey {
+  /** The kind of change. */
+  readonly type: "put";
+  /** What `get` returns after the write. Reading it throws if the codec rejects the value. */
+  readonly value: V;
+  /** All concurrent values, newest first, if there are several. */
+  readonly siblings?: readonly V[];
+  /** When the key expires, in milliseconds since 1970, if it does. */
+  readonly expiresAt: number | undefined;
+}
+
+/** A key no longer exists. */
+export interface DeleteChange extends ChangeOfKey {
+  /** An expiry is reported when the value is removed, some seconds after its time. */
+  readonly type: "delete" | "expire";
+  /** A deleted key has no value. */
+  readonly value?: undefined;
+}
+
+/** One member of a collection. */
+export interface ChangedMember<V> {
+  /**
+   * A member or field, as bytes if it is not UTF-8. For a list it is the element's position, as
+   * text that sorts in the order of the list.
+   */
+  readonly name: string | Uint8Array;
+  /** The value of a field or a list element. Reading it throws if the codec rejects the value. */
+  readonly value?: V;
+  /** The score in a sorted set. */
+  readonly score?: number;
+  /** The stored form of a part of a Redis stream. */
+  readonly bytes?: Uint8Array;
+}
+
+/**
+ * Members of a set, map, sorted set, list or stream have changed. A collection without members no
+ * longer exists. A large one is deleted in steps, which arrive as changes of this type.
+ */
+export interface MembersChange<V> extends ChangeOfKey {
+  /** The kind of change. */
+  readonly type: "collection";
+  /** The type of the collection. With `members`, it replaces any other type that the key had. */
+  readonly collection: CollectionType;
+  /** The members that were added or changed. */
+  readonly members: readonly ChangedMember<V>[];
+  /** The names of the members that were removed. */
+  readonly removed: readonly (string | Uint8Array)[];
+  /** When the key expires, or null if it does not. It is undefined if the change does not say. */
+  readonly expiresAt: number | null | undefined;
+  /** A collection has no value of its own. */
+  readonly value?: undefined;
+}
+
+/** Changes were lost before the feed could read them. Read the keys that you depend on again. */
+export interface Gap {
+  /** The kind of change. */
+  readonly type: "gap";
+  /** Resumes the feed after the gap. */
+  readonly cursor: string;
+}
+
+/** An item of a change feed. */
+export type Change<V> = PutChange<V> | DeleteChange | MembersChange<V> | Gap;
+
+export interface ValueDecoding<V> {
+  readonly codec: Codec<V>;
+  readonly merge: Resolver<V> | undefined;
+  /** Whether older siblings are hidden. */
+  readonly isLww: boolean;
+}
+
+export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapshot"> {
+  readonly isExpiry: boolean;
+  /** Most cursors are never read, so they are built on demand. */
+  readonly cursor: () => string;
+}
+
+export function toChange<V>(
+  change: KeyChange,
+  { endsWrite, isSnapshot, isExpiry, cursor }: ChangeContext,
+  rules: ValueDecoding<V>,
+): Change<V> {
+  const common = {
+    type: "delete",
+    id: hex(change.id.high) + hex(change.id.low),
+    key: toUserKey(change.key),
+    endsWrite,
+    isSnapshot,
+    get cursor(): string {
+      return cursor();
+    },
+  } as const;
+  if (change.kind === "removal") {
+    return isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
+  }
+  if (change.kind === "collection") {
+    return Object.assign(common as ChangeOfKey, collectionFields(change, rules.codec));
+  }
+  const { key, siblings, expiresMs } = change;
+  const fields = {
+    type: "put",
+    expiresAt: expiresMs === Infinity ? undefined : expiresMs,
+  } as const;
+  return withValue(Object.assign(common as ChangeOfKey, fields), () => {
+    if (siblings.length === 1 || rules.isLww) {
+      return { value: decodeWith(rules.codec, siblings[0]!.value, key) };
+    }
+    const values = siblings.map(({ value }) => decodeWith(rules.codec, value, key));
+    return {
+      value: rules.merge ? resolveWith(rules.merge, values, key) : values[0]!,
+      siblings: values,
+    };
+  });
+}
+
+const EXPIRE = { type: "expire" } as const;
+
+function collectionFields<V>(
+  { key, dataType, parts, expiresMs }: PartsChange,
+  codec: Codec<V>,
+): Omit<MembersChange<V>, keyof ChangeOfKey> {
+  const members: ChangedMember<V>[] = [];
+  const removed: (string | Uint8Array)[] = [];
+  for (const [binary, bytes] of parts) {
+    const name = dataType === "list" ? positionText(binary) : textOrBytes(binary);
+    if (bytes === undefined) removed.push(name);
+    else if (dataType === "set") members.push({ name });
+    else if (dataType === "sorted-set") members.push({ name, score: scoreOf(bytes) });
+    else if (dataType === "stream") members.push({ name, bytes });
+    else members.push(withValue({ name }, () => ({ value: decodeWith(codec, bytes, key) })));
+  }
+  const collection = TYPE_NAMES[dataType] as CollectionType;
+  const expiresAt = expiresMs === Infinity ? null : expiresMs;
+  return { type: "collection", collection, members, removed, expiresAt };
+}
+
+/** One value that the codec rejects must not stop the feed, so only reading it throws. */
+function withValue<Target extends object, Fields extends { readonly value: unknown }>(
+  target: Target,
+  decode: () => Fields,
+): Target & Fields {
+  try {
+    return Object.assign(target, decode());
+  } catch (error) {
+    const get = (): never => {
+      throw error;
+    };
+    return Object.defineProperty(target, "value", { get, enumerable: true }) as Target & Fields;
+  }
+}
+
+function textOrBytes(binary: string): string | Uint8Array {
+  const text = fromBinary(binary);
+  return toBinary(text) === binary ? text : binaryToBytes(binary);
+}
+
+function positionText(binary: string): string {
+  return Array.from(binary, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join("");
+}
+
+function hex(word: number): string {
+  return (word >>> 0).toString(16).padStart(8, "0");
+}

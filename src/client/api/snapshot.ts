@@ -1,0 +1,47 @@
+/** Reads the present state of a key as changes, for the start of a feed with `snapshot`. */
+import { type KeyChange, keyChangesOf } from "../../core/feed/key-changes.ts";
+import { digestOf, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
+import { type DataType, dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
+import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { GetOptions } from "../request/call-options.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import type { CollectionHandle } from "./collections/collection-handle.ts";
+
+/** A large collection arrives in changes with this many members. */
+const MEMBERS_PER_CHANGE = 1_000;
+
+/** `record` is the live part of the key's own row. */
+export async function* snapshotOf(
+  key: Key,
+  record: CausalRecord,
+  handleFor: (dataType: DataType) => CollectionHandle,
+  options: GetOptions,
+): AsyncGenerator<readonly KeyChange[], void> {
+  const dataType = dataTypeOf(record, NO_EXPIRY_CHECK);
+  if (dataType === undefined) return;
+  const id = digestOf(encodeRecord(record));
+  if (dataType === "text" || !hasMarker(record)) {
+    const paths = [...new Set(record.dots.map(({ path }) => path))];
+    return yield keyChangesOf([{ key, id, record, paths, isWhole: true }]);
+  }
+  const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
+  let parts = new Map<string, Uint8Array>();
+  let count = 0;
+  const take = (): readonly KeyChange[] => {
+    const own = { high: id.high, low: (id.low + count++) >>> 0 };
+    const change = { kind: "collection", key, id: own, dataType, parts, expiresMs } as const;
+    parts = new Map();
+    return [change];
+  };
+  try {
+    for await (const [name, value] of handleFor(dataType).scan({}, options, (part) => part)) {
+      if (parts.set(name, value).size === MEMBERS_PER_CHANGE) yield take();
+    }
+  } catch (error) {
+    // The key has been replaced since, and the feed will report that.
+    if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+  }
+  if (parts.size > 0) yield take();
+}

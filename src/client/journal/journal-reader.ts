@@ -1,0 +1,300 @@
+/**
+ * Reads one journal from all members, in rounds. `JournalMerge` decides what to read and what to
+ * return, and this class does the requests.
+ *
+ *     round: a read of every member ─▶ entries ─▶ round ─▶ …
+ *        ▲                          └▶ none ─▶ a waiting request to every member ─┐
+ *        └────────────────────────────────────────────── the first response ◀─────┘
+ *
+ * A round does not wait for a member whose last read has failed.
+ */
+import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
+import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
+import {
+  JournalMerge,
+  type MergedEntries,
+  type PlannedRead,
+} from "../../core/feed/journal-merge.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
+import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import type { JournalResponse } from "../../core/wire/journal-codec.ts";
+import { aborted, closed } from "../request/call.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import type { RowBackend } from "../scan/row-backend.ts";
+
+export interface JournalReaderOptions {
+  /** The name of a bucket, or `ALL_BUCKETS`. */
+  readonly journal: string;
+  /** See `JournalQuery`. With 0, the bucket needs the setting `journal`. */
+  readonly leaseMs: number;
+  /** Selects the rows whose key starts with this. It includes the bucket. */
+  readonly prefix?: string | undefined;
+  /** The default is the present moment. */
+  readonly cursor?: string | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface JournalBatch extends MergedEntries {
+  /** Up to this cluster time, every acknowledged write has been returned, or a gap. */
+  readonly time: number;
+  /** Resumes after these entries. */
+  readonly cursor: string;
+  /** The cluster time minus the wall-clock time of this process. */
+  readonly aheadUs: number;
+}
+
+/** `next` returns after this time even if it has nothing to report. */
+const HEARTBEAT_MS = 1_000;
+/** After `round`, a member counts as unreachable, but its response is still used. */
+const TIMEOUT_MS = { round: 1_000, request: 10_000 };
+const RETRY_MS = 250;
+/** Rounds start at least this far apart. The pause grows while entries wait for a member. */
+const PAUSE_MS = { min: 4, max: 100 };
+const OPEN_ATTEMPTS = 12;
+
+export class JournalReader {
+  readonly #backend: RowBackend;
+  readonly #options: JournalReaderOptions;
+  readonly #reading: Set<string> = new Set();
+  readonly #waitingAt: Set<NodeId> = new Set();
+  /** When each member whose last read has failed is asked again. */
+  readonly #retryAt: Map<NodeId, number> = new Map();
+  #merge: JournalMerge | undefined = undefined;
+  #start: FeedPosition | undefined = undefined;
+  #plannedEpoch = 0;
+  /** The latest layout epoch that a member has reported. */
+  #epoch = 0;
+  #aheadUs = 0;
+  #report = { consumer: "", consumerTime: 0 };
+  #problem = "";
+  #roundAt = 0;
+  #pauseMs = PAUSE_MS.min;
+  #isIdle = false;
+  #error: Error | undefined = undefined;
+  #wake: () => void = () => {};
+
+  /** Rejects with INVALID_ARGUMENT if the cursor is not one of this journal. */
+  static async open(backend: RowBackend, options: JournalReaderOptions): Promise<JournalReader> {
+    const { cursor, journal, signal } = options;
+    const position = cursor === undefined ? undefined : parseCursor(cursor, journal);
+    if (signal?.aborted === true) throw aborted(signal);
+    const reader = new JournalReader(backend, options);
+    try {
+      reader.#start = position ?? (await reader.#positionNow());
+    } catch (error) {
+      reader.close();
+      throw error;
+    }
+    reader.#merge = new JournalMerge(reader.#start);
+    return reader;
+  }
+
+  private constructor(backend: RowBackend, options: JournalReaderOptions) {
+    this.#backend = backend;
+    this.#options = options;
+    options.signal?.addEventListener("abort", this.#onAbort);
+  }
+
+  /** The position at which the reader was opened. */
+  get start(): FeedPosition {
+    return this.#start!;
+  }
+
+  /** Resolves with new entries, or after about a second. Only one call may be pending. */
+  async next(): Promise<JournalBatch> {
+    const merge = this.#merge!;
+    for (const endsAt = performance.now() + HEARTBEAT_MS; ;) {
+      if (this.#isIdle) await this.#waitForEntries(endsAt);
+      await this.pause(this.#roundAt + this.#pauseMs - performance.now());
+      await this.#round();
+      this.#plan();
+      // A newer layout may have members whose journals have not been read.
+      const merged = merge.take(this.#epoch <= this.#plannedEpoch);
+      const hasNews = merged.entries.length > 0 || merged.hasGap;
+      this.#isIdle = !merge.hasBacklog;
+      const isStalled = !hasNews && !this.#isIdle;
+      this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;
+      if (!hasNews && performance.now() < endsAt) continue;
+      const { time } = merge;
+      const cursor = formatCursor(merged.positionAt(Infinity, time));
+      return { ...merged, time, cursor, aheadUs: this.#aheadUs };
+    }
+  }
+
+  /** Returns a cluster time after everything that a reachable member has stored so far. */
+  async now(): Promise<number> {
+    return Math.max(...(await this.#positionNow()).members.values());
+  }
+
+  /** Tells the members, with the next reads, up to which time a consumer is done. 0 removes it. */
+  report(consumer: string, time: number): void {
+    this.#report = { consumer, consumerTime: time };
+  }
+
+  /** Waits, but rejects as soon as the reader has ended. */
+  async pause(ms: number): Promise<void> {
+    for (const until = performance.now() + ms; ;) {
+      await this.#sleep(until - performance.now());
+      if (until - performance.now() < 1) return;
+    }
+  }
+
+  /** A pending or later `next` rejects with CLOSED. */
+  close(): void {
+    this.#fail(closed());
+  }
+
+  readonly #onAbort = (): void => this.#fail(aborted(this.#options.signal!));
+
+  #fail(error: Error): void {
+    this.#error ??= error;
+    this.#options.signal?.removeEventListener("abort", this.#onAbort);
+    this.#wake();
+  }
+
+  /** Returns early if a response arrives. */
+  async #sleep(ms: number): Promise<void> {
+    if (ms > 0 && this.#error === undefined) {
+      await new Promise<void>((resolve) => {
+        const [timer, wakeOther] = [setTimeout(() => this.#wake(), ms), this.#wake];
+        this.#wake = () => {
+          this.#wake = () => {};
+          clearTimeout(timer);
+          resolve();
+          wakeOther();
+        };
+      });
+    }
+    if (this.#error !== undefined) throw this.#error;
+  }
+
+  async #positionNow(): Promise<FeedPosition> {
+    for (let attempt = 1; ; attempt++) {
+      const members = this.#members();
+      const responses = await Promise.all(
+        members.map((node) => {
+          const read = { node, author: "", after: FROM_NOW, bytesMax: 0 } as const;
+          return this.#send(read, false, attempt * TIMEOUT_MS.round);
+        }),
+      );
+      const results = new Map(members.map((node, at) => [node, responses[at]]));
+      const position = JournalMerge.positionNow(this.#options.journal, results);
+      if (position !== undefined) return position;
+      if (attempt === OPEN_ATTEMPTS) {
+        const problem = `no member serves the journal ${this.#options.journal}: ${this.#problem}`;
+        throw new GrammeError("UNAVAILABLE", problem, { hint: "Check gramme status, and retry" });
+      }
+      await this.pause(RETRY_MS);
+    }
+  }
+
+  #members(): readonly NodeId[] {
+    return this.#backend.layout().nodes.map(({ id }) => id);
+  }
+
+  #plan(): readonly PlannedRead[] {
+    this.#plannedEpoch = this.#backend.layout().epoch;
+    return this.#merge!.plan(this.#members());
+  }
+
+  async #round(): Promise<void> {
+    const now = (this.#roundAt = performance.now());
+    const awaited = new Set<PlannedRead>();
+    for (const read of this.#plan()) {
+      const retryAt = this.#retryAt.get(read.node);
+      if (this.#reading.has(read.author || read.node) || (retryAt ?? 0) > now) {
+        if (retryAt !== undefined) this.#merge!.onResult(read, undefined, false);
+        continue;
+      }
+      if (retryAt === undefined) awaited.add(read);
+      void this.#read(read).then(() => awaited.delete(read) && awaited.size === 0 && this.#wake());
+    }
+    const endsAt = now + TIMEOUT_MS.round;
+    while (awaited.size > 0 && performance.now() < endsAt) {
+      await this.#sleep(endsAt - performance.now());
+    }
+    // After a pause of this process, the responses may be waiting in its sockets.
+    if (awaited.size > 0) await this.#sleep(PAUSE_MS.max);
+    for (const read of awaited) this.#onRead(read, undefined, false);
+  }
+
+  async #read(read: PlannedRead): Promise<void> {
+    const epoch = this.#plannedEpoch;
+    this.#reading.add(read.author || read.node);
+    const response = await this.#send(read, false, TIMEOUT_MS.request);
+    this.#reading.delete(read.author || read.node);
+    this.#onRead(read, response, epoch === this.#plannedEpoch);
+  }
+
+  #onRead(read: PlannedRead, response: JournalResponse | undefined, isAfterPlan: boolean): void {
+    if (response?.isKept === true) this.#retryAt.delete(read.node);
+    else this.#retryAt.set(read.node, performance.now() + RETRY_MS);
+    this.#merge!.onResult(read, response, isAfterPlan);
+  }
+
+  async #waitForEntries(endsAt: number): Promise<void> {
+    for (const read of this.#plan()) {
+      const { node, author } = read;
+      if (author !== "" || this.#retryAt.has(node) || this.#waitingAt.has(node)) continue;
+      this.#waitingAt.add(node);
+      void this.#send(read, true, TIMEOUT_MS.request).then((response) => {
+        this.#waitingAt.delete(node);
+        // A node with too many waiting requests is read at a fixed rate instead.
+        if (response === undefined) this.#pauseMs = PAUSE_MS.max;
+        this.#isIdle = false;
+        this.#wake();
+      });
+    }
+    const until = Math.min(
+      endsAt,
+      performance.now() + (this.#retryAt.size > 0 ? RETRY_MS : Infinity),
+    );
+    while (this.#isIdle && performance.now() < until) await this.#sleep(until - performance.now());
+  }
+
+  /** Returns undefined if the request has failed. It never rejects. */
+  async #send(
+    { node, author, after, bytesMax }: PlannedRead,
+    waits: boolean,
+    timeoutMs: number,
+  ): Promise<JournalResponse | undefined> {
+    const { journal, leaseMs, prefix = "" } = this.#options;
+    const query = { journal, author, after, bytesMax, prefix, leaseMs, ...this.#report };
+    try {
+      const request = { kind: "journal-request", ...query, waits } as const;
+      const response = await this.#backend.copy(node, request, timeoutMs);
+      if (response.kind !== "journal-response") {
+        this.#problem = response.kind === "failed" ? response.detail : `${node} is busy`;
+        return undefined;
+      }
+      if (!response.isKept) this.#problem = `${node} has too many journals, or an older layout`;
+      this.#epoch = Math.max(this.#epoch, response.epoch);
+      this.#aheadUs = response.time - Date.now() * US_PER_MS;
+      return response;
+    } catch (error) {
+      this.#fail(error as Error);
+      return undefined;
+    }
+  }
+}
+
+/** A cursor is safe in a URL, in a header and as an argument. */
+export function formatCursor(position: FeedPosition): string {
+  const base64 = btoa(bytesToBinary(encodePosition(position)));
+  return base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+}
+
+export function parseCursor(cursor: string, journal: string): FeedPosition {
+  const isBase64 = /^[\w-]+$/.test(cursor) && cursor.length % 4 !== 1;
+  const binary = isBase64 ? atob(cursor.replaceAll("-", "+").replaceAll("_", "/")) : "";
+  const position = decodePosition(binaryToBytes(binary));
+  if (position?.journal === journal) return position;
+  const problem =
+    position === undefined
+      ? "the cursor is not one of a change feed"
+      : `the cursor belongs to the changes of ${position.journal}, not of ${journal}`;
+  throw new GrammeError("INVALID_ARGUMENT", problem, {
+    hint: "Pass the cursor of a change, as it is",
+  });
+}

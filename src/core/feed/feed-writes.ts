@@ -1,0 +1,61 @@
+/** Runs merged entries through a filter, and asks its caller for the versions that it needs. */
+import { decodeRecord } from "../model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
+import type { Key } from "../model/ring/key.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import type { ChangeFilter, FeedRow, StoredVersions } from "./change-filter.ts";
+import type { FeedPosition } from "./cursor.ts";
+import type { MergedEntries } from "./journal-merge.ts";
+
+/** The rows of one atomic write. */
+export interface FeedWrite {
+  readonly time: number;
+  readonly isExpiry: boolean;
+  readonly rows: readonly FeedRow[];
+  /** Returns a position from which a reader gets this write again, or only the later ones. */
+  readonly position: (isDone: boolean) => FeedPosition;
+}
+
+/** Yields keys, and must be resumed with their stored versions. */
+export function* filterWrites(
+  merged: MergedEntries,
+  filter: ChangeFilter,
+): Generator<readonly Key[], readonly FeedWrite[], StoredVersions> {
+  const { entries, replayed } = merged;
+  const stored = new Map<Key, CausalRecord>();
+  const writes: FeedWrite[] = [];
+  let isFirstCheck = true;
+  for (const [at, entry] of entries.entries()) {
+    if (replayed.has(entry)) {
+      filter.replay(entry);
+      continue;
+    }
+    let rows = filter.filter(entry, stored);
+    if (rows === undefined) {
+      // The first check covers the later entries too, because each check costs a round trip.
+      const checked = isFirstCheck ? entries.slice(at) : [entry];
+      isFirstCheck = false;
+      const keys = new Set(checked.flatMap((each) => filter.keysToCheck(each)));
+      for (const [key, record] of yield [...keys]) stored.set(key, record);
+      rows = filter.filter(entry, stored)!;
+    }
+    if (rows.length === 0) continue;
+    const { time, origin } = entry;
+    const { horizon } = filter;
+    const isTied = entries[at + 1]?.time === time;
+    const position = (isDone: boolean): FeedPosition => {
+      return merged.positionAt(isDone && !isTied ? time : time - 1, horizon);
+    };
+    writes.push({ time, isExpiry: origin === "expiry", rows, position });
+  }
+  return writes;
+}
+
+/** Merges the metadata that replicas have returned for a key, if they are a majority. */
+export function majorityVersion(
+  layout: Layout,
+  responses: readonly Uint8Array[],
+): CausalRecord | undefined {
+  if (2 * responses.length <= layout.ownersEach) return undefined;
+  return responses.reduce((all, each) => all.join(decodeRecord(each) ?? all), EMPTY_RECORD);
+}

@@ -1,0 +1,261 @@
+/**
+ * Merges the journals of all members into one sequence in the order of cluster time. It decides
+ * what to read and what can be passed on, and its caller does the reading.
+ *
+ *     n0   ──a───b─────c───────▶│            read up to here
+ *     n1   ───a───b─────c────d──▶│
+ *     n2   ────a│                             unreachable: skipped, and read when it returns
+ *                               ▲ time        a, b and c are passed on; d waits for n0
+ *
+ * An acknowledged write is in the journals of W nodes. The merge therefore advances past a moment
+ * only if it has read all but W - 1 nodes for that moment. If more are unreachable, it waits. If W
+ * of them have a hole there, it reports a gap. See docs/internals/journal.md.
+ */
+import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
+import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
+import { decodeEntries, type JournalEntry } from "../replication/journal/entry.ts";
+import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
+import type { FeedPosition } from "./cursor.ts";
+
+/** One read of a round. */
+export interface PlannedRead extends Pick<JournalQuery, "author" | "after" | "bytesMax"> {
+  /** The member to ask. */
+  readonly node: NodeId;
+}
+
+export interface MergedEntries {
+  /** In the order of time. Those of a member that was skipped are older than earlier results. */
+  readonly entries: readonly JournalEntry[];
+  /** The entries before the position from which the merge has resumed. */
+  readonly replayed: ReadonlySet<JournalEntry>;
+  /** Whether acknowledged writes may be missing from these entries. */
+  readonly hasGap: boolean;
+  /** The unreachable members that keep the time from advancing. */
+  readonly waitsFor: readonly NodeId[];
+  /** Returns the position after those of the entries whose time is at most `time`. */
+  positionAt(time: number, horizon: number): FeedPosition;
+}
+
+type Hole = readonly [from: number, to: number];
+
+/** The journal of one member. */
+class Source {
+  readonly member: NodeId;
+  /** The time up to which entries have been passed on. */
+  done: number;
+  /** The time up to which the journal has been read. */
+  fetched: number;
+  entries: JournalEntry[] = [];
+  /** The time of the last entry and the size of each response that has entries left. */
+  responses: (readonly [time: number, bytes: number])[] = [];
+  holes: Hole[] = [];
+  /** False if the last read has reached the end, or has failed. */
+  hasMore = true;
+  /** For a removed member, the member that has inherited the journal. */
+  heir: NodeId | undefined = undefined;
+  /** For a removed member, the members that have responded since without having its journal. */
+  askedForHeir: Set<NodeId> | undefined = undefined;
+  /** The time after which a removed member has no entries, once that is known. */
+  end = Number.POSITIVE_INFINITY;
+
+  constructor(member: NodeId, done: number, fetched: number = done) {
+    this.member = member;
+    this.done = done;
+    this.fetched = fetched;
+  }
+
+  /** The time up to which nothing remains to be read. */
+  get known(): number {
+    return this.fetched >= this.end ? Number.POSITIVE_INFINITY : this.fetched;
+  }
+}
+
+/** A member is skipped once it has nothing to read and is this far behind the others. */
+const PATIENCE_US = 1_000 * US_PER_MS;
+const READ_BYTES = 256 * 1024;
+
+export class JournalMerge {
+  readonly #journal: string;
+  readonly #sources: Map<NodeId, Source> = new Map();
+  #members: readonly NodeId[] = [];
+  #time: number;
+  #copies = 1;
+  /** The latest time that a member has reported. */
+  #clusterTime = 0;
+
+  constructor({ journal, time, horizon, members }: FeedPosition) {
+    this.#journal = journal;
+    this.#time = time;
+    for (const [member, done] of members) {
+      this.#sources.set(member, new Source(member, done, Math.min(done, horizon)));
+    }
+  }
+
+  /** Returns the position at this moment, from the responses to reads with `FROM_NOW`. */
+  static positionNow(
+    journal: string,
+    results: ReadonlyMap<NodeId, JournalResult | undefined>,
+  ): FeedPosition | undefined {
+    const times = [...results.values()].flatMap((result) => (result?.isKept ? result.time : []));
+    if (times.length === 0) return undefined;
+    const time = Math.min(...times);
+    const members = new Map([...results].map(([member, each]) => [member, each?.time ?? time]));
+    return { journal, time, horizon: time, members };
+  }
+
+  /** Up to this cluster time, every acknowledged write has been passed on, or a gap. */
+  get time(): number {
+    return this.#time;
+  }
+
+  /** Whether entries have been read, or can be read at once, that have not been passed on. */
+  get hasBacklog(): boolean {
+    return [...this.#sources.values()].some(
+      ({ entries, hasMore }) => hasMore || entries.length > 0,
+    );
+  }
+
+  /** Returns the next reads, one for each journal whose place is known. */
+  plan(members: readonly NodeId[]): readonly PlannedRead[] {
+    this.#members = members;
+    for (const member of members) if (!this.#sources.has(member)) this.#add(member);
+    const reads: PlannedRead[] = [];
+    for (const source of this.#sources.values()) {
+      const { member, heir, fetched: after, responses } = source;
+      const bytesMax =
+        responses.reduce((sum, [, bytes]) => sum + bytes, 0) < READ_BYTES ? READ_BYTES : 0;
+      if (members.includes(member)) {
+        reads.push({ node: member, author: "", after, bytesMax });
+      } else if (heir !== undefined && members.includes(heir)) {
+        if (source.known < Infinity) reads.push({ node: heir, author: member, after, bytesMax });
+      } else {
+        this.#findHeir(source);
+      }
+    }
+    return reads;
+  }
+
+  /**
+   * Takes the response to a read, or undefined if it has failed. `isAfterPlan` says that the read
+   * was sent after the last change of the members.
+   */
+  onResult(read: PlannedRead, result: JournalResult | undefined, isAfterPlan: boolean): void {
+    if (result !== undefined) this.#onMemberState(read.node, result, isAfterPlan);
+    const source = this.#sources.get(read.author || read.node);
+    if (source === undefined || source.fetched !== read.after) return;
+    const entries = result?.isKept ? decodeEntries(result.entries) : undefined;
+    source.hasMore = entries !== undefined && result!.hasMore;
+    if (result === undefined || entries === undefined) {
+      if (result !== undefined) source.heir = undefined;
+      return;
+    }
+    if (result.from > read.after) source.holes.push([read.after, result.from]);
+    source.fetched = Math.max(source.fetched, result.upTo);
+    if (entries.length === 0) return;
+    source.entries = source.entries.concat(entries);
+    source.responses.push([entries.at(-1)!.time, result.entries.length]);
+  }
+
+  /** Returns the entries whose place in the order is now certain, if all members are known. */
+  take(knowsAllMembers: boolean): MergedEntries {
+    const sources = [...this.#sources.values()];
+    const latest = Math.max(...sources.map(({ fetched }) => fetched));
+    const isSkipped = ({ hasMore, known }: Source): boolean => {
+      return !hasMore && known < latest - PATIENCE_US;
+    };
+    const limit = Math.min(
+      latest,
+      ...sources.flatMap((each) => (isSkipped(each) ? [] : each.known)),
+    );
+    const { upTo, hasGap, waitsFor } = this.#advance(sources, knowsAllMembers ? limit : 0);
+    const timeBefore = this.#time;
+    const before = new Map(sources.map(({ member, done }) => [member, done]));
+    this.#time = Math.max(this.#time, upTo);
+    const replayed = new Set<JournalEntry>();
+    const entries = sources.flatMap((source) => this.#takeFrom(source, upTo, replayed));
+    entries.sort((left, right) => left.time - right.time);
+    const [journal, timeAfter] = [this.#journal, this.#time];
+    const after = new Map(sources.map(({ member, done }) => [member, done]));
+    const positionAt = (at: number, horizon: number): FeedPosition => {
+      const within = (from: number, to: number): number => Math.min(Math.max(at, from), to);
+      const members = new Map([...before].map(([id, done]) => [id, within(done, after.get(id)!)]));
+      return { journal, time: within(timeBefore, timeAfter), horizon, members };
+    };
+    return { entries, replayed, hasGap, waitsFor, positionAt };
+  }
+
+  /** Returns how far the time can advance. It stops at the end of a gap, which must be reported. */
+  #advance(
+    sources: readonly Source[],
+    limit: number,
+  ): Pick<MergedEntries, "hasGap" | "waitsFor"> & { upTo: number } {
+    const edges = sources.flatMap(({ holes, known }) => [known, ...holes.flat()]);
+    const ends = edges.filter((edge) => edge > this.#time && edge < limit);
+    let upTo = Math.min(this.#time, limit);
+    let hasGap = false;
+    for (const end of limit > upTo ? [...ends.sort((left, right) => left - right), limit] : []) {
+      const lost = sources.filter(({ holes, done }) => {
+        return end > done && holes.some(([from, to]) => from < end && end <= to);
+      });
+      const unread = sources.filter(({ known, done }) => Math.max(known, done) < end);
+      const isGap = this.isTooMany(lost);
+      if (hasGap && !isGap) break;
+      if (!isGap && this.isTooMany([...lost, ...unread])) {
+        return { upTo, hasGap, waitsFor: unread.map(({ member }) => member) };
+      }
+      hasGap = isGap;
+      upTo = end;
+    }
+    return { upTo, hasGap, waitsFor: [] };
+  }
+
+  /** Whether these journals could be the only ones that have some acknowledged write. */
+  isTooMany(missing: readonly { readonly member: NodeId }[]): boolean {
+    return new Set(missing.map(({ member }) => nodeOf(member))).size >= this.#copies;
+  }
+
+  #takeFrom(source: Source, upTo: number, replayed: Set<JournalEntry>): readonly JournalEntry[] {
+    const count = source.entries.findIndex(({ time }) => time > upTo);
+    const taken = source.entries.splice(0, count < 0 ? Infinity : count);
+    for (const entry of taken) if (entry.time <= source.done) replayed.add(entry);
+    source.done = Math.max(source.done, Math.min(upTo, source.known));
+    source.responses = source.responses.filter(([time]) => time > upTo);
+    source.holes = source.holes.filter(([, to]) => to > this.#time);
+    const isFinished = source.known === Infinity && source.end <= upTo;
+    if (isFinished) this.#sources.delete(source.member);
+    return taken;
+  }
+
+  #add(member: NodeId): Source {
+    const source = new Source(member, this.#time);
+    this.#sources.set(member, source);
+    return source;
+  }
+
+  /** A removed member's journal is lost if every member has responded since without listing it. */
+  #findHeir(source: Source): void {
+    if (source.heir !== undefined) source.askedForHeir = source.heir = undefined;
+    const asked = (source.askedForHeir ??= new Set());
+    if (source.known === Infinity) return;
+    // The merge waits for the first responses, which may name an heir.
+    source.hasMore = asked.size === 0;
+    if (!this.#members.every((member) => asked.has(member))) return;
+    source.end = Math.min(source.end, this.#clusterTime);
+    source.holes.push([source.fetched, source.end]);
+    source.fetched = Math.max(source.fetched, source.end);
+  }
+
+  #onMemberState(node: NodeId, result: JournalResult, isAfterPlan: boolean): void {
+    this.#copies = result.copies;
+    this.#clusterTime = Math.max(this.#clusterTime, result.time);
+    for (const { author, end } of result.inherited) {
+      if (this.#members.includes(author)) continue;
+      // A member may have joined and left since the position.
+      const source =
+        this.#sources.get(author) ?? (end > this.#time ? this.#add(author) : undefined);
+      if (source === undefined || source.heir !== undefined) continue;
+      Object.assign(source, { heir: node, end, hasMore: source.fetched < end });
+    }
+    if (isAfterPlan) for (const { askedForHeir } of this.#sources.values()) askedForHeir?.add(node);
+  }
+}

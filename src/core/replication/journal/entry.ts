@@ -1,0 +1,114 @@
+/**
+ * A journal entry: one atomic write on one member. docs/internals/journal.md explains its use.
+ *
+ *     entry   │ length u32 │ time u64 │ time - previous │ age │ origin u8 │ count │ rows … │
+ *     row     │ key │ flags u8 │ write ID u64, if flagged │ count │ paths … │ record blob │
+ *
+ * `previous` is the time of the entry before it in the same journal, so a reader can tell whether
+ * entries are missing. `age` is 1 + time - stamp, or 0 for an entry without a stamp. A page is a
+ * sequence of entries, and so is the response to a read.
+ */
+import { ByteReader, type ByteWriter } from "../../base/bytes.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
+import type { Key } from "../../model/ring/key.ts";
+
+/** The name of the journal that covers every bucket. Any other is named after its bucket. */
+export const ALL_BUCKETS = "*";
+
+/** The stamp of a record that was copied from elsewhere, and may have been replaced long ago. */
+export const NO_STAMP = 0;
+
+/**
+ *     rows     the records are those of the member's rows after the write
+ *     deltas   the records are only deltas, because the member has no readable rows to merge into
+ *     expiry   like `rows`, after tombstone GC has removed expired values
+ */
+const ORIGINS = ["rows", "deltas", "expiry"] as const;
+export type EntryOrigin = (typeof ORIGINS)[number];
+
+export interface JournalRow {
+  readonly key: Key;
+  readonly record: Uint8Array;
+  /** The digest of the write's delta, which is equal on all replicas, unless that is `record`. */
+  readonly writeId: RecordDigest | undefined;
+  /** The paths whose dots have changed, except for that of a plain value. */
+  readonly paths: readonly string[];
+}
+
+export interface JournalEntry {
+  /** The cluster time at which the member stored the write. See `cluster-clock.ts`. */
+  readonly time: number;
+  /** A cluster time at which no later write had replaced this one yet, or `NO_STAMP`. */
+  readonly stamp: number;
+  readonly origin: EntryOrigin;
+  readonly rows: readonly JournalRow[];
+}
+
+/** The position of an encoded entry. It has the bytes up to `end`. */
+export interface EntryHead {
+  readonly time: number;
+  readonly previous: number;
+  readonly end: number;
+}
+
+export const NO_PATHS: readonly string[] = [];
+const LENGTH_BYTES = 4;
+
+export function writeEntry(writer: ByteWriter, entry: JournalEntry, previous: number): void {
+  const { time, stamp, rows } = entry;
+  const start = writer.length;
+  writer.u32(0);
+  writer.u64(time);
+  writer.varint(time - previous);
+  writer.varint(stamp === NO_STAMP ? 0 : 1 + Math.max(0, time - stamp));
+  writer.u8(ORIGINS.indexOf(entry.origin));
+  writer.varint(rows.length);
+  for (const { key, record, writeId, paths } of rows) {
+    writer.binary(key);
+    writer.u8(writeId === undefined ? 0 : 1);
+    if (writeId !== undefined) {
+      writer.u32(writeId.high);
+      writer.u32(writeId.low);
+    }
+    writer.varint(paths.length);
+    for (const path of paths) writer.binary(path);
+    writer.blob(record);
+  }
+  writer.patchU32(start, writer.length - start - LENGTH_BYTES);
+}
+
+/** Returns undefined at the end of the bytes, or if the entry at `start` is cut off. */
+export function readEntryHead(bytes: Uint8Array, start: number): EntryHead | undefined {
+  const reader = new ByteReader(bytes, start);
+  const end = start + LENGTH_BYTES + reader.u32();
+  const time = reader.u64();
+  const previous = time - reader.varint();
+  return reader.failed || end > bytes.length ? undefined : { time, previous, end };
+}
+
+/** Returns undefined if the bytes are malformed. The records are views of them. */
+export function decodeEntries(bytes: Uint8Array): JournalEntry[] | undefined {
+  const reader = new ByteReader(bytes);
+  const entries: JournalEntry[] = [];
+  while (reader.remaining > 0 && !reader.failed) {
+    const end = reader.u32() + reader.offset;
+    const time = reader.u64();
+    reader.varint();
+    const age = reader.varint();
+    const origin = ORIGINS[reader.u8()];
+    const rows: JournalRow[] = [];
+    for (let left = reader.varint(); left > 0 && !reader.failed; left--) rows.push(readRow(reader));
+    if (origin === undefined || reader.offset !== end) return undefined;
+    entries.push({ time, stamp: age === 0 ? NO_STAMP : time + 1 - age, origin, rows });
+  }
+  return reader.failed ? undefined : entries;
+}
+
+function readRow(reader: ByteReader): JournalRow {
+  const key = reader.binary() as Key;
+  const writeId = reader.u8() === 0 ? undefined : { high: reader.u32(), low: reader.u32() };
+  const count = reader.varint();
+  const paths = count === 0 ? (NO_PATHS as string[]) : [];
+  while (paths.length < count && !reader.failed) paths.push(reader.binary());
+  return { key, record: reader.blob(), writeId, paths };
+}

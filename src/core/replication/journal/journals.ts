@@ -1,0 +1,431 @@
+/**
+ * The journals of a member: it appends to them with its writes, serves reads, and keeps them within
+ * their retention. See docs/internals/journal.md.
+ *
+ * A journal is on while its bucket has the setting `journal`, or while a reader holds a lease on
+ * it. While none is on, a write costs one comparison more.
+ *
+ * A read promises that no further entry will have a time up to its end. It therefore ends before
+ * the first entry that is not durable yet, and before a time that the member has reserved on its
+ * disk. The clock starts from that time after a restart.
+ */
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
+import { IdTable } from "../../base/id-table.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Random } from "../../base/random.ts";
+import type { ActorId } from "../../model/causality/actor.ts";
+import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
+import { bucketOf, type Key, plainKeyOf } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import { isLocalLevel } from "../../model/ring/level.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { regionsOf } from "../../model/ring/regions.ts";
+import type { NodeConfig } from "../../protocol/config.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import { type DiskWriteResult, JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
+import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
+import {
+  ALL_BUCKETS,
+  decodeEntries,
+  type EntryOrigin,
+  type JournalRow,
+  NO_STAMP,
+  writeEntry,
+} from "./entry.ts";
+import { JournalHandover } from "./handover.ts";
+import { Journal, journalId, type JournalRows } from "./journal.ts";
+import type { JournalMessage, JournalPart } from "./messages.ts";
+import { FROM_NOW, type JournalQuery, type JournalReport, type JournalResult } from "./reads.ts";
+
+/** The first write token of this module. The commit logs use the range below it. */
+export const JOURNAL_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50 + 2 ** 49;
+/** The stamp of a write that this member is coordinating right now. */
+export const OWN_STAMP: number = Number.POSITIVE_INFINITY;
+
+export interface JournalsDeps {
+  readonly self: NodeId;
+  readonly actor: ActorId;
+  readonly config: Pick<NodeConfig, "w" | "valueBytesMax">;
+  readonly rows: JournalRows;
+  readonly effects: Pick<Effects<JournalMessage>, "send" | "persist">;
+  readonly deadlines: DeadlineWheel;
+  readonly random: Random;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  /** The time of the current input, and the latest reading of the wall clock. */
+  readonly now: () => Instant;
+  readonly wallMs: () => number;
+}
+
+/** What a write adds to the journals. */
+export interface JournaledWrite {
+  readonly rows: readonly JournalRow[];
+  readonly stamp: number;
+  readonly origin: EntryOrigin;
+}
+
+/** The part of `Journals` that the write paths use. */
+export type JournalWriter = Pick<Journals, "covers" | "persist" | "append">;
+
+const RESERVED_KEY = "@/reserved" as Key;
+/** A reader polls at least once per second, so it never waits for a reservation. */
+const RESERVATION_MS = { length: 2_000, renewBelow: 1_250 };
+const TRIM = { intervalMs: 1_000, busyMs: 2, pages: 4 };
+const LEASED_JOURNALS_MAX = 256;
+const CONSUMERS_MAX = 256;
+const CONSUMER_SAVE_MS = 5_000;
+/** A consumer that is this far behind is no longer reported. */
+const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
+const PART_OVERHEAD_BYTES = 1024 * 1024;
+
+export class Journals implements DeadlineTarget {
+  readonly clock: ClusterClock = new ClusterClock();
+  readonly handover: JournalHandover;
+  /** Grows whenever entries become readable. */
+  version = 0;
+  readonly #deps: JournalsDeps;
+  /** All journals by ID, including those that are off and still have rows. */
+  readonly #all: Map<string, Journal> = new Map();
+  /** The own journals that are on, by name. */
+  readonly #on: Map<string, Journal> = new Map();
+  readonly #deadline: Deadline = new Deadline(this);
+  readonly #pending: IdTable<(result: DiskWriteResult) => void> = new IdTable(JOURNAL_TOKENS_MIN);
+  /** The tokens and times of the entries that are not durable yet, from `#unsyncedAt` on. */
+  #unsynced: number[] = [];
+  #unsyncedAt = 0;
+  readonly #reserved: { requested: number; durable: number };
+  #consumersSavedAt: Instant = Number.NEGATIVE_INFINITY;
+  /** Set after a start or a layout change, until the journals have their settings. */
+  #needsSettings = false;
+
+  constructor(deps: JournalsDeps) {
+    this.#deps = deps;
+    for (const journal of Journal.load(deps.rows, deps.actor)) {
+      this.#all.set(journalId(journal.name, journal.author), journal);
+    }
+    const row = this.#all.size === 0 ? undefined : deps.rows.get(JOURNAL_PARTITION, RESERVED_KEY);
+    const reserved = typeof row === "object" ? new ByteReader(row).varint() : 0;
+    this.#reserved = { requested: reserved, durable: reserved };
+    this.handover = new JournalHandover({
+      ...deps,
+      firstId: deps.random.next() * 0x1_0000,
+      partBytesMax: deps.config.valueBytesMax + PART_OVERHEAD_BYTES,
+      journals: () => [...this.#all.values()].filter((each) => each.isOn && isComplete(each)),
+      send: (to, part) => deps.effects.send(to, part, true),
+    });
+  }
+
+  start(now: Instant): void {
+    this.clock.observe(now, this.#reserved.durable);
+    for (const { last } of this.#all.values()) this.clock.observe(now, last);
+    this.onLayout(now);
+  }
+
+  onLayout(now: Instant): void {
+    const isUsed = this.#deps.layout().catalogue.entries.some(([, { journal }]) => journal);
+    if (!isUsed && this.#all.size === 0) return;
+    // At startup, the wall clock is not known before the first timer or request.
+    this.#deps.deadlines.set(this.#deadline, now);
+    this.#needsSettings = true;
+  }
+
+  /** Whether a write of this key must go through `persist`. */
+  covers(key: Key): boolean {
+    if (this.#needsSettings) this.#applySettings();
+    const on = this.#on;
+    return on.size > 0 && (on.has(ALL_BUCKETS) || on.has(bucketOf(key)));
+  }
+
+  /** Returns the stamp for the messages of a write that has started at `startedAt`. */
+  stampOf(now: Instant, startedAt: Instant): number {
+    if (this.#on.size === 0) return NO_STAMP;
+    return Math.max(1, this.#time() - Math.ceil((now - startedAt) * US_PER_MS));
+  }
+
+  /**
+   * Stores the writes and their journal entry atomically, through `effects`. `token` must not be
+   * in use. The entry may use the disk's reserve, so that it never decides whether a write fits.
+   */
+  persist(
+    effects: Pick<Effects, "persist">,
+    writes: readonly RowWrite[],
+    token: number,
+    { rows, stamp, origin }: JournaledWrite,
+    canUseReserve = true,
+  ): boolean {
+    const time = this.#time();
+    const all = writes.slice();
+    const journals: Journal[] = [];
+    for (const [journal, selected] of this.#select(rows)) {
+      all.push(journal.prepare({ time, stamp, origin, rows: selected }, canUseReserve));
+      journals.push(journal);
+    }
+    const isStored = effects.persist(all, token);
+    if (isStored) this.#unsynced.push(token, time);
+    for (const journal of journals) journal.commit(time, isStored);
+    for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, time, false);
+    return isStored;
+  }
+
+  /** Stores an entry whose rows the caller writes next. Returns false if there is no space. */
+  append(write: JournaledWrite, canUseReserve: boolean): boolean {
+    return this.persist(this.#deps.effects, [], this.#token(ignore), write, canUseReserve);
+  }
+
+  /** Call this for every completed write, whoever has started it. */
+  completed(token: number, result: DiskWriteResult): void {
+    if (token > JOURNAL_TOKENS_MIN) this.#pending.take(token)?.(result);
+    // An engine completes the writes that it has accepted in their order.
+    if (this.#unsynced[this.#unsyncedAt] !== token) return;
+    this.version++;
+    this.#unsyncedAt += 2;
+    if (2 * this.#unsyncedAt < this.#unsynced.length) return;
+    this.#unsynced = this.#unsynced.slice(this.#unsyncedAt);
+    this.#unsyncedAt = 0;
+  }
+
+  read(query: JournalQuery): JournalResult {
+    const { journal: name, author, after, bytesMax, prefix } = query;
+    if (this.#needsSettings) this.#applySettings();
+    if (query.leaseMs > 0) this.#lease(name, query.leaseMs);
+    if (query.consumer !== "") this.#report(query);
+    const time = this.#time();
+    const journal = this.#all.get(journalId(name, author || undefined));
+    const isKept = journal !== undefined && journal.isOn && isComplete(journal);
+    const inherited = [...this.#all.values()].flatMap((each) => {
+      const isListed = each.name === name && each.isOn && each.head.end > 0;
+      return isListed ? [{ author: each.author!, end: each.head.end }] : [];
+    });
+    const result = { isKept, time, copies: this.#copies(name), inherited };
+    if (isKept) this.#reserve(time);
+    if (!isKept || after === FROM_NOW) {
+      return { ...result, from: after, upTo: after, entries: EMPTY_BYTES, hasMore: false };
+    }
+    const unsynced = this.#unsynced[this.#unsyncedAt + 1] ?? Infinity;
+    const limit = author === "" ? Math.min(time, unsynced - 1, this.#reserved.durable) : time;
+    const slice = journal.read(after, limit, bytesMax);
+    return { ...result, ...slice, entries: withPrefix(slice.entries, prefix) };
+  }
+
+  receive(now: Instant, from: NodeId, message: JournalMessage): void {
+    if (message.kind === "clock") this.clock.observe(now, message.time);
+    else if (message.kind === "journal-part") this.#inherit(from, message);
+    else this.handover.onAck(now, from, message.id);
+  }
+
+  /** Removes the oldest pages of the largest journal, because the member is short of space. */
+  shed(): void {
+    const [largest] = [...this.#all.values()].sort((left, right) => right.bytes - left.bytes);
+    if (largest !== undefined) this.#trim(largest, this.#time(), true);
+  }
+
+  report(): readonly JournalReport[] {
+    const all = [...this.#all.values()];
+    const time = all.length === 0 ? 0 : this.#time();
+    return [...new Set(all.map(({ name }) => name))].sort().map((name) => ({
+      name,
+      bytes: all.reduce((sum, each) => sum + (each.name === name ? each.bytes : 0), 0),
+      consumers: [...(this.#all.get(name)?.head.consumers ?? [])].map(([consumer, upTo]) => {
+        return { name: consumer, lagMs: Math.max(0, Math.round((time - upTo) / US_PER_MS)) };
+      }),
+    }));
+  }
+
+  onDeadline(now: Instant): void {
+    this.#applySettings();
+    const time = this.#time();
+    let isBusy = false;
+    for (const [id, journal] of this.#all) {
+      const { consumers } = journal.head;
+      for (const [name, upTo] of consumers) {
+        if (upTo < time - CONSUMER_FORGET_MS * US_PER_MS) consumers.delete(name);
+      }
+      if (this.#trim(journal, time, false)) isBusy = true;
+      else if (!journal.isOn && consumers.size === 0) {
+        this.#write(journal.removal());
+        this.#all.delete(id);
+      }
+    }
+    this.handover.check(now);
+    if (this.#all.size === 0) return;
+    this.#deps.deadlines.set(this.#deadline, now + (isBusy ? TRIM.busyMs : TRIM.intervalMs));
+  }
+
+  #time(): number {
+    const now = this.#deps.now();
+    this.clock.onWall(now, this.#deps.wallMs());
+    return this.clock.next(now);
+  }
+
+  /** Returns each journal that is on for some of the rows, with those rows. */
+  #select(rows: readonly JournalRow[]): readonly (readonly [Journal, readonly JournalRow[]])[] {
+    const selected: [Journal, readonly JournalRow[]][] = [];
+    const all = this.#on.get(ALL_BUCKETS);
+    if (all !== undefined) selected.push([all, rows]);
+    const isSingle = rows.length === 1;
+    const first = bucketOf(rows[0]!.key);
+    for (const name of isSingle ? [first] : new Set(rows.map(({ key }) => bucketOf(key)))) {
+      const journal = this.#on.get(name);
+      if (journal === undefined) continue;
+      selected.push([journal, isSingle ? rows : rows.filter(({ key }) => bucketOf(key) === name)]);
+    }
+    return selected;
+  }
+
+  /** Turns journals on and off, as the catalogue and the leases require now. */
+  #applySettings(): void {
+    const layout = this.#deps.layout();
+    if (this.#needsSettings) {
+      this.#needsSettings = false;
+      for (const [bucket, { journal }] of layout.catalogue.entries) if (journal) this.#open(bucket);
+    }
+    const time = this.#time();
+    for (const journal of this.#all.values()) this.#configure(journal, time);
+  }
+
+  #configure(journal: Journal, time: number): void {
+    const { name, head, isOn } = journal;
+    if (journal.author !== undefined) {
+      if (head.leasedUntil < time) head.retentionMs = 0;
+      return;
+    }
+    const setting = this.#deps.layout().catalogue.get(name)?.journal;
+    if (head.leasedUntil < time) head.leaseMs = 0;
+    const retentionMs = Math.max(setting?.retentionMs ?? 0, head.leaseMs);
+    head.retentionMs = retentionMs;
+    head.maxBytes = setting?.maxBytes ?? JOURNAL_BYTES_DEFAULT;
+    if (retentionMs > 0) this.#on.set(name, journal);
+    else this.#on.delete(name);
+    if (isOn === retentionMs > 0) return;
+    // A new member has had no writes yet, so its journal is complete from the start.
+    const isNew = !isOn && journal.last === 0 && !this.#ownsPartitions();
+    this.#write(journal.reset(isNew ? 0 : time));
+  }
+
+  #ownsPartitions(): boolean {
+    const layout = this.#deps.layout();
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (layout.isOwner(this.#deps.self, partition)) return true;
+    }
+    return false;
+  }
+
+  #open(name: string, author?: NodeId): Journal {
+    const { rows, actor, deadlines, now } = this.#deps;
+    const id = journalId(name, author);
+    const journal = this.#all.get(id) ?? new Journal(rows, actor, name, author);
+    this.#all.set(id, journal);
+    if (!this.#deadline.isSet) deadlines.set(this.#deadline, now() + TRIM.intervalMs);
+    return journal;
+  }
+
+  #lease(name: string, leaseMs: number): void {
+    const leased = [...this.#on.values()].filter(({ head }) => head.leaseMs > 0);
+    if (leased.length >= LEASED_JOURNALS_MAX && !this.#on.has(name)) return;
+    const journal = this.#open(name);
+    const { head } = journal;
+    const time = this.#time();
+    const until = time + leaseMs * US_PER_MS;
+    if (until <= head.leasedUntil && leaseMs <= head.leaseMs) return;
+    head.leaseMs = Math.max(head.leaseMs, leaseMs);
+    // The margin spares most reads a write.
+    head.leasedUntil = Math.max(head.leasedUntil, until + (leaseMs * US_PER_MS) / 8);
+    this.#configure(journal, time);
+    this.#write([journal.headWrite()]);
+  }
+
+  #report({ journal: name, consumer, consumerTime }: JournalQuery): void {
+    const journal = this.#all.get(name);
+    if (journal === undefined) return;
+    const { consumers } = journal.head;
+    const isKnown = consumers.has(consumer);
+    if (consumerTime === 0) consumers.delete(consumer);
+    else if (isKnown || consumers.size < CONSUMERS_MAX) consumers.set(consumer, consumerTime);
+    const now = this.#deps.now();
+    const isDue = now >= this.#consumersSavedAt + CONSUMER_SAVE_MS;
+    if (!isDue && isKnown === consumers.has(consumer)) return;
+    this.#consumersSavedAt = now;
+    const reported = [...this.#all.values()].filter(({ head }) => head.consumers.size > 0);
+    this.#write([...new Set([journal, ...reported])].map((each) => each.headWrite()));
+  }
+
+  #reserve(time: number): void {
+    const reserved = this.#reserved;
+    if (reserved.requested >= time + RESERVATION_MS.renewBelow * US_PER_MS) return;
+    const until = time + RESERVATION_MS.length * US_PER_MS;
+    const writer = new ByteWriter();
+    writer.varint(until);
+    reserved.requested = until;
+    const row = writer.finish();
+    const write = { partition: JOURNAL_PARTITION, key: RESERVED_KEY, row, canUseReserve: true };
+    this.#write([write], (result) => {
+      if (result === "durable") reserved.durable = until;
+    });
+  }
+
+  /** Returns the least number of nodes that acknowledge a write with the bucket's own quorum. */
+  #copies(name: string): number {
+    const layout = this.#deps.layout();
+    const settings = layout.catalogue.get(name);
+    const level =
+      settings?.mode === "linearizable" ? "quorum" : (settings?.w ?? this.#deps.config.w);
+    if (level === "one" || level === "local-one") return 1;
+    const regions = isLocalLevel(level) ? regionsOf(layout.nodes, layout) : [layout];
+    const replicas = Math.min(...regions.map(({ ownersEach }) => Math.max(1, ownersEach)));
+    return Math.min(typeof level === "number" ? level : Infinity, Math.floor(replicas / 2) + 1);
+  }
+
+  #inherit(from: NodeId, part: JournalPart): void {
+    const { id, retentionMs, maxBytes, floor, end, entries } = part;
+    const journal = this.#open(part.journal, part.author);
+    const time = decodeEntries(entries)?.at(-1)?.time;
+    // Even a journal without entries is kept for its retention, to show that it has no hole.
+    const leasedUntil = this.#time() + retentionMs * US_PER_MS;
+    Object.assign(journal.head, { retentionMs, maxBytes, leasedUntil });
+    journal.head.floor = Math.max(journal.head.floor, floor);
+    journal.head.end = Math.max(journal.head.end, end);
+    journal.last = Math.max(journal.last, floor, end, time ?? 0);
+    if (time !== undefined) this.#write([journal.pageWrite(time, entries.slice())]);
+    this.#write([journal.headWrite()], () => {
+      this.#deps.effects.send(from, { kind: "journal-part-ack", id });
+    });
+  }
+
+  /** Returns true if more may be due. */
+  #trim(journal: Journal, time: number, isForced: boolean): boolean {
+    for (let count = 0; count < TRIM.pages; count++) {
+      const writes = journal.trim(time, isForced);
+      if (writes === undefined || !this.#write(writes)) return false;
+    }
+    return true;
+  }
+
+  #write(writes: readonly RowWrite[], done: (result: DiskWriteResult) => void = ignore): boolean {
+    return this.#deps.effects.persist(writes, this.#token(done));
+  }
+
+  #token(done: (result: DiskWriteResult) => void): number {
+    const token = this.#pending.nextId();
+    this.#pending.set(token, done);
+    return token;
+  }
+}
+
+function ignore(): void {}
+
+/** An inherited journal is complete once its last part has arrived. */
+function isComplete({ author, head }: Journal): boolean {
+  return author === undefined || head.end > 0;
+}
+
+/** Removes the rows of other keys. The entries no longer name the ones before them. */
+function withPrefix(bytes: Uint8Array, prefix: string): Uint8Array {
+  if (prefix === "") return bytes;
+  const writer = new ByteWriter(0);
+  for (const entry of decodeEntries(bytes) ?? []) {
+    const rows = entry.rows.filter(({ key }) => plainKeyOf(key).startsWith(prefix));
+    if (rows.length > 0) writeEntry(writer, { ...entry, rows }, entry.time);
+  }
+  return writer.view();
+}

@@ -1,0 +1,50 @@
+/** What a reader asks of one member's journal, and what it gets. */
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { JournalSlice } from "./journal.ts";
+
+/** As `after`, this asks only for the member's time. */
+export const FROM_NOW = 0;
+
+/** The lease of a watch. A longer one needs the `admin` grant. */
+export const WATCH_LEASE_MS = 60_000;
+
+export interface JournalQuery {
+  readonly journal: string;
+  /** Selects the journal that the member has inherited from this one. It is empty for its own. */
+  readonly author: NodeId | "";
+  readonly after: number;
+  /** The approximate limit on the entries. With 0, the query only renews the lease. */
+  readonly bytesMax: number;
+  /** Selects the rows whose key, in its plain form, starts with this. */
+  readonly prefix: string;
+  /** Turns the journal on until this long after the query, with at least this retention. */
+  readonly leaseMs: number;
+  /** Records that the consumer with this name is done up to `consumerTime`. 0 removes it. */
+  readonly consumer: string;
+  readonly consumerTime: number;
+}
+
+export interface InheritedJournal {
+  readonly author: NodeId;
+  /** The time of its last entry. */
+  readonly end: number;
+}
+
+export interface JournalResult extends JournalSlice {
+  /** False if the member does not keep this journal. The slice is then empty. */
+  readonly isKept: boolean;
+  /** The member's cluster time. */
+  readonly time: number;
+  /** The number of nodes that have an acknowledged write in their journals, by default. */
+  readonly copies: number;
+  /** The journals of the same name that the member has inherited. */
+  readonly inherited: readonly InheritedJournal[];
+}
+
+export interface JournalReport {
+  readonly name: string;
+  /** The size of the own and the inherited entries. */
+  readonly bytes: number;
+  /** How far each named consumer is behind. */
+  readonly consumers: readonly { readonly name: string; readonly lagMs: number }[];
+}

@@ -1,0 +1,116 @@
+/**
+ * Serves the readers of a node's journals.
+ *
+ *     journal-request            a slice of the journal, at once
+ *     journal-request, waiting   no entries, once a matching one exists or a second has passed
+ *     versions-request           the metadata of some rows
+ *
+ * The number of waiting requests is limited. At the limit, the client with the most loses one, so
+ * that it cannot lock out the others.
+ */
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
+import type { JournalResult } from "../../core/replication/journal/reads.ts";
+import { recordBytesOf } from "../../core/storage/row.ts";
+import type { BulkRowsResponse, BulkVersionsRequest } from "../../core/wire/bulk-codec.ts";
+import type { JournalRequest, JournalResponse } from "../../core/wire/journal-codec.ts";
+import { FairSlots, type FairSlotOwner } from "../../net/auth/fair-slots.ts";
+import type { Host } from "../runtime/host.ts";
+
+interface Waiting {
+  readonly request: JournalRequest;
+  /** Receives undefined if the node cannot serve the request now. */
+  readonly respond: (response: JournalResponse | undefined) => void;
+  readonly until: number;
+  /** No entry up to this time matches. */
+  after: number;
+}
+
+const SLICE_BYTES_MAX = 512 * 1024;
+const WAITING_MAX = 4_096;
+/** A response at least this often shows that the node is alive. */
+const WAIT_MS = { max: 900, check: 100 };
+/** Waiting requests may take this share of the time, because each of them scans the new entries. */
+const SCAN_SHARE = 0.1;
+
+export class JournalService {
+  readonly #host: Host;
+  readonly #waiting: FairSlots<Waiting> = new FairSlots(WAITING_MAX, ({ respond }) => {
+    respond(undefined);
+  });
+  #timer: NodeJS.Timeout | undefined = undefined;
+  #hasNewEntries = false;
+  #nextScanAt = 0;
+
+  constructor(host: Host) {
+    this.#host = host;
+    host.onJournaled = () => this.#onJournaled();
+  }
+
+  read(request: JournalRequest, client: FairSlotOwner, respond: Waiting["respond"]): void {
+    if (!request.waits) {
+      const bytesMax = Math.min(request.bytesMax, SLICE_BYTES_MAX);
+      const result = this.#host.readJournal({ ...request, bytesMax });
+      return respond(result && this.#response(request, result));
+    }
+    const until = performance.now() + WAIT_MS.max;
+    const waiting = { request, respond, until, after: request.after };
+    if (this.#tryRespond(waiting, false)) return;
+    if (!this.#waiting.tryReserve(client)) return respond(undefined);
+    this.#waiting.add(client, waiting);
+    this.#timer ??= setTimeout(this.#check, WAIT_MS.check).unref();
+  }
+
+  versions({ id, keys }: BulkVersionsRequest): BulkRowsResponse {
+    const host = this.#host;
+    const layout = host.layout();
+    const records = keys.flatMap((key) => {
+      const partition = layout.partitioner.of(key);
+      const isKnown = layout.isOwner(host.id, partition) && !host.isRefilling(partition);
+      if (!isKnown || host.state === "stopped") return [];
+      const row = host.row(key);
+      const record = typeof row === "object" ? recordMetadata(recordBytesOf(row)) : EMPTY_BYTES;
+      return [{ key, record }];
+    });
+    return { kind: "rows-response", id, next: EMPTY_BYTES, damaged: [], records };
+  }
+
+  #onJournaled(): void {
+    if (this.#waiting.size === 0 || this.#hasNewEntries) return;
+    this.#hasNewEntries = true;
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.#check, this.#nextScanAt - performance.now()).unref();
+  }
+
+  readonly #check = (): void => {
+    const startedAt = performance.now();
+    const hasNewEntries = this.#hasNewEntries;
+    this.#hasNewEntries = false;
+    for (const waiting of [...this.#waiting]) {
+      const isDue = startedAt >= waiting.until;
+      if (!isDue && !hasNewEntries) continue;
+      if (this.#tryRespond(waiting, isDue)) this.#waiting.delete(waiting);
+    }
+    this.#nextScanAt = startedAt + (performance.now() - startedAt) / SCAN_SHARE;
+    clearTimeout(this.#timer);
+    const isNeeded = this.#waiting.size > 0;
+    this.#timer = isNeeded ? setTimeout(this.#check, WAIT_MS.check).unref() : undefined;
+  };
+
+  #tryRespond(waiting: Waiting, isDue: boolean): boolean {
+    const { request, respond, after } = waiting;
+    const bytesMax = request.prefix === "" ? 1 : SLICE_BYTES_MAX;
+    const result = this.#host.readJournal({ ...request, after, bytesMax });
+    if (result !== undefined && result.entries.length === 0 && !result.hasMore && !isDue) {
+      waiting.after = result.upTo;
+      return false;
+    }
+    const nothing = { from: request.after, upTo: request.after, entries: EMPTY_BYTES };
+    respond(result && this.#response(request, { ...result, ...nothing }));
+    return true;
+  }
+
+  #response({ id }: JournalRequest, result: JournalResult): JournalResponse {
+    return { kind: "journal-response", id, epoch: this.#host.layout().epoch, ...result };
+  }
+}

@@ -1,0 +1,225 @@
+/** The change feed of stores in this process, over real connections and files. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type Bucket, type Change, type Changes, connect, json, open, text } from "gramme";
+import { until } from "../support/local-cluster.ts";
+import { startCluster } from "./api-cluster.ts";
+
+const JOURNAL = { journal: { retentionMs: 600_000 } };
+
+/** Returns the changes before the one of the key "end", and closes the feed. */
+async function upToEnd<V>(feed: Changes<V>): Promise<readonly Change<V>[]> {
+  const changes: Change<V>[] = [];
+  for await (const change of feed) {
+    if (change.type !== "gap" && change.key === "end") break;
+    changes.push(change);
+  }
+  return changes;
+}
+
+/** Returns the changes that `write` causes. */
+async function changesOf<V>(
+  bucket: Bucket<V>,
+  write: () => Promise<unknown>,
+): Promise<readonly Change<V>[]> {
+  const feed = bucket.changes();
+  await feed.start();
+  await write();
+  await bucket.counter("end").add(1);
+  return upToEnd(feed);
+}
+
+function lineOf(change: Change<unknown>): string {
+  if (change.type === "gap") return "gap";
+  const { type, key, endsWrite } = change;
+  const more = endsWrite ? "" : " …";
+  if (type !== "collection") return `${type} ${String(key)} ${String(change.value)}${more}`;
+  const members = change.members.map(({ name, value, score }) => {
+    return `+${change.collection === "list" ? "" : String(name)}=${String(score ?? (value as string))}`;
+  });
+  const removed = change.removed.map(
+    (name) => `-${change.collection === "list" ? "" : String(name)}`,
+  );
+  return `${change.collection} ${String(key)} ${[...members, ...removed].join(" ")}${more}`;
+}
+
+for (const mode of ["overwrite", "linearizable"] as const) {
+  test(`changes: every kind of write arrives once and in order, in mode ${mode}`, async (t) => {
+    const cluster = await startCluster({ partitions: 16 });
+    t.after(() => cluster.close());
+    await using db = await connect(cluster.addresses);
+    const orders = db.bucket<unknown>("orders");
+    await orders.configure({ mode, ...JOURNAL });
+    const changes = await changesOf(orders, async () => {
+      for (const status of ["open", "paid", "shipped"]) await orders.put("o1", status);
+      await orders.delete("o1");
+      await db.put("other", "bucket");
+      await orders.counter("n").add(2);
+      await orders.counter("n").add(3);
+      await orders.map("m").set("f", "v");
+      await orders.map("m").set("g", "w");
+      await orders.map("m").delete("f");
+      await orders.sortedSet("z").add("ada", 7);
+      await orders.list("l").pushAll(["a", "b"]);
+      await orders.list("l").shift();
+      await orders.delete("m");
+      await orders.transaction(async (tx) => {
+        tx.put(["ada", 1], "one");
+        tx.put(["ada", 2], "two");
+      });
+    });
+    assert.deepEqual(changes.map(lineOf), [
+      "put o1 open",
+      "put o1 paid",
+      "put o1 shipped",
+      "delete o1 undefined",
+      "put n 2",
+      "put n 5",
+      "map m +f=v",
+      "map m +g=w",
+      "map m -f",
+      "sorted-set z +ada=7",
+      "list l +=a +=b",
+      "list l -",
+      "delete m undefined",
+      "put ada,1 one …",
+      "put ada,2 two",
+    ]);
+    const ids = changes.map((change) => (change.type === "gap" ? "" : change.id));
+    assert.equal(new Set(ids).size, ids.length);
+
+    for (const index of [0, 5, 12]) {
+      const rest = await upToEnd(orders.changes({ cursor: changes[index]!.cursor }));
+      assert.deepEqual(
+        rest.map((each) => each.type !== "gap" && each.id),
+        ids.slice(index + 1),
+      );
+    }
+    const withinWrite = await upToEnd(orders.changes({ cursor: changes[13]!.cursor }));
+    assert.deepEqual(withinWrite.map(lineOf), ["put ada,1 one …", "put ada,2 two"]);
+  });
+}
+
+test("changes: a cursor resumes after a restart, and the feed goes on without a node", async (t) => {
+  const root = mkdtempSync(join(tmpdir(), "gramme-changes-"));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  let cursor: string;
+  {
+    await using db = await open({ dataDir: root });
+    await db.configure(JOURNAL);
+    cursor = await db.changes().start();
+    for (let i = 0; i < 300; i++) await db.put("k", i);
+  }
+  await using db = await open({ dataDir: root });
+  await db.put("end", 0);
+  const values = (await upToEnd(db.changes({ cursor }))).map((each) => lineOf(each));
+  assert.deepEqual(
+    values,
+    Array.from({ length: 300 }, (_, i) => `put k ${i}`),
+  );
+
+  const cluster = await startCluster({ partitions: 16 });
+  t.after(() => cluster.close());
+  const [store] = cluster.stores;
+  await store!.configure(JOURNAL);
+  const changes = await changesOf(store!, async () => {
+    await store!.put("a", 1);
+    await cluster.stores[2]!.close();
+    await store!.put("a", 2);
+  });
+  assert.deepEqual(changes.map(lineOf), ["put a 1", "put a 2"]);
+});
+
+test("changes: a snapshot comes first, and a prefix selects keys", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("b", text);
+  await bucket.configure(JOURNAL);
+  await bucket.put("e1", "old", { ttlMs: 600_000 });
+  await bucket.put("x", "other");
+  await bucket.put(["e", 1], "tuple");
+  const names = Array.from({ length: 2_500 }, (_, i) => `member ${i}`);
+  for (let i = 0; i < names.length; i += 500) await bucket.set("es").add(names.slice(i, i + 500));
+  const feed = bucket.changes({ snapshot: true, prefix: "e" });
+  const start = await feed.start();
+  const seen: Change<string>[] = [];
+  for await (const change of feed) {
+    if (seen.push(change) === 5) for (const key of ["y", "e2"]) await bucket.put(key, "new");
+    if (change.type === "put" && change.key === "e2") break;
+  }
+  const puts = seen.flatMap((each) => (each.type === "put" ? each : []));
+  assert.deepEqual(
+    puts
+      .map(({ key, isSnapshot, expiresAt }) => [String(key), isSnapshot, expiresAt !== undefined])
+      .sort((left, right) => (left.join() < right.join() ? -1 : 1)),
+    [
+      ["e,1", true, false],
+      ["e1", true, true],
+      ["e2", false, false],
+    ],
+  );
+  const members = seen.flatMap((each) => (each.type === "collection" ? each.members : []));
+  assert.deepEqual(members.map(({ name }) => String(name)).sort(), names.sort());
+  assert.equal(seen[0]!.cursor, start);
+  for await (const change of bucket.changes({ cursor: start, prefix: "e" })) {
+    assert.ok(change.type !== "gap" && change.isSnapshot, "the snapshot starts again");
+    break;
+  }
+});
+
+test("changes: the size limit never blocks a write, and a consumer behind it gets a gap", async () => {
+  await using db = await open({ memory: true });
+  await db.configure({ journal: { retentionMs: 600_000, maxBytes: 100_000 } });
+  const changes = await changesOf(db, async () => {
+    for (let i = 0; i < 1_000; i++) await db.put(`k${i}`, "v".repeat(1_000));
+  });
+  assert.equal(changes[0]!.type, "gap");
+  const keys = changes.slice(1).map((change) => change.type !== "gap" && change.key);
+  assert.ok(keys.length > 20 && keys.length < 200, `${keys.length} changes remain`);
+  assert.deepEqual(
+    keys,
+    keys.map((_, i) => `k${1_000 - keys.length + i}`),
+  );
+});
+
+test("changes: an expiry is reported, and a bad value throws only when it is read", async () => {
+  await using db = await open({
+    memory: true,
+    tombstones: { gcIntervalMs: 100, gcEpochMs: 100 },
+  });
+  const bucket = db.bucket("b", json());
+  await bucket.configure(JOURNAL);
+  const feed = bucket.changes();
+  await feed.start();
+  await db.bucket("b", text).put("bad", "{", { ttlMs: 1 });
+  const seen: Change<unknown>[] = [];
+  const ended = (async () => {
+    for await (const change of feed) seen.push(change);
+  })();
+  await until("the expiry", () => seen.length === 2);
+  assert.deepEqual(
+    seen.map(({ type }) => type),
+    ["put", "expire"],
+  );
+  assert.throws(() => seen[0]!.type === "put" && seen[0]!.value, { name: "GrammeError" });
+  await db.close();
+  await ended;
+});
+
+test("changes: a missing journal and a foreign cursor are refused", async () => {
+  await using db = await open({ memory: true });
+  await assert.rejects(db.changes().start(), /bucket default keeps no journal/);
+  for (const bucket of [db, db.bucket("b")]) await bucket.configure(JOURNAL);
+  const cursor = await db.changes().start();
+  await assert.rejects(
+    db.bucket("b").changes({ cursor }).start(),
+    /belongs to the changes of default/,
+  );
+  await assert.rejects(db.changes({ cursor: cursor.slice(1) }).start(), /not one of a change feed/);
+  assert.throws(() => db.changes({ from: cursor } as object), /unknown option from/);
+  const ended = upToEnd(db.changes({ cursor }));
+  await db.configure({ journal: null });
+  await assert.rejects(ended, /keeps no journal/);
+});
