@@ -544,7 +544,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/large-collections",
     "large collections: the simulator checks them",
-    ["sim --collections", "sim --transactions"],
+    ["sim --collections", "sim --transactions", "sim --journal"],
   ],
   [
     "test/end-to-end/cli-certs",

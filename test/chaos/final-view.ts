@@ -34,6 +34,7 @@ export class FinalView implements RunView {
   readonly history: readonly HistoryEntry[];
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[];
   readonly layout: Layout;

@@ -84,7 +84,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       "sorted-set z +ada=7",
       "list l +=a +=b",
       "list l -",
-      "delete m undefined",
+      "map m -g",
       "put ada,1 one …",
       "put ada,2 two",
     ]);

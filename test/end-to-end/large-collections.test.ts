@@ -96,6 +96,7 @@ test("large collections: the simulator checks them", async () => {
   for (const [flag, checker] of [
     ["--collections", "S50"],
     ["--transactions", "S53"],
+    ["--journal", "S61"],
   ] as const) {
     const { code, stdout } = await gramme(["sim", flag, "--seed", "3", "--json"]);
     assert.equal(code, 0);

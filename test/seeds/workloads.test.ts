@@ -6,6 +6,8 @@ import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { withCounters } from "#src/sim/runner/counter-run.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { withJournal } from "#src/sim/runner/journal-run.ts";
+import { withLinearizable } from "#src/sim/runner/linearizable-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
 import { withSequentialClient } from "#src/sim/runner/sequential-run.ts";
@@ -52,6 +54,26 @@ test("large collections: runs with faults pass their checkers", () => {
     const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
     assert.ok(checked.has("S50"));
+  }
+});
+
+test("journals: feeds and restored states pass their checkers", () => {
+  const runs = [
+    withOrderedKeys(drawRun(1)),
+    withLinearizable(drawRun(4)),
+    withSequentialClient(drawRun(74)),
+    withCollections(drawElasticRun(56)),
+  ];
+  const results = runs.map((options) => runSeed(options.simulation.seed, withJournal(options)));
+  assert.deepEqual(
+    results.flatMap(({ findings }) => findings),
+    [],
+  );
+  for (const id of ["S61", "S62"]) {
+    assert.ok(
+      results.some(({ checked }) => checked.get(id)! > 20),
+      id,
+    );
   }
 });
 

@@ -95,8 +95,8 @@ export class DurableCluster {
   }
 
   /** Starts a node without waiting for it. */
-  launch(index: number): void {
-    this.#running[index] = RunningProcess.watch(this.argsOf(index));
+  launch(index: number): RunningProcess {
+    return (this.#running[index] = RunningProcess.watch(this.argsOf(index)));
   }
 
   async startAll(): Promise<void> {

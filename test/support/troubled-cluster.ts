@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { GrammeError, text } from "gramme/client";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { DurableCluster } from "./durable-cluster.ts";
+import { output } from "./growing-cluster.ts";
 import { at, freePorts } from "./ports.ts";
 import { DISK_BYTES, SmallDisks } from "./small-disks.ts";
 
@@ -103,8 +104,12 @@ export class TroubledCluster {
   async loseDisks(...indices: readonly number[]): Promise<void> {
     await this.nodes.kill(...indices);
     for (const index of indices) rmSync(this.nodes.directory(index), { recursive: true });
-    // Such a node may never become ready.
-    for (const index of indices) this.nodes.launch(index);
+    // Such a node may never become ready. It must meet a node with data before it meets another
+    // empty one, because those two would take themselves for a new cluster.
+    for (const index of indices) {
+      const pattern = new RegExp(`n${index} and n\\d are connected`);
+      await output(this.nodes.launch(index), pattern);
+    }
   }
 
   /** Changes a byte of `FRAGILE_KEY` on every disk, while the nodes are stopped. */

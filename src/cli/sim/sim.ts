@@ -12,6 +12,7 @@
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
  *     --blocking           add workers that block on lists
+ *     --journal            with change feeds and a continuous backup
  *     --transactions       like --collections, with scripts
  *     --sequential         compare the commands of one client with a single server
  *     --inject-bug <name>  inject a known bug that the checkers must find
@@ -57,6 +58,7 @@ interface SimFlags {
   readonly blocking?: true;
   readonly transactions?: true;
   readonly sequential?: true;
+  readonly journal?: true;
   readonly json?: true;
 }
 
@@ -79,6 +81,7 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
   ["--collections", "also check large collections", ["linearizable", "ordered", "cache"]],
   ["--transactions", "also check scripts", ["linearizable", "ordered", "cache", "blocking"]],
+  ["--journal", "also check change feeds and restored backups"],
   ["--blocking", "also check blocking pops", ["linearizable", "ordered", "cache", "collections"]],
   [
     "--sequential",
@@ -161,6 +164,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     blocking: flags.blocking === true,
     transactions: flags.transactions === true,
     sequential: flags.sequential === true,
+    journal: flags.journal === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -248,6 +252,7 @@ function replayCommand(plan: SimPlan): string {
   if (plan.blocking === true) args.push("--blocking");
   if (plan.transactions === true) args.push("--transactions");
   if (plan.sequential === true) args.push("--sequential");
+  if (plan.journal === true) args.push("--journal");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

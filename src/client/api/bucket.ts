@@ -77,7 +77,7 @@ import { toFullKey, toUserKey } from "../request/user-key.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
 import { Changes, type ChangesOptions, type ChangesSource } from "./changes.ts";
-import { snapshotOf } from "./snapshot.ts";
+import { readParts, snapshotOf } from "./snapshot.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
@@ -716,7 +716,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
     };
-    return new Changes({ ...journals, bucket: this.name, rules, leaseMs, contents }, options);
+    const read: ChangesSource<V>["readParts"] = (change, signal) => {
+      const handle = requestHandle(this.#ref(toUserKey(change.key)), change.dataType);
+      const r = this.mode === "linearizable" ? undefined : "quorum";
+      return readParts(change, handle, { signal, r });
+    };
+    const source = { ...journals, bucket: this.name, rules, leaseMs, contents, readParts: read };
+    return new Changes(source, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {

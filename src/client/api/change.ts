@@ -34,7 +34,7 @@ export interface PutChange<V> extends ChangeOfKey {
   readonly expiresAt: number | undefined;
 }
 
-/** A key no longer exists. */
+/** A key's value or counter no longer exists. A collection ends with a {@link MembersChange}. */
 export interface DeleteChange extends ChangeOfKey {
   /** An expiry is reported when the value is removed, some seconds after its time. */
   readonly type: "delete" | "expire";
@@ -58,13 +58,13 @@ export interface ChangedMember<V> {
 }
 
 /**
- * Members of a set, map, sorted set, list or stream have changed. A collection without members no
- * longer exists. A large one is deleted in steps, which arrive as changes of this type.
+ * Members of a set, map, sorted set, list or stream have changed. When a collection is deleted,
+ * replaced or has expired, all of its members are removed.
  */
 export interface MembersChange<V> extends ChangeOfKey {
   /** The kind of change. */
   readonly type: "collection";
-  /** The type of the collection. With `members`, it replaces any other type that the key had. */
+  /** The type of the collection. */
   readonly collection: CollectionType;
   /** The members that were added or changed. */
   readonly members: readonly ChangedMember<V>[];

@@ -6,9 +6,10 @@
  * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
-import { ChangeFilter, type StoredVersions } from "../../core/feed/change-filter.ts";
-import { type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
-import { type KeyChange, keyChangesOf } from "../../core/feed/key-changes.ts";
+import { ChangeFilter } from "../../core/feed/change-filter.ts";
+import { changesToRead, type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
+import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { formatCursor, type JournalBatch, JournalReader } from "../journal/journal-reader.ts";
 import { readVersions } from "../journal/stored-versions.ts";
@@ -50,6 +51,8 @@ export interface ChangesSource<V> {
   readonly open: Set<{ close(): void }>;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
+  /** Replaces the values in a change with those that its collection has now. */
+  readonly readParts: (change: PartsChange, signal: AbortSignal) => Promise<void>;
 }
 
 const SNAPSHOT_MARK = "s.";
@@ -174,21 +177,28 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     batch: JournalBatch,
     filter: ChangeFilter,
   ): AsyncGenerator<ChangeBatch<V>, void> {
-    const before = batch.positionAt(0, filter.horizon);
+    const { rows, readParts } = this.#source;
+    const before = formatCursor(batch.positionAt(0, filter.horizon));
+    const waitFor = async function* (key: Key): AsyncGenerator<ChangeBatch<V>, void> {
+      const layout = rows.layout();
+      yield { changes: [], cursor: before, waitsFor: layout.owners(layout.partitioner.of(key)) };
+      await reader.pause(RETRY_MS);
+    };
     const steps = filterWrites(batch, filter);
     let step = steps.next();
     while (step.done !== true) {
-      let stored: StoredVersions = new Map();
-      for (let keys: readonly Key[] = step.value; ;) {
-        stored = new Map([...stored, ...(await readVersions(this.#source.rows, keys))]);
-        keys = step.value.filter((key) => !stored.has(key));
-        if (keys.length === 0) break;
-        const layout = this.#source.rows.layout();
-        const waitsFor = layout.owners(layout.partitioner.of(keys[0]!));
-        yield { changes: [], cursor: formatCursor(before), waitsFor };
-        await reader.pause(RETRY_MS);
+      const stored = new Map<Key, CausalRecord>();
+      for (let keys = step.value; keys.length > 0;) {
+        for (const [key, version] of await readVersions(rows, keys)) stored.set(key, version);
+        keys = keys.filter((key) => !stored.has(key));
+        if (keys.length > 0) yield* waitFor(keys[0]!);
       }
       step = steps.next(stored);
+    }
+    for (const change of changesToRead(step.value)) {
+      while (await readParts(change, this.#stop.signal).then(() => false, isRetryable)) {
+        yield* waitFor(change.key);
+      }
     }
     const changes = step.value.flatMap((write) => this.#changesOf(write));
     const cursor = formatCursor(batch.positionAt(Infinity, filter.horizon));
@@ -196,8 +206,8 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     yield { changes, cursor, waitsFor: batch.waitsFor };
   }
 
-  #changesOf({ rows, isExpiry, position }: FeedWrite): readonly Change<V>[] {
-    return keyChangesOf(rows).map((change, at, all) => {
+  #changesOf({ changes, isExpiry, position }: FeedWrite): readonly Change<V>[] {
+    return changes.map((change, at, all) => {
       const endsWrite = at === all.length - 1;
       const cursor = (): string => formatCursor(position(endsWrite));
       return toChange(
@@ -207,4 +217,10 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
       );
     });
   }
+}
+
+/** Throws any other error. */
+function isRetryable(error: unknown): true {
+  if (GrammeError.is(error) && error.retryable) return true;
+  throw error;
 }

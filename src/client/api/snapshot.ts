@@ -1,5 +1,5 @@
-/** Reads the present state of a key as changes, for the start of a feed with `snapshot`. */
-import { type KeyChange, keyChangesOf } from "../../core/feed/key-changes.ts";
+/** Reads the present state of a key for a change feed: for its snapshot, or after an old entry. */
+import { type KeyChange, keyChangesOf, type PartsChange } from "../../core/feed/key-changes.ts";
 import { digestOf, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { type DataType, dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
@@ -24,14 +24,22 @@ export async function* snapshotOf(
   const id = digestOf(encodeRecord(record));
   if (dataType === "text" || !hasMarker(record)) {
     const paths = [...new Set(record.dots.map(({ path }) => path))];
-    return yield keyChangesOf([{ key, id, record, paths, isWhole: true }]);
+    return yield keyChangesOf([{ key, id, record, paths, isWhole: true, mayHaveMoved: false }]);
   }
   const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   let parts = new Map<string, Uint8Array>();
   let count = 0;
   const take = (): readonly KeyChange[] => {
     const own = { high: id.high, low: (id.low + count++) >>> 0 };
-    const change = { kind: "collection", key, id: own, dataType, parts, expiresMs } as const;
+    const change = {
+      kind: "collection",
+      key,
+      id: own,
+      dataType,
+      parts,
+      expiresMs,
+      needsRead: false,
+    } as const;
     parts = new Map();
     return [change];
   };
@@ -44,4 +52,19 @@ export async function* snapshotOf(
     if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
   }
   if (parts.size > 0) yield take();
+}
+
+/** Replaces the values in a change with those that its collection has now. */
+export async function readParts(
+  { parts }: PartsChange,
+  handle: CollectionHandle,
+  options: GetOptions,
+): Promise<void> {
+  try {
+    const stored = await handle.parts([...parts.keys()], options);
+    for (const name of parts.keys()) parts.set(name, stored.get(name));
+  } catch (error) {
+    // The key has been replaced since, and the feed will report that.
+    if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+  }
 }

@@ -111,7 +111,7 @@ export class JournalReader {
       this.#plan();
       // A newer layout may have members whose journals have not been read.
       const merged = merge.take(this.#epoch <= this.#plannedEpoch);
-      const hasNews = merged.entries.length > 0 || merged.hasGap;
+      const hasNews = merged.entries.length + merged.replayed.length > 0 || merged.hasGap;
       this.#isIdle = !merge.hasBacklog;
       const isStalled = !hasNews && !this.#isIdle;
       this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;

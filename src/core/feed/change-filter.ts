@@ -22,7 +22,8 @@ import {
   EXPIRING,
   REGISTER,
 } from "../model/causality/record.ts";
-import { dataTypeOfPath, isPartPath } from "../model/crdt/data-type.ts";
+import { hasOnlyValue } from "../model/causality/simple-overwrite.ts";
+import { dataTypeOfPath, hasMarker } from "../model/crdt/data-type.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
 import type { JournalEntry, JournalRow } from "../replication/journal/entry.ts";
@@ -33,10 +34,15 @@ export interface FeedRow {
   readonly key: Key;
   readonly id: RecordDigest;
   readonly record: CausalRecord;
-  /** The paths of a collection that have changed. */
+  /** The paths that have changed. */
   readonly paths: readonly string[];
   /** False if the record is valid only at `paths`. */
   readonly isWhole: boolean;
+  /**
+   * Set for an old entry of a large collection. Its parts may have been stored in other rows since,
+   * so the caller must read them from the collection.
+   */
+  readonly mayHaveMoved: boolean;
 }
 
 /** The merged metadata of rows, read from a majority of their replicas after the entries. */
@@ -46,11 +52,20 @@ export type StoredVersions = ReadonlyMap<Key, CausalRecord>;
 interface SeenWrite extends FeedRow {
   readonly time: number;
   readonly bytes: Uint8Array;
+  /** Set while the consumer has concurrent states of the row, but not their merge. */
+  conflict: Conflict | undefined;
+}
+
+interface Conflict {
+  readonly since: number;
+  /** The merge of those states, and the paths that they have changed. */
+  readonly known: CausalRecord;
+  readonly paths: readonly string[];
 }
 
 /**
- * The window is shorter than two GC epochs, after which a record may no longer cover the values
- * that it has replaced. It keeps a few writes for longer, so that a jump of the clock is harmless.
+ * The window is longer than a write needs to reach its replicas. It keeps a few writes for longer,
+ * so that a jump of the clock is harmless.
  */
 const WINDOW = { us: 5_000 * US_PER_MS, writesMin: 256, writesMax: 65_536, bytesMax: 2 ** 25 };
 
@@ -122,22 +137,47 @@ export class ChangeFilter {
     if (!isRecent) return "check";
     if (seen?.key === row.key && bytesEqual(seen.bytes, row.record)) return "drop";
     const record = decodeRecord(row.record);
-    if (record === undefined || last.record.absorbs(record)) return "drop";
-    return isFresh && record.absorbs(last.record) ? "pass" : "check";
+    if (record === undefined) return "drop";
+    if (last.conflict === undefined && last.record.absorbs(record)) return "drop";
+    return isFresh && record.absorbs(knownOf(last)) ? "pass" : "check";
   }
 
   #onFresh({ time }: JournalEntry, row: JournalRow, passed: FeedRow[]): void {
-    const write = this.#decode(time, row);
+    const write = decodeWrite(time, row);
     if (write === undefined) return;
     const last = this.#byKey.get(row.key);
-    passed.push(write);
     this.#remember(write);
-    if (last === undefined || !last.record.absorbs(write.record)) {
-      this.#byKey.set(row.key, write);
-    } else if (!write.record.absorbs(last.record)) {
-      // The write was overtaken, so the consumer needs the newer state again.
-      passed.push({ ...last, paths: write.paths });
+    // A row whose tombstone was collected starts again, and never merges with its earlier states.
+    if (last?.conflict !== undefined && last.conflict.since < time - WINDOW.us) {
+      last.conflict = undefined;
     }
+    if (last === undefined || write.record.absorbs(knownOf(last))) {
+      return this.#passLatest(write, passed);
+    }
+    const known = knownOf(last);
+    if (known.absorbs(write.record)) {
+      // The write was overtaken, so the consumer needs the newer state again.
+      if (write.paths.length > 0) {
+        passed.push(write, { ...last, record: known, paths: write.paths });
+      }
+      return;
+    }
+    const { since = time, paths = last.paths } = last.conflict ?? {};
+    write.conflict = { since, known: known.join(write.record), paths: union(paths, write.paths) };
+    passed.push(write);
+    this.#byKey.set(row.key, write);
+  }
+
+  /** The member that wrote the entry may have had some changes before the consumer. */
+  #passLatest(write: SeenWrite, passed: FeedRow[]): void {
+    const last = this.#byKey.get(write.key);
+    const isPlain =
+      last === undefined ||
+      (hasOnlyValue(write.bytes) && hasOnlyValue(last.bytes) && write.paths.length > 0);
+    const missed = isPlain ? [] : changedPaths(last.record, write.record);
+    const { paths = [] } = last?.conflict ?? {};
+    passed.push({ ...write, paths: union(write.paths, union(missed, paths)) });
+    this.#byKey.set(write.key, write);
   }
 
   #onChecked(
@@ -146,21 +186,22 @@ export class ChangeFilter {
     stored: CausalRecord,
     passed: FeedRow[],
   ): void {
-    const write = this.#decode(time, row);
+    const write = decodeWrite(time, row);
     if (write === undefined) return;
+    const mayHaveMoved = kindOf(row.key) === "chunk" || hasMarker(stored);
     if (this.isCurrent(write.record, stored)) {
-      passed.push(write);
-      this.#remember(write);
-      this.#byKey.set(row.key, write);
-      return;
+      const latest = { ...write, mayHaveMoved };
+      this.#remember(latest);
+      return this.#passLatest(latest, passed);
     }
-    const types = new Set(stored.dots.map(({ path }) => dataTypeOfPath(path)));
+    // A new expiry is reported together with the value, so that must be current too.
+    const hasValue = write.record.dots.some(({ path }) => path === "");
+    const isValueCurrent = !hasValue || this.isCurrent(write.record, stored, "");
     const paths = write.paths.filter((path) => {
-      // A part is hidden while the row also has a value.
-      const isVisible = isPartPath(path) && (kindOf(row.key) === "chunk" || !types.has("text"));
-      return isVisible && this.isCurrent(write.record, stored, path);
+      const isReported = isValueCurrent || dataTypeOfPath(path) !== undefined;
+      return isReported && this.isCurrent(write.record, stored, path);
     });
-    if (paths.length > 0) passed.push({ ...write, paths, isWhole: false });
+    if (paths.length > 0) passed.push({ ...write, paths, isWhole: false, mayHaveMoved });
   }
 
   /** Compares live dots, because pruning and tombstone GC change the context of a stored record. */
@@ -174,16 +215,6 @@ export class ChangeFilter {
     return ours.every((dot, at) => {
       return compareDots(dot, theirs[at]!) === 0 && resetOf(record, dot) === resetOf(stored, dot);
     });
-  }
-
-  #decode(time: number, { key, writeId, record: bytes, paths }: JournalRow): SeenWrite | undefined {
-    const record = decodeRecord(bytes);
-    if (record === undefined || record.context.length === 0) return undefined;
-    const last = this.#byKey.get(key)?.record;
-    // The member that wrote the entry may have had a change before the consumer.
-    const isAhead = last !== undefined && paths.length > 0 && record.absorbs(last);
-    const all = isAhead ? [...new Set([...paths, ...changedPaths(last, record)])] : paths;
-    return { key, id: writeId ?? digestOf(bytes), record, paths: all, isWhole: true, time, bytes };
   }
 
   #remember(write: SeenWrite): void {
@@ -207,6 +238,34 @@ export class ChangeFilter {
     this.#window = this.#window.slice(this.#oldest);
     this.#oldest = 0;
   }
+}
+
+function decodeWrite(
+  time: number,
+  { key, writeId, record: bytes, paths }: JournalRow,
+): SeenWrite | undefined {
+  const record = decodeRecord(bytes);
+  if (record === undefined || record.context.length === 0) return undefined;
+  const id = writeId ?? digestOf(bytes);
+  return {
+    key,
+    id,
+    record,
+    paths,
+    isWhole: true,
+    mayHaveMoved: false,
+    time,
+    bytes,
+    conflict: undefined,
+  };
+}
+
+function knownOf({ conflict, record }: SeenWrite): CausalRecord {
+  return conflict?.known ?? record;
+}
+
+function union(left: readonly string[], right: readonly string[]): readonly string[] {
+  return right.length === 0 ? left : [...new Set([...left, ...right])];
 }
 
 /** Returns 53 bits of a digest. */

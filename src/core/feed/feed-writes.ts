@@ -6,12 +6,14 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { ChangeFilter, FeedRow, StoredVersions } from "./change-filter.ts";
 import type { FeedPosition } from "./cursor.ts";
 import type { MergedEntries } from "./journal-merge.ts";
+import { type KeyChange, keyChangesOf, type PartsChange } from "./key-changes.ts";
 
 /** The rows of one atomic write. */
 export interface FeedWrite {
   readonly time: number;
   readonly isExpiry: boolean;
   readonly rows: readonly FeedRow[];
+  readonly changes: readonly KeyChange[];
   /** Returns a position from which a reader gets this write again, or only the later ones. */
   readonly position: (isDone: boolean) => FeedPosition;
 }
@@ -24,12 +26,9 @@ export function* filterWrites(
   const { entries, replayed } = merged;
   const stored = new Map<Key, CausalRecord>();
   const writes: FeedWrite[] = [];
+  for (const entry of replayed) filter.replay(entry);
   let isFirstCheck = true;
   for (const [at, entry] of entries.entries()) {
-    if (replayed.has(entry)) {
-      filter.replay(entry);
-      continue;
-    }
     let rows = filter.filter(entry, stored);
     if (rows === undefined) {
       // The first check covers the later entries too, because each check costs a round trip.
@@ -46,9 +45,22 @@ export function* filterWrites(
     const position = (isDone: boolean): FeedPosition => {
       return merged.positionAt(isDone && !isTied ? time : time - 1, horizon);
     };
-    writes.push({ time, isExpiry: origin === "expiry", rows, position });
+    writes.push({
+      time,
+      isExpiry: origin === "expiry",
+      rows,
+      changes: keyChangesOf(rows),
+      position,
+    });
   }
   return writes;
+}
+
+/** Returns the changes whose parts the caller must read from their collections. */
+export function changesToRead(writes: readonly FeedWrite[]): readonly PartsChange[] {
+  return writes.flatMap(({ changes }) => {
+    return changes.flatMap((each) => (each.kind === "collection" && each.needsRead ? each : []));
+  });
 }
 
 /** Merges the metadata that replicas have returned for a key, if they are a majority. */

@@ -13,7 +13,7 @@
  */
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
-import { decodeEntries, type JournalEntry } from "../replication/journal/entry.ts";
+import { decodeEntries, type JournalEntry, NO_STAMP } from "../replication/journal/entry.ts";
 import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
 import type { FeedPosition } from "./cursor.ts";
 
@@ -26,8 +26,8 @@ export interface PlannedRead extends Pick<JournalQuery, "author" | "after" | "by
 export interface MergedEntries {
   /** In the order of time. Those of a member that was skipped are older than earlier results. */
   readonly entries: readonly JournalEntry[];
-  /** The entries before the position from which the merge has resumed. */
-  readonly replayed: ReadonlySet<JournalEntry>;
+  /** The entries before the position at which the merge has resumed. They are not in `entries`. */
+  readonly replayed: readonly JournalEntry[];
   /** Whether acknowledged writes may be missing from these entries. */
   readonly hasGap: boolean;
   /** The unreachable members that keep the time from advancing. */
@@ -78,6 +78,7 @@ export class JournalMerge {
   readonly #journal: string;
   readonly #sources: Map<NodeId, Source> = new Map();
   #members: readonly NodeId[] = [];
+  readonly #resumedAt: number;
   #time: number;
   #copies = 1;
   /** The latest time that a member has reported. */
@@ -85,7 +86,7 @@ export class JournalMerge {
 
   constructor({ journal, time, horizon, members }: FeedPosition) {
     this.#journal = journal;
-    this.#time = time;
+    this.#resumedAt = this.#time = time;
     for (const [member, done] of members) {
       this.#sources.set(member, new Source(member, done, Math.min(done, horizon)));
     }
@@ -146,7 +147,8 @@ export class JournalMerge {
     const entries = result?.isKept ? decodeEntries(result.entries) : undefined;
     source.hasMore = entries !== undefined && result!.hasMore;
     if (result === undefined || entries === undefined) {
-      if (result !== undefined) source.heir = undefined;
+      // Another heir may have the journal too.
+      if (read.author !== "") source.heir = source.askedForHeir = undefined;
       return;
     }
     if (result.from > read.after) source.holes.push([read.after, result.from]);
@@ -167,13 +169,19 @@ export class JournalMerge {
       latest,
       ...sources.flatMap((each) => (isSkipped(each) ? [] : each.known)),
     );
-    const { upTo, hasGap, waitsFor } = this.#advance(sources, knowsAllMembers ? limit : 0);
+    // Without a replay of enough journals, an old entry could not be told from a new one.
+    const unreplayed = sources.filter((each) => {
+      return isSkipped(each) && each.known < Math.min(each.done, this.#resumedAt);
+    });
+    const { upTo, hasGap, waitsFor } = this.isTooMany(unreplayed)
+      ? { upTo: 0, hasGap: false, waitsFor: unreplayed.map(({ member }) => member) }
+      : this.#advance(sources, knowsAllMembers ? limit : 0);
     const timeBefore = this.#time;
     const before = new Map(sources.map(({ member, done }) => [member, done]));
     this.#time = Math.max(this.#time, upTo);
-    const replayed = new Set<JournalEntry>();
+    const replayed: JournalEntry[] = [];
     const entries = sources.flatMap((source) => this.#takeFrom(source, upTo, replayed));
-    entries.sort((left, right) => left.time - right.time);
+    for (const each of [replayed, entries]) each.sort((left, right) => left.time - right.time);
     const [journal, timeAfter] = [this.#journal, this.#time];
     const after = new Map(sources.map(({ member, done }) => [member, done]));
     const positionAt = (at: number, horizon: number): FeedPosition => {
@@ -214,10 +222,15 @@ export class JournalMerge {
     return new Set(missing.map(({ member }) => nodeOf(member))).size >= this.#copies;
   }
 
-  #takeFrom(source: Source, upTo: number, replayed: Set<JournalEntry>): readonly JournalEntry[] {
+  #takeFrom(source: Source, upTo: number, replayed: JournalEntry[]): readonly JournalEntry[] {
     const count = source.entries.findIndex(({ time }) => time > upTo);
-    const taken = source.entries.splice(0, count < 0 ? Infinity : count);
-    for (const entry of taken) if (entry.time <= source.done) replayed.add(entry);
+    const taken: JournalEntry[] = [];
+    // A late entry may have been replaced by one that is still to be replayed.
+    const isReplaying = upTo < this.#resumedAt;
+    for (const entry of source.entries.splice(0, count < 0 ? Infinity : count)) {
+      if (entry.time <= source.done) replayed.push(entry);
+      else taken.push(isReplaying ? { ...entry, stamp: NO_STAMP } : entry);
+    }
     source.done = Math.max(source.done, Math.min(upTo, source.known));
     source.responses = source.responses.filter(([time]) => time > upTo);
     source.holes = source.holes.filter(([, to]) => to > this.#time);

@@ -38,67 +38,87 @@ export interface PartsChange extends OfKey {
   readonly parts: Map<string, Uint8Array | undefined>;
   /** Undefined if the change does not show the expiry of the key. */
   expiresMs: number | undefined;
+  /** If set, the caller must replace the values of the parts. See `FeedRow.mayHaveMoved`. */
+  needsRead: boolean;
 }
 
 export type KeyChange = ValueChange | KeyRemoval | PartsChange;
 
 /**
- * Returns the changes in the order in which they apply. The header of a large collection says
- * nothing about its chunks, so such a collection ends only by the removal of its parts.
+ * Returns the changes in the order in which they apply. The value of a key and its parts change
+ * independently, because no row of a large collection knows what the others hold. A collection
+ * therefore ends by the removal of its parts.
  */
 export function keyChangesOf(rows: readonly FeedRow[]): readonly KeyChange[] {
   const changes: KeyChange[] = [];
-  const collections = rows.length > 1 ? new Map<string, PartsChange>() : undefined;
-  const seen = rows.length > 1 ? new Set<Key>() : undefined;
-  for (const row of rows) {
-    const { key, id, record, paths, isWhole } = row;
-    const isHeader = isWhole && kindOf(key) !== "chunk";
-    const dataType = dataTypeOf(record, NO_EXPIRY_CHECK);
+  const collections = new Map<string, PartsChange>();
+  for (const [at, row] of rows.entries()) {
     // A row appears twice if its write was overtaken.
-    if (seen?.has(key)) collections!.clear();
-    seen?.add(key);
-    if (isHeader && dataType === "text") {
-      const siblings = siblingsOf(record, NO_EXPIRY_CHECK);
-      const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
-      changes.push({ kind: "value", key, id, siblings, expiresMs });
-    } else if (isHeader && dataType === undefined && !paths.some(isMarker)) {
-      changes.push({ kind: "removal", key, id });
-    } else {
-      addParts(row, isHeader ? dataType : undefined, changes, collections);
-    }
+    if (rows[at - 1]?.key === row.key) collections.clear();
+    const value = kindOf(row.key) === "chunk" ? undefined : valueChangeOf(row);
+    if (value?.kind === "removal") changes.push(value);
+    addParts(row, changes, collections);
+    if (value?.kind === "value") changes.push(value);
   }
   return changes;
 }
 
+function valueChangeOf({ key, id, record, paths }: FeedRow): ValueChange | KeyRemoval | undefined {
+  const siblings = siblingsOf(record, NO_EXPIRY_CHECK);
+  if (siblings.length === 0) {
+    // A member that lacked the value has no path for its delete.
+    const isRemoved = paths.includes("") || (paths.length === 0 && record.isTombstone);
+    return isRemoved ? { kind: "removal", key, id } : undefined;
+  }
+  if (paths.length > 0 && !paths.some((path) => path === "" || isExpiryPath(path))) {
+    return undefined;
+  }
+  const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
+  return { kind: "value", key, id, siblings, expiresMs };
+}
+
+function isExpiryPath(path: string): boolean {
+  return dataTypeOfPath(path) === undefined;
+}
+
 function addParts(
-  { key: rowKey, id, record, paths }: FeedRow,
-  headerType: DataType | undefined,
+  { key: rowKey, id, record, paths, isWhole, mayHaveMoved }: FeedRow,
   changes: KeyChange[],
-  collections: Map<string, PartsChange> | undefined,
+  collections: Map<string, PartsChange>,
 ): void {
   const key = plainOrOwnKey(rowKey);
-  const known = collections ?? new Map<string, PartsChange>();
   const changeOf = (dataType: DataType): PartsChange => {
-    let change = known.get(`${dataType} ${key}`);
+    let change = collections.get(`${dataType} ${key}`);
     if (change !== undefined) return change;
-    change = { kind: "collection", key, id, dataType, parts: new Map(), expiresMs: undefined };
-    known.set(`${dataType} ${key}`, change);
+    change = {
+      kind: "collection",
+      key,
+      id,
+      dataType,
+      parts: new Map(),
+      expiresMs: undefined,
+      needsRead: false,
+    };
+    collections.set(`${dataType} ${key}`, change);
     changes.push(change);
     return change;
   };
-  const visibleType = dataTypeOf(record, NO_EXPIRY_CHECK);
   for (const path of paths) {
-    if (!isPartPath(path)) continue;
-    const dataType = dataTypeOfPath(path)!;
-    const dots = dataType === visibleType ? record.dots.filter((dot) => dot.path === path) : [];
+    if (path === "" || !isPartPath(path)) continue;
+    const dots = record.dots.filter((dot) => dot.path === path);
     const part = new CausalRecord(record.context, dots, record.resets);
     const value = siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
-    const { parts } = changeOf(dataType);
+    const change = changeOf(dataTypeOfPath(path)!);
+    const { parts, dataType } = change;
+    // A position in a list is never used again.
+    change.needsRead ||= mayHaveMoved && dataType !== "list";
     // A write can remove a part from one row and store it in another.
     parts.set(partName(path), value ?? parts.get(partName(path)));
   }
+  const headerType = dataTypeOf(record, NO_EXPIRY_CHECK) ?? "text";
+  if (key !== rowKey || headerType === "text") return;
   // A write of chunks also renews the marker in the header, which is no change by itself.
-  if (headerType !== undefined && paths.some((path) => !isMarker(path))) {
+  if (isWhole ? paths.some((path) => !isMarker(path)) : paths.some(isExpiryPath)) {
     changeOf(headerType).expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   }
 }

@@ -615,6 +615,11 @@ export class Node {
     this.#journals.shed();
   }
 
+  /** Whether all journal entries up to this cluster time are durable. */
+  isJournalDurable(time: number): boolean {
+    return time < this.#journals.unsyncedFrom;
+  }
+
   /** See `Journals.version`. */
   get journalVersion(): number {
     return this.#journals.version;

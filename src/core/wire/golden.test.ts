@@ -351,7 +351,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       entries: BYTES,
     },
   ],
-  ["journal-part-ack", { kind: "journal-part-ack", id: 7 }],
+  ["journal-part-ack", { kind: "journal-part-ack", id: 7, isStored: true }],
   ["write-stamped", messages.write(7, 1, 0, 9, KEY, BYTES, [], false, 1_800_000_000_000_000)],
   ["keys-used", sizeLimitEnvelope({ kind: "keys-used", keys: [] })],
   [

@@ -67,7 +67,7 @@ export const JOURNAL_MESSAGES: MessageTable<JournalMessage> = new MessageTable<J
       entries: rest,
     },
   },
-  "journal-part-ack": { code: 3, fields: { id: u64 } },
+  "journal-part-ack": { code: 3, fields: { id: u64, isStored: bool } },
 });
 
 export const JOURNAL_REQUEST: MessageSchema<JournalRequest, FrameKind> = {

@@ -95,6 +95,7 @@ const TICK_BUDGET_MS = 0.5;
  */
 const SCAN_ROWS_MAX = 32;
 const LOG_POLL_MS = 5;
+const SYNC_POLL_MS = 1;
 const QUEUE_LENGTH_MAX = 256;
 /** Bounds the memory for a client that does not read, since each response may hold a large row. */
 const QUEUED_PER_REQUESTER_MAX = 8;
@@ -279,7 +280,24 @@ export class BulkDataService {
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
     if (!isFirst && from === undefined) return this.#reject(request, requester, "unknown-position");
     const page = this.#readPage(request.id, rows, plan, from);
-    requester.respond(typeof page === "string" ? this.#rejection(request, page) : page);
+    if (typeof page === "string") this.#reject(request, requester, page);
+    else if (request.kind === "keys-request") requester.respond(page);
+    else this.#respondOnceDurable(request, requester, page, this.#host.clusterTime);
+  }
+
+  /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
+  #respondOnceDurable(
+    request: BulkRequest,
+    requester: BulkRequester,
+    page: BulkRowsResponse,
+    time: number,
+  ): void {
+    if (this.#host.isJournalDurable(time)) return requester.respond(page);
+    if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
+    setTimeout(
+      () => this.#respondOnceDurable(request, requester, page, time),
+      SYNC_POLL_MS,
+    ).unref();
   }
 
   #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {

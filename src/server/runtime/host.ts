@@ -411,6 +411,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#callNode((now) => this.#node.readJournal(now, Date.now(), query));
   }
 
+  /** See `Node.isJournalDurable`. */
+  isJournalDurable(time: number): boolean {
+    return this.#node.isJournalDurable(time);
+  }
+
   journals(): readonly JournalReport[] {
     return this.#callNode((now) => this.#node.journalReport(now)) ?? [];
   }

@@ -22,6 +22,7 @@ import { recordGrowth } from "./record-growth.ts";
 import { hintDurability } from "./hint-durability.ts";
 import { phantomValues } from "./phantom-values.ts";
 import { requestLeaks } from "./request-leaks.ts";
+import { changeFeeds, restoredStates } from "./journals.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./monotonic-identity.ts";
 import { placement } from "./placement.ts";
@@ -117,3 +118,6 @@ export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ran
 
 /** The checkers for a run in which buckets evict keys. */
 export const CACHE_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, eviction];
+
+/** The checkers that a run with journals has in addition. */
+export const JOURNAL_CHECKERS: readonly CheckerFactory[] = [changeFeeds, restoredStates];

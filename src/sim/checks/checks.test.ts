@@ -80,6 +80,7 @@ class ScriptedRun implements RunView {
   readonly history: HistoryEntry[] = [];
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];
   readonly members = this.nodes;

@@ -21,6 +21,7 @@ import type { CollectionEntry } from "./collection-history.ts";
 import type { CommandEntry } from "./commands.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
+import type { JournalHistory } from "./journal-history.ts";
 import type { Observer } from "./observer.ts";
 
 /** The phases of a run, in order. `runner/run.ts` describes them. */
@@ -40,6 +41,8 @@ export interface RunView {
   readonly collectionHistory: readonly CollectionEntry[];
   /** The commands of a sequential run, in order. */
   readonly commandHistory: readonly CommandEntry[];
+  /** What the readers of the journals have received. */
+  readonly journalHistory: JournalHistory;
   /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
   /** The nodes that are currently members of the cluster. */

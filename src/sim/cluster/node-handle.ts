@@ -27,6 +27,7 @@ import type {
 } from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
+import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
 import type { CoreCondition } from "../../core/node/condition.ts";
 
 export interface NodeHandleDeps {
@@ -62,6 +63,11 @@ export class NodeHandle {
   /** True if the node is neither running nor starting, so it can be restarted. */
   get isDown(): boolean {
     return this.#deps.host.isDown;
+  }
+
+  /** Reads a journal at once. Returns undefined if the node is down or paused. */
+  readJournal(query: JournalQuery): JournalResult | undefined {
+    return this.#deps.host.readJournal(query);
   }
 
   /** The status of tombstone GC, or undefined if the node is not running. */

@@ -50,6 +50,7 @@ import { Network, RELIABLE_NETWORK } from "./network.ts";
 import { NodeHandle } from "./node-handle.ts";
 import type { Observer } from "./observer.ts";
 import { type EventName, Recorder } from "./recorder.ts";
+import type { JournalHistory } from "./journal-history.ts";
 import { type ScheduledEvent, ACTION, DELIVER, Scheduler } from "./scheduler.ts";
 import {
   clusterLayout,
@@ -297,6 +298,9 @@ export class Simulation implements RunView {
 
   /** The commands of a sequential run, in order. */
   readonly commandHistory: CommandEntry[] = [];
+
+  /** What the readers of the journals have received. */
+  readonly journalHistory: JournalHistory = { feeds: [], archives: [] };
 
   /** Mutations of counters, which are not included in `history` either. */
   get mutationHistory(): readonly HistoryEntry[] {

@@ -14,6 +14,7 @@ import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { FAST_PATH_BUGS } from "./fast-path-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
+import { JOURNAL_BUGS } from "./journal-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
 import { LIVENESS_BUGS } from "./liveness-bugs.ts";
 import { RETRY_BUGS, LOAD_BUGS } from "./load-bugs.ts";
@@ -56,4 +57,5 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...LOAD_BUGS,
   ...REGION_BUGS,
   ...HEALTH_BUGS,
+  ...JOURNAL_BUGS,
 ]);

@@ -31,12 +31,14 @@ import {
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
+  JOURNAL_CHECKERS,
   LINEARIZABLE_CHECKERS,
   SEQUENTIAL_CHECKERS,
   TRANSACTION_CHECKERS,
 } from "../checks/all.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { startBatches } from "./batch-workload.ts";
+import { JournalWorkload } from "./journal-run.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { RegionOutage } from "./region-outage.ts";
@@ -148,6 +150,7 @@ class Run {
   #linearizable: LinearizableWorkload | undefined = undefined;
   #outage: RegionOutage | undefined = undefined;
   #blocking: BlockingWorkload | undefined = undefined;
+  #journals: JournalWorkload | undefined = undefined;
   #sequential: SequentialWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
@@ -159,7 +162,8 @@ class Run {
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
     this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
-    this.#checkers = (hooks.checkers ?? this.#defaultCheckers).map((make) => make(this.#sim));
+    const checkers = [...this.#defaultCheckers, ...(options.hasJournal ? JOURNAL_CHECKERS : [])];
+    this.#checkers = (hooks.checkers ?? checkers).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {
       if (observer !== undefined) this.#sim.observe(observer);
     }
@@ -172,6 +176,13 @@ class Run {
     const workload = new Workload(this.#sim, random.fork("workload"), this.#options.workload);
     if (workload instanceof LinearizableWorkload) this.#linearizable = workload;
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
+    if (this.#options.hasJournal === true) {
+      this.#journals = new JournalWorkload(
+        this.#sim,
+        random.fork("journals"),
+        this.#options.safetyMs,
+      );
+    }
     if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
     if (this.#isOrderedRun) {
       startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
@@ -190,6 +201,7 @@ class Run {
     if (this.#isLinearizableRun) this.#expectAcceptorRecovery();
     if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
+    this.#finishJournals();
     this.#runCheckers();
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
@@ -268,6 +280,11 @@ class Run {
     const mayDiffer = (this.#outage ?? this.#collections ?? this.#linearizable) !== undefined;
     if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
     this.#expectIdle();
+  }
+
+  #finishJournals(): void {
+    if (this.#journals === undefined || !this.#isHealthy) return;
+    for (const detail of this.#journals.finish()) this.#report("liveness", "L1", detail);
   }
 
   #expectRegionOutage(): void {

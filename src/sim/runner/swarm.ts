@@ -49,6 +49,8 @@ export interface RunOptions {
   readonly hasBlocking?: boolean;
   /** Whether most requests for those collections are steps of scripts. */
   readonly hasTransactions?: boolean;
+  /** Whether the buckets have journals, which a change feed and a backup read. */
+  readonly hasJournal?: boolean;
   /** If set, one client sends commands one after the other to a bucket with this mode. */
   readonly sequentialMode?: SequentialMode;
 }

@@ -69,6 +69,17 @@ export class CollectionHandle {
     return this.#visible(await this.#send("query", encodeQuery({ dataType, paths }), checked));
   }
 
+  /** Like `query`, with names that are binary strings. */
+  async parts(
+    names: readonly string[],
+    options: GetOptions,
+  ): Promise<ReadonlyMap<string, Uint8Array>> {
+    const paths = names.map((name) => partPath(this.#shape!, name));
+    const query = encodeQuery({ dataType: this.#shape, paths });
+    const { parts } = await this.#send("query", query, options);
+    return new Map(parts.map(([name, value]) => [name, value]));
+  }
+
   /** Applies the steps and returns the previous values of the parts that they name. */
   async mutate(
     steps: readonly MutationStep[],

@@ -71,6 +71,11 @@ export function onlyValueOf(record: Uint8Array): Sibling | undefined {
   return plainValueAt(record, DOT.payloadAt);
 }
 
+/** Returns true if the record has one dot, and that is at the path of a plain value. */
+export function hasOnlyValue(bytes: Uint8Array, start = 0): boolean {
+  return findOnlyDot(bytes, start) && DOT.pathBytes === 0;
+}
+
 export interface ValueWrite {
   readonly value: Uint8Array;
   readonly ttlMs: number;

@@ -35,7 +35,7 @@ import {
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { JournalWriter } from "../journal/journals.ts";
-import { mergedRow } from "../journal/written-row.ts";
+import { writtenRows } from "../journal/written-row.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { type HintDeliveryDeps, type InFlightHint, HintDelivery } from "./delivery.ts";
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
@@ -160,7 +160,7 @@ export class Handoff implements DeadlineTarget {
     if (!journals.covers(hint.key)) return undefined;
     return {
       persist: (writes, token) => {
-        const rows = rowsOf(hint).map(({ key, delta }) => mergedRow(key, undefined, delta));
+        const rows = rowsOf(hint).flatMap(({ key, delta }) => writtenRows(key, undefined, delta));
         const entry = { rows, stamp: hint.stamp, origin: "deltas" } as const;
         return journals.persist(effects, writes, token, entry);
       },

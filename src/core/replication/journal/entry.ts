@@ -31,7 +31,7 @@ export interface JournalRow {
   readonly record: Uint8Array;
   /** The digest of the write's delta, which is equal on all replicas, unless that is `record`. */
   readonly writeId: RecordDigest | undefined;
-  /** The paths whose dots have changed, except for that of a plain value. */
+  /** The paths whose dots have changed. That of a plain value is empty. */
   readonly paths: readonly string[];
 }
 
@@ -51,7 +51,8 @@ export interface EntryHead {
   readonly end: number;
 }
 
-export const NO_PATHS: readonly string[] = [];
+/** The paths of a write of a plain value. */
+export const VALUE_PATH: readonly string[] = [""];
 const LENGTH_BYTES = 4;
 
 export function writeEntry(writer: ByteWriter, entry: JournalEntry, previous: number): void {
@@ -108,7 +109,7 @@ function readRow(reader: ByteReader): JournalRow {
   const key = reader.binary() as Key;
   const writeId = reader.u8() === 0 ? undefined : { high: reader.u32(), low: reader.u32() };
   const count = reader.varint();
-  const paths = count === 0 ? (NO_PATHS as string[]) : [];
+  const paths: string[] = [];
   while (paths.length < count && !reader.failed) paths.push(reader.binary());
   return { key, record: reader.blob(), writeId, paths };
 }

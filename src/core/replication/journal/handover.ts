@@ -1,22 +1,23 @@
 /**
- * Hands the journals of a leaving member over to one that stays, its heir. Readers that are behind
- * then find them there. The member is not removed before this is done.
+ * Hands the journals of a leaving member over to members that stay, its heirs. Readers that are
+ * behind then find them there. The member is not removed before this is done. It has as many heirs
+ * as a majority has replicas, so that a loss of fewer disks never takes its journals too.
  *
  *     leaving member                        heir
  *        │── journal-part (entries) ─────────▶│  stores them as a page
  *        │◀───────────────── journal-part-ack ─│  once the page is durable, or its disk is full
  *
- * One part is in flight at a time, and is repeated until it is acknowledged. If the heir is lost,
- * the handover starts again with another one.
+ * One part is in flight at a time, and is repeated until it is acknowledged. The heirs take
+ * turns. If one is lost, the handover starts again with another one.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import { MOVED } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { Journal } from "./journal.ts";
-import type { JournalPart } from "./messages.ts";
+import type { JournalPart, JournalPartAck } from "./messages.ts";
 
 export interface HandoverDeps {
   readonly self: NodeId;
@@ -32,15 +33,16 @@ export interface HandoverDeps {
 }
 
 const PART_BYTES = 256 * 1024;
+const REFUSED = -1;
 const RESEND_MS = 1_000;
 
 export class JournalHandover implements DeadlineTarget {
   readonly #deps: HandoverDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  #heir: NodeId | undefined = undefined;
-  /** The time up to which the heir has each journal. It is Infinity once it has all of it. */
-  readonly #handedUpTo: Map<Journal, number> = new Map();
-  #sent: { readonly journal: Journal; readonly upTo: number } | undefined = undefined;
+  /** The time up to which each heir has each journal. Infinity means all of it. */
+  readonly #progress: WeakMap<Journal, Map<NodeId, number>> = new WeakMap();
+  #sent: { readonly heir: NodeId; readonly journal: Journal; readonly upTo: number } | undefined =
+    undefined;
   #id: number;
 
   constructor(deps: HandoverDeps) {
@@ -50,8 +52,9 @@ export class JournalHandover implements DeadlineTarget {
 
   /** The number of journals that this member must still hand over before it can be removed. */
   get pendingCount(): number {
-    const isLeaving = this.#deps.layout().change?.leaving.includes(this.#deps.self) === true;
-    return isLeaving ? this.#pending().length : 0;
+    const { layout, self, journals } = this.#deps;
+    const isLeaving = layout().change?.leaving.includes(self) === true;
+    return isLeaving ? journals().filter((each) => !this.#isDone(each)).length : 0;
   }
 
   /** Call this after each change of the layout or of the set of journals. */
@@ -60,42 +63,65 @@ export class JournalHandover implements DeadlineTarget {
     this.#deps.deadlines.set(this.#deadline, now);
   }
 
-  onAck(now: Instant, from: NodeId, id: number): void {
-    if (this.#sent === undefined || from !== this.#heir || id !== this.#id) return;
-    this.#handedUpTo.set(this.#sent.journal, this.#sent.upTo);
+  onAck(now: Instant, from: NodeId, { id, isStored }: JournalPartAck): void {
+    const sent = this.#sent;
+    if (sent === undefined || from !== sent.heir || id !== this.#id) return;
+    this.#progressOf(sent.journal).set(from, isStored ? sent.upTo : REFUSED);
     this.onDeadline(now);
   }
 
   onDeadline(now: Instant): void {
-    const { layout, isUp, deadlines } = this.#deps;
+    const { layout, deadlines, journals } = this.#deps;
     this.#sent = undefined;
     if (this.pendingCount === 0) return;
     deadlines.set(this.#deadline, now + RESEND_MS);
-    const { nodes, change } = layout();
     // The member gets writes until all of its partitions have moved.
-    if (!change!.stages.every((stage) => stage === MOVED)) return;
-    const heirs = nodes.flatMap(({ id }) => (isUp(id) && !change!.leaving.includes(id) ? id : []));
-    if (!heirs.includes(this.#heir!)) {
-      const own = nodes.findIndex(({ id }) => id === this.#deps.self);
-      this.#heir = heirs[own % heirs.length];
-      this.#handedUpTo.clear();
-    }
-    if (this.#heir !== undefined) this.#sendNext(this.#heir, this.#pending()[0]!);
+    if (!layout().change!.stages.every((stage) => stage === MOVED)) return;
+    const journal = journals().find((each) => !this.#isDone(each))!;
+    const [heir] = this.#candidates(journal);
+    if (heir !== undefined) this.#sendNext(heir, journal);
   }
 
-  #pending(): readonly Journal[] {
-    return this.#deps.journals().filter((each) => this.#handedUpTo.get(each) !== Infinity);
+  #isDone(journal: Journal): boolean {
+    const { length } = this.#heirsOf(journal);
+    if (2 * length > this.#deps.layout().ownersEach) return true;
+    const hasResult = length > 0 || [...this.#progressOf(journal).values()].includes(REFUSED);
+    return hasResult && this.#candidates(journal).length === 0;
+  }
+
+  /** Returns the nodes that have all of the journal. */
+  #heirsOf(journal: Journal): readonly NodeId[] {
+    return [...this.#progressOf(journal)].flatMap(([id, upTo]) =>
+      upTo < Infinity ? [] : nodeOf(id),
+    );
+  }
+
+  /** Returns the members that could be the next heir, starting after this one. */
+  #candidates(journal: Journal): readonly NodeId[] {
+    const { layout, isUp, self } = this.#deps;
+    const { nodes, change } = layout();
+    const heirs = this.#heirsOf(journal);
+    const own = nodes.findIndex(({ id }) => id === self);
+    return [...nodes.slice(own), ...nodes.slice(0, own)].flatMap(({ id }) => {
+      const isAble = isUp(id) && this.#progressOf(journal).get(id) !== REFUSED;
+      return isAble && !change!.leaving.includes(id) && !heirs.includes(nodeOf(id)) ? id : [];
+    });
+  }
+
+  #progressOf(journal: Journal): Map<NodeId, number> {
+    if (!this.#progress.has(journal)) this.#progress.set(journal, new Map());
+    return this.#progress.get(journal)!;
   }
 
   #sendNext(heir: NodeId, journal: Journal): void {
     const { self, send, partBytesMax } = this.#deps;
     const { name, author = self, head, last } = journal;
     const { entries, upTo, hasMore } = journal.read(
-      this.#handedUpTo.get(journal) ?? 0,
+      this.#progressOf(journal).get(heir) ?? 0,
       last,
       PART_BYTES,
     );
-    this.#sent = { journal, upTo: hasMore ? upTo : Infinity };
+    this.#sent = { heir, journal, upTo: hasMore ? upTo : Infinity };
     send(heir, {
       kind: "journal-part",
       id: ++this.#id,

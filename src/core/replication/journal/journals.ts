@@ -73,6 +73,7 @@ const RESERVED_KEY = "@/reserved" as Key;
 const RESERVATION_MS = { length: 2_000, renewBelow: 1_250 };
 const TRIM = { intervalMs: 1_000, busyMs: 2, pages: 4 };
 const LEASED_JOURNALS_MAX = 256;
+const CONNECT_MS = 30_000;
 const CONSUMERS_MAX = 256;
 const CONSUMER_SAVE_MS = 5_000;
 /** A consumer that is this far behind is no longer reported. */
@@ -96,6 +97,12 @@ export class Journals implements DeadlineTarget {
   #unsyncedAt = 0;
   readonly #reserved: { requested: number; durable: number };
   #consumersSavedAt: Instant = Number.NEGATIVE_INFINITY;
+  /**
+   * The journals that have begun while no peer was connected. Their hole must cover all entries of
+   * a lost disk, so they begin again if the clock turns out to be behind while the peers connect.
+   */
+  readonly #begunAlone: Journal[] = [];
+  #startedAt: Instant = 0;
   /** Set after a start or a layout change, until the journals have their settings. */
   #needsSettings = false;
 
@@ -117,6 +124,7 @@ export class Journals implements DeadlineTarget {
   }
 
   start(now: Instant): void {
+    this.#startedAt = now;
     this.clock.observe(now, this.#reserved.durable);
     for (const { last } of this.#all.values()) this.clock.observe(now, last);
     this.onLayout(now);
@@ -185,6 +193,11 @@ export class Journals implements DeadlineTarget {
     this.#unsyncedAt = 0;
   }
 
+  /** The time of the oldest entry that is not durable yet, or Infinity. */
+  get unsyncedFrom(): number {
+    return this.#unsynced[this.#unsyncedAt + 1] ?? Infinity;
+  }
+
   read(query: JournalQuery): JournalResult {
     const { journal: name, author, after, bytesMax, prefix } = query;
     if (this.#needsSettings) this.#applySettings();
@@ -202,16 +215,16 @@ export class Journals implements DeadlineTarget {
     if (!isKept || after === FROM_NOW) {
       return { ...result, from: after, upTo: after, entries: EMPTY_BYTES, hasMore: false };
     }
-    const unsynced = this.#unsynced[this.#unsyncedAt + 1] ?? Infinity;
-    const limit = author === "" ? Math.min(time, unsynced - 1, this.#reserved.durable) : time;
+    const limit =
+      author === "" ? Math.min(time, this.unsyncedFrom - 1, this.#reserved.durable) : time;
     const slice = journal.read(after, limit, bytesMax);
     return { ...result, ...slice, entries: withPrefix(slice.entries, prefix) };
   }
 
   receive(now: Instant, from: NodeId, message: JournalMessage): void {
-    if (message.kind === "clock") this.clock.observe(now, message.time);
+    if (message.kind === "clock") this.#onClock(now, message.time);
     else if (message.kind === "journal-part") this.#inherit(from, message);
-    else this.handover.onAck(now, from, message.id);
+    else this.handover.onAck(now, from, message);
   }
 
   /** Removes the oldest pages of the largest journal, because the member is short of space. */
@@ -234,6 +247,7 @@ export class Journals implements DeadlineTarget {
 
   onDeadline(now: Instant): void {
     this.#applySettings();
+    if (now > this.#startedAt + CONNECT_MS) this.#begunAlone.length = 0;
     const time = this.#time();
     let isBusy = false;
     for (const [id, journal] of this.#all) {
@@ -250,6 +264,17 @@ export class Journals implements DeadlineTarget {
     this.handover.check(now);
     if (this.#all.size === 0) return;
     this.#deps.deadlines.set(this.#deadline, now + (isBusy ? TRIM.busyMs : TRIM.intervalMs));
+  }
+
+  #onClock(now: Instant, time: number): void {
+    const { self, layout, isUp } = this.#deps;
+    const begun = this.#begunAlone;
+    if (begun.length > 0 && layout().nodes.every(({ id }) => id === self || isUp(id))) {
+      begun.length = 0;
+    }
+    const wasBehind = begun.length > 0 && this.#time() < time;
+    this.clock.observe(now, time);
+    if (wasBehind) for (const journal of begun) this.#write(journal.reset(this.#time()));
   }
 
   #time(): number {
@@ -301,6 +326,10 @@ export class Journals implements DeadlineTarget {
     // A new member has had no writes yet, so its journal is complete from the start.
     const isNew = !isOn && journal.last === 0 && !this.#ownsPartitions();
     this.#write(journal.reset(isNew ? 0 : time));
+    const { self, layout, isUp } = this.#deps;
+    const isAlone =
+      layout().nodes.length > 1 && !layout().nodes.some(({ id }) => id !== self && isUp(id));
+    if (!isOn && !isNew && isAlone) this.#begunAlone.push(journal);
   }
 
   #ownsPartitions(): boolean {
@@ -384,12 +413,15 @@ export class Journals implements DeadlineTarget {
     const leasedUntil = this.#time() + retentionMs * US_PER_MS;
     Object.assign(journal.head, { retentionMs, maxBytes, leasedUntil });
     journal.head.floor = Math.max(journal.head.floor, floor);
+    const endBefore = journal.head.end;
     journal.head.end = Math.max(journal.head.end, end);
     journal.last = Math.max(journal.last, floor, end, time ?? 0);
-    if (time !== undefined) this.#write([journal.pageWrite(time, entries.slice())]);
-    this.#write([journal.headWrite()], () => {
-      this.#deps.effects.send(from, { kind: "journal-part-ack", id });
+    const pages = time === undefined ? [] : [journal.pageWrite(time, entries.slice())];
+    const isStored = this.#write([...pages, journal.headWrite()], (result) => {
+      const ack = { kind: "journal-part-ack", id, isStored: result === "durable" } as const;
+      this.#deps.effects.send(from, ack);
     });
+    if (!isStored) journal.head.end = endBefore;
   }
 
   /** Returns true if more may be due. */

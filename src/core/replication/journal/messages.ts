@@ -26,6 +26,8 @@ export interface JournalPart {
 export interface JournalPartAck {
   readonly kind: "journal-part-ack";
   readonly id: number;
+  /** False if the receiver has no space, and so cannot be an heir. */
+  readonly isStored: boolean;
 }
 
 export type JournalMessage = ClockMessage | JournalPart | JournalPartAck;

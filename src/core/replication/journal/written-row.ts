@@ -1,41 +1,61 @@
-/** Builds the row of a journal entry from a row before and after a write. */
+/** Builds the rows of a journal entry from a row before and after a write. */
 import { decodeRecord, digestOf, encodeRecord } from "../../model/causality/record-codec.ts";
 import {
   type CausalRecord,
   compareDots,
+  COUNT,
   type Dot,
   EMPTY_RECORD,
 } from "../../model/causality/record.ts";
+import { hasOnlyValue } from "../../model/causality/simple-overwrite.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { RowRead } from "../../storage/engine.ts";
-import { decodeRow } from "../../storage/row.ts";
-import { type JournalRow, NO_PATHS } from "./entry.ts";
+import { decodeRow, hasReservation, UNRESERVED_HEAD_BYTES } from "../../storage/row.ts";
+import { type JournalRow, VALUE_PATH } from "./entry.ts";
 
-/** For a write whose delta has one plain value, and is the whole new record. */
-export function overwrittenRow(key: Key, record: Uint8Array): JournalRow {
-  return { key, record, writeId: undefined, paths: NO_PATHS };
-}
-
-/** `delta` is the write's delta as all replicas receive it. A repair has none. */
-export function mergedRow(
+/**
+ * Returns the row after a write. `delta` is the write's delta as all replicas receive it, and a
+ * repair has none. If a later write has already replaced the delta's value, the delta comes first,
+ * because this may be the only entry of the write that a reader gets.
+ */
+export function writtenRows(
   key: Key,
   before: RowRead,
   record: Uint8Array,
-  delta?: Uint8Array,
-): JournalRow {
-  const paths = changedPaths(recordIn(before), decodeRecord(record)!);
-  return { key, record, writeId: delta && digestOf(delta), paths };
+  delta: Uint8Array = record,
+): readonly JournalRow[] {
+  const isValue = (bytes: RowRead): boolean => {
+    return (
+      typeof bytes !== "object" ||
+      (!hasReservation(bytes) && hasOnlyValue(bytes, UNRESERVED_HEAD_BYTES))
+    );
+  };
+  if (delta === record && hasOnlyValue(record) && isValue(before)) {
+    return [{ key, record, writeId: undefined, paths: VALUE_PATH }];
+  }
+  const after = decodeRecord(record)!;
+  const paths = changedPaths(recordIn(before), after);
+  if (delta === record) return [{ key, record, writeId: undefined, paths }];
+  const [own, other] = decodeRecord(delta)?.dots ?? [];
+  const isReplaced =
+    own?.path === "" &&
+    other === undefined &&
+    own.kind !== COUNT &&
+    !after.dots.some((dot) => compareDots(dot, own) === 0);
+  if (!isReplaced) return [{ key, record, writeId: digestOf(delta), paths }];
+  return [
+    { key, record: delta, writeId: undefined, paths: VALUE_PATH },
+    { key, record, writeId: undefined, paths },
+  ];
 }
 
-/** Like `mergedRow`, for a delta that has not been merged yet. It may be malformed. */
-export function rowAfter(key: Key, before: RowRead, delta: Uint8Array): JournalRow {
-  const earlier = recordIn(before);
-  const after = earlier.join(decodeRecord(delta) ?? EMPTY_RECORD);
-  const paths = changedPaths(earlier, after);
-  return { key, record: encodeRecord(after), writeId: digestOf(delta), paths };
+/** Like `writtenRows`, for a delta that has not been merged yet. It may be malformed. */
+export function rowsAfter(key: Key, before: RowRead, delta: Uint8Array): readonly JournalRow[] {
+  const after = recordIn(before).join(decodeRecord(delta) ?? EMPTY_RECORD);
+  return writtenRows(key, before, encodeRecord(after), delta);
 }
 
-/** Returns the paths, other than that of a plain value, at which the records have other dots. */
+/** Returns the paths at which the records have other dots. */
 export function changedPaths(before: CausalRecord, after: CausalRecord): readonly string[] {
   const paths = new Set<string>();
   const [left, right] = [before.dots, after.dots];
@@ -52,8 +72,7 @@ export function changedPaths(before: CausalRecord, after: CausalRecord): readonl
     });
     if (!isKnown) paths.add(path);
   }
-  paths.delete("");
-  return paths.size === 0 ? NO_PATHS : [...paths];
+  return [...paths];
 }
 
 function compareOrEnd(left: Dot | undefined, right: Dot | undefined): number {

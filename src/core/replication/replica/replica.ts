@@ -76,7 +76,7 @@ import {
 } from "../../storage/row.ts";
 import { type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
-import { mergedRow, overwrittenRow, rowAfter } from "../journal/written-row.ts";
+import { rowsAfter, writtenRows } from "../journal/written-row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 import { DamagedRows } from "./damaged-rows.ts";
 
@@ -293,8 +293,15 @@ export class Replica {
     assert(dot !== undefined, "a locally coordinated write has no dot of this node");
     // The new dot uses the reserved epoch or a later one, so the reservation is cleared.
     const bytes = encodeRow(0, joined);
-    const encoded = joined === delta ? recordBytesOf(bytes) : encodeRecord(delta);
-    this.#persistMinted(rowId, bytes, waiter, dot, this.#entryOf(rowId, bytes, OWN_STAMP, encoded));
+    const record = recordBytesOf(bytes);
+    const encoded = joined === delta ? record : encodeRecord(delta);
+    this.#persistMinted(
+      rowId,
+      bytes,
+      waiter,
+      dot,
+      this.#entryOf(rowId, record, OWN_STAMP, encoded),
+    );
     return encoded;
   }
 
@@ -315,7 +322,7 @@ export class Replica {
     const { high, low } = this.#identity;
     this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
     const record = recordBytesOf(bytes);
-    const entry = this.#overwriteEntryOf(key, record, OWN_STAMP);
+    const entry = this.#entryOf(rowId, record, OWN_STAMP);
     this.#persistMinted(rowId, bytes, waiter, { epoch, n }, entry);
     return record;
   }
@@ -331,7 +338,7 @@ export class Replica {
     isOverwrite = false,
   ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
-      const entry = this.#overwriteEntryOf(rowId.key, delta, waiter.stamp ?? NO_STAMP);
+      const entry = this.#entryOf(rowId, delta, waiter.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
       return undefined;
     }
@@ -349,7 +356,12 @@ export class Replica {
   apply({ partition, key }: RowId, delta: CausalRecord, waiter: Waiter): RejectReason | undefined {
     const merged = this.#merge(partition, { key, delta, isMinted: false });
     if (typeof merged === "string") return merged;
-    const entry = this.#entryOf({ partition, key }, merged.row, waiter.stamp ?? NO_STAMP, delta);
+    const entry = this.#entryOf(
+      { partition, key },
+      recordBytesOf(merged.row),
+      waiter.stamp ?? NO_STAMP,
+      delta,
+    );
     this.#persist({ partition, key }, merged.row, waiter, merged.dot, entry);
     return undefined;
   }
@@ -416,9 +428,9 @@ export class Replica {
     for (const { key, delta } of deltas) {
       if (!this.#journals.covers(key)) continue;
       const isOverwrite = this.#replacesRow({ partition, key }, delta);
-      const before = isOverwrite ? undefined : this.#read(partition, key);
+      const before = this.#read(partition, key);
       if (before === DAMAGED) origin = "deltas";
-      rows.push(isOverwrite ? overwrittenRow(key, delta) : rowAfter(key, before, delta));
+      rows.push(...(isOverwrite ? writtenRows : rowsAfter)(key, before, delta));
     }
     return rows.length === 0 || this.#journals.append({ rows, stamp, origin }, canUseReserve);
   }
@@ -504,7 +516,7 @@ export class Replica {
           : encodeRow(reserved, joined);
       const dot = this.#unpersisted.seenBy(joined.context, rowId.key);
       const isMoved = isTransfer && loaded === EMPTY_ROW;
-      const entry = isMoved ? undefined : this.#entryOf(rowId, bytes, NO_STAMP);
+      const entry = isMoved ? undefined : this.#entryOf(rowId, recordBytesOf(bytes), NO_STAMP);
       this.#persist(rowId, bytes, undefined, dot, entry);
     }
     return true;
@@ -515,7 +527,7 @@ export class Replica {
     const isNew = this.#read(rowId.partition, rowId.key) === undefined;
     if (!isNew || this.#unpersisted.get(rowId.key) !== undefined) return false;
     if (!isSimpleOverwrite(record, undefined, 0, this.#identity)) return false;
-    const entry = isTransfer ? undefined : this.#overwriteEntryOf(rowId.key, record, NO_STAMP);
+    const entry = isTransfer ? undefined : this.#entryOf(rowId, record, NO_STAMP);
     this.#persist(rowId, wrapRecord(0, record), undefined, undefined, entry);
     return true;
   }
@@ -550,7 +562,7 @@ export class Replica {
     if (kind === "expired") {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
       const bytes = encodeRow(row.reservedEpoch, deleted);
-      const entry = this.#entryOf(rowId, bytes, NO_STAMP);
+      const entry = this.#entryOf(rowId, recordBytesOf(bytes), NO_STAMP);
       this.#persist(rowId, bytes, undefined, undefined, entry && { ...entry, origin: "expiry" });
       return;
     }
@@ -656,8 +668,8 @@ export class Replica {
     });
     let entry: JournaledWrite | undefined;
     if (rows.some(({ key }) => this.#journals.covers(key))) {
-      const journaled = rows.map(({ key, before, row }, at) => {
-        return mergedRow(key, before, recordBytesOf(row), deltas[at]!.delta);
+      const journaled = rows.flatMap(({ key, before, row }, at) => {
+        return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
       });
       entry = { rows: journaled, stamp, origin: "rows" };
     }
@@ -720,10 +732,10 @@ export class Replica {
     this.#unpersisted.onWritten(rowId.key, dot, this.#persist(rowId, row, waiter, dot, entry));
   }
 
-  /** Returns the journal entry for a row that is about to be stored, if a journal covers it. */
+  /** Returns the journal entry for a record that is about to be stored, if it needs one. */
   #entryOf(
     { partition, key }: RowId,
-    row: Uint8Array,
+    record: Uint8Array,
     stamp: number,
     delta?: Uint8Array | CausalRecord,
   ): JournaledWrite | undefined {
@@ -731,13 +743,7 @@ export class Replica {
     const before = this.#lastKey === key ? this.#lastRow : this.#rows.get(partition, key);
     const encoded =
       delta === undefined || delta instanceof Uint8Array ? delta : encodeRecord(delta);
-    return { rows: [mergedRow(key, before, recordBytesOf(row), encoded)], stamp, origin: "rows" };
-  }
-
-  /** Like `#entryOf`, for a delta that replaces the row with one plain value. */
-  #overwriteEntryOf(key: Key, record: Uint8Array, stamp: number): JournaledWrite | undefined {
-    if (!this.#journals.covers(key)) return undefined;
-    return { rows: [overwrittenRow(key, record)], stamp, origin: "rows" };
+    return { rows: writtenRows(key, before, record, encoded), stamp, origin: "rows" };
   }
 
   #store(writes: readonly RowWrite[], token: number, entry: JournaledWrite | undefined): boolean {

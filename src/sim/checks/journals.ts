@@ -1,0 +1,363 @@
+/**
+ * S61 and S62 judge what the readers of the journals have received. Their evidence is the history
+ * of the clients and the rows that the nodes have stored, and never a journal.
+ *
+ * S61, for each change feed:
+ *
+ *     gaps      there is none, unless as many nodes as the write quorum have lost data
+ *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
+ *     order     a put arrives after those of its key that were acknowledged before it began
+ *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced
+ *     batches   the puts of an acknowledged batch arrive together
+ *     state     a plain mirror that applies the changes ends equal to the store
+ *
+ * The state check excuses the two cases in docs/reference/known-limitations.md: a write whose only
+ * disks were lost, and concurrent changes of a member in two rows of a large collection.
+ *
+ * S62, for the state that a backup restores at some moments after its scan:
+ *
+ *     batches   it has all puts of a batch or none
+ *     moment    it has the puts that were acknowledged before, and none that began later
+ */
+import { bytesToBinary } from "../../core/base/utf8.ts";
+import { contains } from "../../core/model/causality/context.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import {
+  type CausalRecord,
+  COUNT,
+  type Dot,
+  EMPTY_RECORD,
+} from "../../core/model/causality/record.ts";
+import { registerValue } from "../../core/model/causality/register.ts";
+import { partPath } from "../../core/model/crdt/data-type.ts";
+import { bucketOf, type Key, plainOrOwnKey } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Level } from "../../core/protocol/requests.ts";
+import { decodeRow } from "../../core/storage/row.ts";
+import type { CheckerFactory, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { ArchiveRecord, FeedRecord } from "../cluster/journal-history.ts";
+import type { Observer } from "../cluster/observer.ts";
+import { storedParts } from "../cluster/stored-parts.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { losesDurableData } from "./data-loss-tracker.ts";
+
+export const changeFeeds: CheckerFactory = (run) => new FeedChecker(run);
+export const restoredStates: CheckerFactory = (run) => new RestoreChecker(run);
+
+const DAMAGE = /^(row-damaged|sector-|file-|write-misdirected)/;
+const MOMENTS_MAX = 12;
+
+/** Records what the nodes have stored, and which of them have lost data. */
+class StoredEvidence {
+  readonly observer: Observer;
+  readonly lostNodes: Set<NodeId> = new Set();
+  /** The dots of each plain value, by its key and text. A retried put has several. */
+  readonly dots: Map<string, Dot[]> = new Map();
+  /** When a node first stored each plain value, and a row of each key. */
+  readonly storedAt: Map<string, number> = new Map();
+  readonly keyStoredAt: Map<Key, number> = new Map();
+  readonly #records: Map<Key, (readonly [NodeId, CausalRecord])[]> = new Map();
+  readonly #run: RunView;
+
+  constructor(run: RunView) {
+    this.#run = run;
+    this.observer = {
+      onRestart: (node, kind) => void (losesDurableData(kind) && this.lostNodes.add(node)),
+      onFault: (kind, node) => void (DAMAGE.test(kind) && this.lostNodes.add(node!)),
+      onEvent: (_node, { kind }) => {
+        if (kind !== "layout-adopted") return;
+        for (const node of run.layout.change?.lost ?? []) this.lostNodes.add(node);
+      },
+      onPersist: (node, writes) => {
+        for (const { key, row } of writes) {
+          if (row) this.#add(node, key, decodeRow(row.slice())!.record);
+        }
+      },
+    };
+  }
+
+  /** Whether a node that has kept its data has stored the record. */
+  hasSurvivor(key: Key, record: CausalRecord): boolean {
+    const stored = this.#records.get(key) ?? [];
+    return stored.some(([node, each]) => !this.lostNodes.has(node) && each.absorbs(record));
+  }
+
+  /** Whether a part of a large collection has been in several of its rows. */
+  hadTwoRows(key: Key, path: string): boolean {
+    const rows = [...this.#records].filter(([rowKey, stored]) => {
+      const hasPart = ([, { dots }]: (typeof stored)[number]): boolean =>
+        dots.some((dot) => dot.path === path);
+      return plainOrOwnKey(rowKey) === key && stored.some(hasPart);
+    });
+    return rows.length > 1;
+  }
+
+  /** The number of nodes that the default write quorum requires, up to a majority. */
+  get quorum(): number {
+    return Math.min(this.#count(this.#run.config.w), this.#count("quorum"));
+  }
+
+  /** Returns the acknowledged puts since this time that the journals must have. */
+  promisedPuts(since: number): readonly HistoryEntry[] {
+    return this.#run.history.filter(({ operation, value, status, invokedAt, w, mode }) => {
+      const isPut = (operation === "put" || operation === "batch") && value !== undefined;
+      const isPromised = mode === "linearizable" || this.#count(w) >= this.quorum;
+      return isPut && status === "ok" && invokedAt > since && isPromised;
+    });
+  }
+
+  #count(level: Level): number {
+    const { layout, config } = this.#run;
+    if (level === "default") return this.#count(config.w);
+    if (typeof level === "number") return level;
+    if (level === "one" || level === "local-one") return 1;
+    const regions = level === "local-quorum" ? Math.max(1, layout.regions.length) : 1;
+    return Math.floor(layout.ownersEach / regions / 2) + 1;
+  }
+
+  #add(node: NodeId, key: Key, record: CausalRecord): void {
+    const owner = plainOrOwnKey(key);
+    if (!this.keyStoredAt.has(owner)) this.keyStoredAt.set(owner, this.#run.now);
+    if (!this.#records.get(key)?.push([node, record])) this.#records.set(key, [[node, record]]);
+    for (const dot of valueDots(record)) {
+      const name = valueName(key, dot);
+      if (!this.storedAt.has(name)) this.storedAt.set(name, this.#run.now);
+      if (!this.dots.get(name)?.push(dot)) this.dots.set(name, [dot]);
+    }
+  }
+}
+
+class FeedChecker extends BaseChecker {
+  readonly id = "S61";
+  readonly rule = "A change feed has every acknowledged write in order, and ends with the store.";
+  readonly #evidence: StoredEvidence = this.track(new StoredEvidence(this.run));
+
+  protected override checkFinalState({ journalHistory }: RunView): void {
+    for (const feed of journalHistory.feeds) {
+      const { lostNodes, quorum } = this.#evidence;
+      if (feed.gaps === 0) {
+        this.#checkWrites(feed);
+        this.#checkState(feed);
+        if (lostNodes.size === 0) this.#checkRewinds(feed);
+      } else if (lostNodes.size < quorum) {
+        this.violations.push(`the feed of ${feed.bucket} has a gap after ${lostNodes.size} losses`);
+      }
+    }
+  }
+
+  #checkWrites({ bucket, writes, openedAt }: FeedRecord): void {
+    const arrivals = new Map<string, number[]>();
+    for (const [at, { rows }] of writes.entries()) {
+      const names = rows.flatMap(({ key, record }) =>
+        valueDots(record).map((dot) => valueName(key, dot)),
+      );
+      for (const name of names) if (!arrivals.get(name)?.push(at)) arrivals.set(name, [at]);
+    }
+    const arrivalsOf = (put: HistoryEntry): readonly number[] => arrivals.get(putName(put)) ?? [];
+    const puts = this.#evidence
+      .promisedPuts(openedAt)
+      .filter(({ key }) => bucketOf(key) === bucket);
+    const stored = bucket === "linearizable" ? [...this.#evidence.storedAt] : [];
+    const decided = stored.flatMap(([name, at]) => (at > openedAt ? name : []));
+    for (const name of [
+      ...puts.map(putName),
+      ...decided.filter((each) => bucketOf(each) === bucket),
+    ]) {
+      this.checked++;
+      if (!arrivals.has(name)) this.violations.push(`the feed has missed ${name}`);
+    }
+    for (const put of puts) {
+      const [first = Infinity] = arrivalsOf(put);
+      const overtaken = puts.find((earlier) => {
+        const isBefore = earlier.key === put.key && earlier.completedAt! < put.invokedAt;
+        return isBefore && this.#isOrdered(earlier, put) && (arrivalsOf(earlier)[0] ?? 0) > first;
+      });
+      if (overtaken) this.violations.push(`${putName(put)} arrived before ${putName(overtaken)}`);
+      const others = (put.batch ?? []).filter(({ value }) => value !== undefined);
+      const isTogether = (at: number): boolean =>
+        others.every((each) => arrivalsOf(each).includes(at));
+      if (first < Infinity && !arrivalsOf(put).some(isTogether)) {
+        this.violations.push(`${putName(put)} arrived without the rest of its batch`);
+      }
+    }
+  }
+
+  /** Whether the later put has replaced the earlier one, which a sloppy quorum need not do. */
+  #isOrdered(earlier: HistoryEntry, later: HistoryEntry): boolean {
+    const dots = this.#evidence.dots.get(putName(earlier)) ?? [];
+    const { context, attempts, receipt } = later;
+    const isFirstWrite = attempts.length === 1 && receipt !== undefined;
+    const isOnlyDot = new Set(this.#evidence.dots.get(putName(later))?.map(dotName)).size === 1;
+    return isFirstWrite && isOnlyDot && dots.some((dot) => contains(context ?? [], dot, dot.n));
+  }
+
+  #checkRewinds({ writes }: FeedRecord): void {
+    const delivered = new Map<Key, CausalRecord>();
+    for (const { rows } of writes) {
+      for (const [key, { record, isWhole }] of new Map(rows.map((row) => [row.key, row]))) {
+        const before = delivered.get(key);
+        if (isWhole) delivered.set(key, record);
+        if (before === undefined || !isWhole || !before.absorbs(record)) continue;
+        const kept = new Set(before.dots.map(dotName));
+        const replaced = valueDots(record).find((dot) => !kept.has(dotName(dot)));
+        if (replaced) this.violations.push(`the feed went back to ${valueName(key, replaced)}`);
+      }
+    }
+  }
+
+  #checkState({ bucket, writes, openedAt }: FeedRecord): void {
+    const { run } = this;
+    const evidence = this.#evidence;
+    const mirror = mirrorOf(writes);
+    const mayBeLost = evidence.lostNodes.size > 0 ? writes.flatMap(({ rows }) => rows) : [];
+    const lost = mayBeLost.filter(({ key, record }) => !evidence.hasSurvivor(key, record));
+    const phantoms = new Set(lost.map(({ key }) => plainOrOwnKey(key)));
+    const areOrdered = bucket === "linearizable" || run.commandHistory.length > 0;
+    for (const [key, storedAt] of evidence.keyStoredAt) {
+      // The mirror starts empty.
+      if (bucketOf(key) !== bucket || phantoms.has(key) || storedAt <= openedAt) continue;
+      this.checked++;
+      const [ours, stored] = [mirror.get(key), storedParts(run, key, run.replicas(key))];
+      for (const path of new Set([...(ours?.keys() ?? []), ...stored.keys()])) {
+        const values = stored.get(path)?.slice(0, path === "" ? Infinity : 1);
+        const [copy, original] = [ours?.get(path), values && valuesText(values)];
+        if (copy === original || (!areOrdered && evidence.hadTwoRows(key, path))) continue;
+        const shown = JSON.stringify([path, copy, original]);
+        this.violations.push(`the mirror of ${key} differs (path, mirror, store): ${shown}`);
+      }
+    }
+  }
+}
+
+class RestoreChecker extends BaseChecker {
+  readonly id = "S62";
+  readonly rule = "A restored state has whole batches, and exactly the writes up to its moment.";
+  readonly #evidence: StoredEvidence = this.track(new StoredEvidence(this.run));
+
+  protected override checkFinalState({ journalHistory }: RunView): void {
+    for (const archive of journalHistory.archives) {
+      const { moments, entries, gaps } = archive;
+      const [first] = moments;
+      if (gaps > 0 || first === undefined) continue;
+      const step = Math.ceil(moments.length / MOMENTS_MAX);
+      for (const moment of moments.filter((_, at) => at % step === 0)) {
+        this.#checkMoment(archive, moment, first.time);
+      }
+      // A cut right after an entry is the most likely to separate it from its causes.
+      const state = baseState(archive);
+      for (const { time, rows } of entries.toSorted((left, right) => left.time - right.time)) {
+        for (const row of rows) merge(state, row);
+        if (time >= first.time) this.#checkBatches(archive, state, rows, time);
+      }
+    }
+  }
+
+  #checkMoment(
+    archive: ArchiveRecord,
+    { at, time, wallMs }: ArchiveRecord["moments"][number],
+    baseEnd: number,
+  ): void {
+    const state = stateAt(archive, time);
+    for (const put of this.#evidence.promisedPuts(archive.openedAt)) {
+      if (put.completedAt! >= at) continue;
+      this.checked++;
+      if (this.#has(state, put)) continue;
+      this.violations.push(`the state at ${at} ms lacks the acknowledged ${putName(put)}`);
+    }
+    const earliest = wallMs * 1_000 - 1;
+    if (earliest < baseEnd || this.run.faultCount("clock-jump") > 0) return;
+    const earlier = stateAt(archive, earliest);
+    for (const put of this.run.history) {
+      if (put.invokedAt <= at || put.value === undefined || !this.#has(earlier, put)) continue;
+      this.violations.push(`the state at ${at} ms has the later ${putName(put)}`);
+    }
+  }
+
+  #checkBatches(
+    archive: ArchiveRecord,
+    state: State,
+    rows: readonly { key: Key }[],
+    time: number,
+  ): void {
+    const live = new Set(
+      rows.flatMap(({ key }) => valueDots(state.get(key)!).map((dot) => valueName(key, dot))),
+    );
+    for (const put of this.run.history) {
+      if (put.batch === undefined || put.invokedAt <= archive.openedAt) continue;
+      if (!live.has(putName(put))) continue;
+      this.checked++;
+      const missing = put.batch.find((each) => each.value !== undefined && !this.#has(state, each));
+      // The store itself can keep a part of a failed batch whose only disk is lost.
+      if (missing === undefined || this.#evidence.lostNodes.size > 0) continue;
+      this.violations.push(`the state at ${time} has ${putName(put)} without ${putName(missing)}`);
+    }
+  }
+
+  /** Whether the state has the put's value, or one that has replaced it. */
+  #has(state: State, put: HistoryEntry): boolean {
+    const { context } = state.get(put.key) ?? EMPTY_RECORD;
+    return (this.#evidence.dots.get(putName(put)) ?? []).some((dot) =>
+      contains(context, dot, dot.n),
+    );
+  }
+}
+
+type State = Map<Key, CausalRecord>;
+
+function merge(state: State, { key, record }: ArchiveRecord["base"][number]): void {
+  state.set(key, (state.get(key) ?? EMPTY_RECORD).join(decodeRecord(record)!));
+}
+
+function baseState({ base }: ArchiveRecord): State {
+  const state: State = new Map();
+  for (const row of base) merge(state, row);
+  return state;
+}
+
+function stateAt(archive: ArchiveRecord, upTo: number): State {
+  const state = baseState(archive);
+  for (const { time, rows } of archive.entries) {
+    if (time <= upTo) for (const row of rows) merge(state, row);
+  }
+  return state;
+}
+
+/** Applies the changes as a consumer would. Returns the value at each path of each key. */
+function mirrorOf(writes: FeedRecord["writes"]): ReadonlyMap<Key, ReadonlyMap<string, string>> {
+  const mirror = new Map<Key, Map<string, string>>();
+  for (const change of writes.flatMap(({ changes }) => changes)) {
+    const parts = mirror.get(change.key) ?? new Map<string, string>();
+    mirror.set(change.key, parts);
+    if (change.kind === "removal") parts.delete("");
+    if (change.kind === "value") {
+      parts.set("", valuesText(change.siblings.map(({ value }) => value)));
+    }
+    if (change.kind !== "collection") continue;
+    for (const [name, value] of change.parts) {
+      if (value === undefined) parts.delete(partPath(change.dataType, name));
+      else parts.set(partPath(change.dataType, name), valuesText([value]));
+    }
+  }
+  return mirror;
+}
+
+function valueDots({ dots }: CausalRecord): readonly Dot[] {
+  return dots.filter(({ path, kind }) => path === "" && kind !== COUNT);
+}
+
+function valueName(key: Key, dot: Dot): string {
+  return `${key}=${bytesToBinary(registerValue(dot))}`;
+}
+
+function putName({ key, value }: HistoryEntry): string {
+  return `${key}=${value}`;
+}
+
+function dotName({ high, low, epoch, n }: Dot): string {
+  return `${high} ${low} ${epoch} ${n}`;
+}
+
+function valuesText(values: readonly Uint8Array[]): string {
+  return values.map((value) => bytesToBinary(value)).join();
+}

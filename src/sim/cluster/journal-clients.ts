@@ -1,0 +1,259 @@
+/**
+ * The readers of the journals in a simulation: a feed consumer and a continuous backup. They run
+ * the production merge and filter, and only record what they get. `checks/journals.ts` judges it.
+ *
+ * Both read one member at a time, lose contact with members, and fall behind. The consumer also
+ * restarts from its cursor.
+ */
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import type { Random } from "../../core/base/random.ts";
+import { ChangeFilter } from "../../core/feed/change-filter.ts";
+import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
+import {
+  changesToRead,
+  type FeedWrite,
+  filterWrites,
+  majorityVersion,
+} from "../../core/feed/feed-writes.ts";
+import {
+  JournalMerge,
+  type MergedEntries,
+  type PlannedRead,
+} from "../../core/feed/journal-merge.ts";
+import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
+import type { PartsChange } from "../../core/feed/key-changes.ts";
+import { partPath } from "../../core/model/crdt/data-type.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { FROM_NOW, type JournalResult } from "../../core/replication/journal/reads.ts";
+import { recordBytesOf } from "../../core/storage/row.ts";
+import type { ArchiveRecord, FeedRecord } from "./journal-history.ts";
+import { storedParts } from "./stored-parts.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** It outlasts every run, including the jumps of its clocks. */
+export const SIMULATED_RETENTION_MS: number = 30 * 24 * 60 * 60 * 1_000;
+const READ_MS_MEAN = 3;
+const PAUSE_MS = { min: 20, max: 40_000, meanWhenHealed: 1_000, means: [20, 200, 2_000, 15_000] };
+const CUT_OFF = { rate: 0.01, msMax: 8_000 };
+const OPEN_RETRY_MS = 50;
+const RESTART_RATE = 0.1;
+
+abstract class JournalClient {
+  protected readonly sim: Simulation;
+  protected readonly random: Random;
+  protected merge: JournalMerge | undefined = undefined;
+  readonly #journal: string;
+  readonly #pauseMsMean: number;
+  readonly #cutOffUntil: Map<NodeId, number> = new Map();
+  #isStopped = false;
+
+  constructor(sim: Simulation, random: Random, journal: string) {
+    this.sim = sim;
+    this.random = random;
+    this.#journal = journal;
+    this.#pauseMsMean = random.pick(PAUSE_MS.means);
+  }
+
+  /** Returns a cluster time after everything so far, if all members respond. */
+  timeNow(): number | undefined {
+    const results = [...this.readNow().values()];
+    return results.includes(undefined) ? undefined : Math.max(...results.map((each) => each!.time));
+  }
+
+  hasReached(time: number): boolean {
+    return this.merge !== undefined && this.merge.time >= time;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Calls `done` to start the next round. */
+  protected abstract onMerged(merged: MergedEntries, done: () => void): void;
+
+  protected readNow(): ReadonlyMap<NodeId, JournalResult | undefined> {
+    const read = { author: "", after: FROM_NOW, bytesMax: 0 } as const;
+    return new Map(this.sim.members.map((node) => [node, this.#read({ ...read, node })]));
+  }
+
+  protected open(onOpened: (position: FeedPosition) => void): void {
+    const results = this.readNow();
+    const position = JournalMerge.positionNow(this.#journal, results);
+    // The journals of a new cluster have holes until its members have met.
+    const hasMet = (node: NodeId): boolean => {
+      return (
+        this.sim.node(node).condition?.disconnected.length === 0 &&
+        results.get(node)?.isKept === true
+      );
+    };
+    const isReady = this.#journal === ALL_BUCKETS || this.sim.members.every(hasMet);
+    if (position === undefined || !isReady) {
+      return this.sim.after(OPEN_RETRY_MS, () => this.open(onOpened));
+    }
+    this.merge = new JournalMerge(position);
+    onOpened(position);
+    this.#pause();
+  }
+
+  protected canReach(node: NodeId): boolean {
+    const { sim, random } = this;
+    if (sim.phase !== "safety") return true;
+    if (random.chance(CUT_OFF.rate)) {
+      this.#cutOffUntil.set(node, sim.now + random.integer(CUT_OFF.msMax));
+    }
+    return sim.now >= (this.#cutOffUntil.get(node) ?? 0);
+  }
+
+  #pause(): void {
+    const { sim, random } = this;
+    const msMean = sim.phase === "safety" ? this.#pauseMsMean : PAUSE_MS.meanWhenHealed;
+    if (this.#isStopped) return;
+    sim.after(PAUSE_MS.min + Math.min(PAUSE_MS.max, random.exponential(msMean)), () => {
+      this.#continueRound([...this.merge!.plan(sim.members)], sim.layout.epoch);
+    });
+  }
+
+  #continueRound(reads: PlannedRead[], epoch: number): void {
+    const { sim, random } = this;
+    const merge = this.merge!;
+    if (reads.length === 0) {
+      merge.plan(sim.members);
+      return this.onMerged(merge.take(true), () => this.#pause());
+    }
+    const [read] = reads.splice(random.integer(reads.length), 1);
+    merge.onResult(read!, this.#read(read!), epoch === sim.layout.epoch);
+    sim.after(random.exponential(READ_MS_MEAN), () => this.#continueRound(reads, epoch));
+  }
+
+  #read({ node, ...read }: PlannedRead): JournalResult | undefined {
+    if (!this.canReach(node)) return undefined;
+    const leaseMs = this.#journal === ALL_BUCKETS ? SIMULATED_RETENTION_MS : 0;
+    const query = { journal: this.#journal, prefix: "", leaseMs, consumer: "", consumerTime: 0 };
+    return this.sim.node(node).readJournal({ ...query, ...read });
+  }
+}
+
+export class FeedConsumer extends JournalClient {
+  readonly record: FeedRecord;
+  readonly #writesMin: number;
+  #filter: ChangeFilter | undefined = undefined;
+  #isFiltering = false;
+
+  constructor(sim: Simulation, random: Random, bucket: string) {
+    super(sim, random, bucket);
+    this.#writesMin = random.pick([0, 8, 256]);
+    this.record = { bucket, openedAt: Infinity, writes: [], gaps: 0 };
+    this.open((position) => {
+      this.record.openedAt = sim.now;
+      this.#resume(position);
+    });
+  }
+
+  override hasReached(time: number): boolean {
+    return !this.#isFiltering && super.hasReached(time);
+  }
+
+  protected onMerged(merged: MergedEntries, done: () => void): void {
+    const steps = filterWrites(merged, this.#filter!);
+    const proceed = (step: ReturnType<typeof steps.next>): void => {
+      this.#isFiltering = true;
+      if (step.done !== true) {
+        const stored = new Map(step.value.flatMap((key) => this.#versionOf(key)));
+        if (stored.size === step.value.length) return proceed(steps.next(stored));
+      } else if (changesToRead(step.value).every((change) => this.#readParts(change))) {
+        this.#isFiltering = false;
+        this.#deliver(step.value, merged);
+        return done();
+      }
+      this.sim.after(PAUSE_MS.meanWhenHealed, () => proceed(step));
+    };
+    proceed(steps.next());
+  }
+
+  #deliver(writes: readonly FeedWrite[], merged: MergedEntries): void {
+    const { random, record, sim } = this;
+    const restarts = sim.phase === "safety" && random.chance(RESTART_RATE);
+    const last = restarts && writes.length > 0 ? random.integer(writes.length) : undefined;
+    record.writes.push(...writes.slice(0, (last ?? Infinity) + 1));
+    if (last !== undefined) return this.#resume(writes[last]!.position(random.chance(0.5)));
+    if (merged.hasGap) record.gaps++;
+    if (restarts) this.#resume(merged.positionAt(Infinity, this.#filter!.horizon));
+  }
+
+  #resume(saved: FeedPosition): void {
+    const position = decodePosition(encodePosition(saved))!;
+    this.merge = new JournalMerge(position);
+    this.#filter = new ChangeFilter(position.horizon, this.#writesMin);
+  }
+
+  /** Stands in for a quorum read of the collection. Returns false if that would fail. */
+  #readParts({ key, dataType, parts }: PartsChange): boolean {
+    const { sim } = this;
+    const nodes = sim.replicas(key).filter((node) => sim.isUp(node) && !sim.isRefilling(node, key));
+    if (2 * nodes.length <= sim.layout.ownersEach) return false;
+    const stored = storedParts(sim, key, nodes);
+    for (const name of parts.keys()) parts.set(name, stored.get(partPath(dataType, name))?.[0]);
+    return true;
+  }
+
+  #versionOf(key: Key): readonly (readonly [Key, CausalRecord])[] {
+    const { sim } = this;
+    const responses = sim.replicas(key).flatMap((node) => {
+      if (!sim.isUp(node) || sim.isRefilling(node, key) || !this.canReach(node)) return [];
+      const row = sim.row(node, key);
+      return [typeof row === "object" ? recordMetadata(recordBytesOf(row)) : EMPTY_BYTES];
+    });
+    const version = majorityVersion(sim.layout, responses);
+    return version === undefined ? [] : [[key, version]];
+  }
+}
+
+/** Takes a slow scan of the rows, and archives the journal from before its start. */
+export class ContinuousBackup extends JournalClient {
+  readonly record: ArchiveRecord = {
+    openedAt: Infinity,
+    base: [],
+    entries: [],
+    moments: [],
+    gaps: 0,
+  };
+  #isScanned = false;
+
+  constructor(sim: Simulation, random: Random, startMs: number) {
+    super(sim, random, ALL_BUCKETS);
+    sim.after(startMs, () =>
+      this.open(() => {
+        this.record.openedAt = sim.now;
+        const keys = new Set(
+          sim.members.flatMap((node) => sim.contents(node).map(({ key }) => key)),
+        );
+        this.#scan([...keys].sort());
+      }),
+    );
+  }
+
+  protected onMerged({ entries, hasGap }: MergedEntries, done: () => void): void {
+    const { sim, record } = this;
+    record.entries.push(...entries);
+    if (hasGap) record.gaps++;
+    const time = this.#isScanned && sim.phase === "safety" ? this.timeNow() : undefined;
+    const wallMs = Math.min(...sim.nodes.map((node) => sim.wallMs(node)));
+    if (time !== undefined) record.moments.push({ at: sim.now, time, wallMs });
+    done();
+  }
+
+  /** A node sends a page of a scan only once the entries of its rows are durable. */
+  #scan(keys: Key[]): void {
+    const { sim, random, record } = this;
+    const [key] = keys.splice(random.integer(Math.max(1, keys.length)), 1);
+    if (key === undefined) return void (this.#isScanned = true);
+    for (const node of sim.replicas(key)) {
+      const row = sim.durableRow(node, key);
+      if (typeof row === "object") record.base.push({ key, record: recordBytesOf(row) });
+    }
+    sim.after(random.exponential(10 * PAUSE_MS.min), () => this.#scan(keys));
+  }
+}

@@ -1,0 +1,28 @@
+/** What the readers of the journals have received in a run. */
+import type { Instant } from "../../core/base/instant.ts";
+import type { FeedWrite } from "../../core/feed/feed-writes.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { JournalEntry } from "../../core/replication/journal/entry.ts";
+
+export interface FeedRecord {
+  readonly bucket: string;
+  openedAt: Instant;
+  /** The delivered writes, including those that a restart has repeated. */
+  readonly writes: FeedWrite[];
+  gaps: number;
+}
+
+export interface ArchiveRecord {
+  openedAt: Instant;
+  readonly base: { readonly key: Key; readonly record: Uint8Array }[];
+  readonly entries: JournalEntry[];
+  /** Moments after the scan, with the latest cluster time and the earliest wall clock. */
+  readonly moments: { readonly at: Instant; readonly time: number; readonly wallMs: number }[];
+  gaps: number;
+}
+
+/** The records of a run with journals. It is empty in other runs. */
+export interface JournalHistory {
+  readonly feeds: FeedRecord[];
+  readonly archives: ArchiveRecord[];
+}
