@@ -68,6 +68,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
 const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/", /^(valibot|@valibot\/to-json-schema)$/],
   ["src/cli/", /^commander$/],
+  ["src/cli/backup/storage/", /^@bradenmacdonald\/s3-lite-client$/],
   ["src/cli/bench/", /^@bufbuild\/protobuf/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
   ["src/net/", /^@opentelemetry\/api$/],

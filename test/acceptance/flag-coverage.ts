@@ -385,6 +385,17 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "restore: reports changed and deleted keys of every type, and --overwrite rolls them back",
     ["restore --overwrite --bucket --prefix --dry-run"],
   ],
+  ["test/end-to-end/restore-results", "restore: --exact makes", ["restore --exact --as"]],
+  ["test/end-to-end/restore-results", "restore: verify counts", ["verify --bucket --prefix"]],
+  [
+    "test/end-to-end/backup-s3",
+    "backup: an encrypted round trip through S3",
+    [
+      "backup --encryption-key-file",
+      "verify --encryption-key-file",
+      "restore --encryption-key-file",
+    ],
+  ],
   [
     "test/end-to-end/cli-backup",
     "backup: exit codes for a missing directory, an unreachable cluster and bad arguments",

@@ -1,42 +1,17 @@
 /** Tests that scans and backups find every linearizable key, and that restoring them is safe. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import * as fs from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { after, test } from "node:test";
-import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
-import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
-import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
-import { restoreBackup, type RestoreReport } from "#src/cli/backup/archive/restore-backup.ts";
-import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
+import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { Backend } from "#src/client/request/backend.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { connect, text } from "gramme/client";
+import { backUp, restore, type TakenBackup } from "../support/backups.ts";
 import { CLI, Dev } from "../support/cli.ts";
 import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
-
-const TIMEOUT_MS = 2_000;
-const PLAN = {
-  owners: "all",
-  program: "test",
-  findings: new Map(),
-  onPartition: () => {},
-} as const;
-const root = fs.mkdtempSync(join(tmpdir(), "gramme-backup-linearizable-"));
-after(() => fs.rmSync(root, { recursive: true, force: true }));
-
-let made = 0;
-
-function newDirectory(): string {
-  return join(root, String(made++));
-}
 
 /** Runs `use` with a cluster and a client, and always closes both. */
 async function withCluster<T>(
@@ -51,28 +26,6 @@ async function withCluster<T>(
     await client.close();
     await cluster.stop();
   }
-}
-
-interface Taken {
-  readonly dir: string;
-  readonly manifest: Manifest;
-  /** The number of keys with a value. */
-  readonly keys: number;
-}
-
-async function backUp(gateway: BackupBackend): Promise<Taken> {
-  const dir = newDirectory();
-  const writer = await BackupWriter.create(dir, new Uint8Array(8));
-  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
-  const manifest = await takeBackup(calls, writer, { ...PLAN, isPartial: false });
-  const { damage, entries, tombstones } = await verifyBackup(dir, () => {});
-  assert.deepEqual(damage, []);
-  return { dir, manifest, keys: entries - tombstones };
-}
-
-function restore(client: BackupBackend, dir: string): Promise<RestoreReport> {
-  const calls = new RetryingCalls(client, { timeoutMs: TIMEOUT_MS });
-  return restoreBackup(calls, dir, { onVerified: () => {}, onSent: () => {} });
 }
 
 type Submitter = Pick<Backend, "submit">;
@@ -124,8 +77,8 @@ test("backup: linearizable keys are restored into clusters with different node a
     [5, 32],
   ] as const) {
     await withCluster({ count, settings: { partitions } }, async (client) => {
-      const { counts, total } = (await restore(client, dir)).keys;
-      assert.deepEqual([counts.restored, total], [301, 301]);
+      const { restored, total } = (await restore(client, dir)).keys;
+      assert.deepEqual([restored, total], [301, 301]);
       assert.equal(await ownerOf(client, "lock 1"), "another");
       assert.equal(await ownerOf(client, "lock 2"), undefined);
       assert.equal(await ownerOf(client, "empty"), "");
@@ -146,7 +99,7 @@ test("backup: linearizable keys are backed up and restored when nodes have a low
     const outcome = await done(client, { operation: "put", ...request, timeoutMs: 2_000 });
     assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
     const { dir, manifest, keys } = await backUp(client);
-    assert.deepEqual([keys, manifest.damaged.count], [1, 0]);
+    assert.deepEqual([keys, manifest.damagedRows.length], [1, 0]);
     const { counts, total } = (await restore(client, dir)).keys;
     assert.deepEqual([counts.present, total], [1, 1]);
   });
@@ -162,7 +115,7 @@ test("backup: no linearizable key is lost when partitions move", async () => {
     const added = await startNode({ id: "n4", listen: at(port), ...joinSettings });
     try {
       await until("the layout change has started", () => !isSettled());
-      const during: Taken[] = [];
+      const during: TakenBackup[] = [];
       while (!isSettled()) during.push(await backUp(client));
       during.push(await backUp(client));
       assert.ok(during.length > 1);
@@ -182,8 +135,8 @@ test("backup: a restore skips and lists linearizable keys that have changed", as
     await lock(client, "lock 1", "a newer one");
     await unlock(client, "lock 2");
     for (let round = 0; round < 2; round++) {
-      const { counts, skippedKeys } = (await restore(client, dir)).keys;
-      assert.deepEqual([counts.restored, counts.present, skippedKeys.length], [0, 48, 2]);
+      const { restored, counts, skippedKeys } = (await restore(client, dir)).keys;
+      assert.deepEqual([restored, counts.present, skippedKeys.length], [0, 48, 2]);
       const found = new Map(skippedKeys.map((row) => [row.key, row.reason]));
       assert.deepEqual([found.get("lock 1"), found.get("lock 2")], ["changed", "deleted"]);
     }
@@ -205,7 +158,7 @@ test("backup: an interrupted restore of linearizable keys can be repeated", asyn
     await until("the restore has started", () => host.stats().keys > 100);
     child.kill("SIGKILL");
     await closed;
-    const { restored, present } = (await restore(client, dir)).keys.counts;
+    const { created: restored, present } = (await restore(client, dir)).keys.counts;
     assert.equal(restored + present, count);
     assert.ok(restored > 0 && present > 0, `${restored} restored, ${present} present`);
     assert.equal(await ownerOf(client, "lock 4999"), "owner of lock 4999");

@@ -1,52 +1,21 @@
 /** Tests how a backup reads replicas: all or one, with corrupt rows, and across restarts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
-import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
-import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
-import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
-import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
-import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
+import { test } from "node:test";
+import { sumOf } from "#src/cli/backup/archive/manifest.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import { type Key, keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
+import { backUp, newDirectory, restore } from "../support/backups.ts";
 import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const TIMEOUT_MS = 2_000;
-const PLAN = { isPartial: false, program: "test", findings: new Map(), onPartition: () => {} };
-const root = fs.mkdtempSync(join(tmpdir(), "gramme-backup-owners-"));
-after(() => fs.rmSync(root, { recursive: true, force: true }));
-
-let made = 0;
-
-function newDirectory(): string {
-  return join(root, String(made++));
-}
-
-async function backUp(
-  gateway: BackupBackend,
-  owners: "all" | "one" = "all",
-): Promise<{ readonly dir: string; readonly manifest: Manifest }> {
-  const dir = newDirectory();
-  const writer = await BackupWriter.create(dir, new Uint8Array(8));
-  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
-  const manifest = await takeBackup(calls, writer, { ...PLAN, owners });
-  assert.deepEqual((await verifyBackup(dir, () => {})).damage, []);
-  return { dir, manifest };
-}
-
-function keysIn({ partitions }: Manifest): number {
-  return partitions.reduce((sum, { keys }) => sum + keys, 0);
-}
 
 test("backup: includes a record that only one replica has, unless it reads a single replica", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
@@ -62,15 +31,12 @@ test("backup: includes a record that only one replica has, unless it reads a sin
     TIMEOUT_MS,
   );
   assert.equal(response.kind, "merge-response");
-  assert.equal(keysIn((await backUp(client, "one")).manifest), 0);
+  assert.equal((await backUp(client, "one")).keys, 0);
   const { dir, manifest } = await backUp(client);
-  assert.equal(keysIn(manifest), 1);
+  assert.equal(sumOf(manifest, "keys"), 1);
   const other = await LocalCluster.start({ settings: { partitions: 16 } });
   const target = await RemoteClient.connect(other.addresses);
-  const report = await restoreBackup(new RetryingCalls(target, { timeoutMs: TIMEOUT_MS }), dir, {
-    onVerified: () => {},
-    onSent: () => {},
-  });
+  const report = await restore(target, dir);
   assert.deepEqual(report.byReplicaCount, [0, 0, 0, 1]);
   assert.equal((await done(target, { operation: "get", key, r: "all" })).kind, "found");
   await target.close();
@@ -92,9 +58,9 @@ test("backup: unreadable rows are counted and listed", async () => {
   await cluster.startNode(0);
   const client = await RemoteClient.connect(cluster.addresses);
   const { manifest } = await backUp(client);
-  assert.equal(keysIn(manifest), 2);
-  assert.equal(manifest.damaged.count, 1);
-  const { partition: _, ...row } = manifest.damaged.rows[0]!;
+  assert.equal(sumOf(manifest, "keys"), 2);
+  assert.equal(sumOf(manifest, "damaged"), 1);
+  const { partition: _, ...row } = manifest.damagedRows[0]!;
   const key = { bucket: "test", key: "b", encoding: "utf8" };
   assert.deepEqual(row, { node: "n1", ...key, isSaved: false });
   await client.close();
@@ -119,7 +85,7 @@ test("backup: rereads a partition from the start if its node restarts midway", a
   });
   const { manifest } = await backUp(gateway);
   assert.equal(restarts, 1);
-  assert.equal(keysIn(manifest), 30);
+  assert.equal(sumOf(manifest, "keys"), 30);
   await client.close();
   await cluster.stop();
 });
@@ -137,12 +103,10 @@ test("backup: siblings too large for one request are restored in fragments", asy
   }
   await put(host, "short", Uint8Array.of(1));
   const { dir, manifest } = await backUp(client);
-  assert.equal(keysIn(manifest), 2);
+  assert.equal(sumOf(manifest, "keys"), 2);
   const other = await LocalCluster.start({ count: 1 });
   const restored = await RemoteClient.connect(other.addresses);
-  const plan = { onVerified: () => {}, onSent: () => {} };
-  const calls = new RetryingCalls(restored, { timeoutMs: 10_000 });
-  assert.deepEqual((await restoreBackup(calls, dir, plan)).byReplicaCount, [0, 2]);
+  assert.deepEqual((await restore(restored, dir)).byReplicaCount, [0, 2]);
   const found = await done(restored, { operation: "get", key, timeoutMs: 30_000 });
   assert.equal(found.kind === "found" ? found.siblings.length : found, 3);
   assert.deepEqual(await get(restored, "short"), Uint8Array.of(1));
@@ -165,20 +129,25 @@ test("backup: lost rows are listed even when the list of unreadable rows is full
     const damaged = response.records.filter(isBad).map(({ key }) => key);
     return { ...response, damaged, records: response.records.filter((each) => !isBad(each)) };
   });
-  const { manifest } = await backUp(gateway);
-  const { count, rows } = manifest.damaged;
-  assert.equal(count, 2_001);
+  const { dir, manifest } = await backUp(gateway);
+  const rows = manifest.damagedRows;
+  assert.equal(sumOf(manifest, "damaged"), 2_001);
   assert.equal(rows.length, 1_000);
   const named = rows.filter(({ isSaved }) => !isSaved);
   assert.deepEqual(new Set(named.map(({ key }) => key)), new Set([userKeyOf(lost)]));
   assert.deepEqual(new Set(named.map(({ node }) => node)), new Set(["n1", "n2"]));
+  // The backup does not have the key, but that is no reason to delete it.
+  const { skippedKeys, counts } = (await restore(client, dir, { exact: true })).keys;
+  assert.deepEqual([counts.present, counts.removed], [1_999, 0]);
+  assert.deepEqual(
+    skippedKeys.map(({ key, reason }) => [key, reason]),
+    [[userKeyOf(lost), "unreadable"]],
+  );
   await client.close();
   await cluster.stop();
 });
 
 test("backup: a value too large for the target cluster does not affect other records", async () => {
-  const dir = newDirectory();
-  const writer = await BackupWriter.create(dir, new Uint8Array(8));
   const from = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   const source = await RemoteClient.connect(from.addresses);
   for (let i = 0; i < 500; i++) await put(source, `{same}${i}`, new Uint8Array(2_000));
@@ -193,14 +162,10 @@ test("backup: a value too large for the target cluster does not affect other rec
     const isFirst = request.kind === "rows-request" && request.position.length === 0;
     return isFirst ? { ...response, records: [long, ...response.records] } : response;
   });
-  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
-  await takeBackup(calls, writer, { ...PLAN, owners: "one" });
+  const { dir } = await backUp(gateway, "one");
   const to = await LocalCluster.start({ count: 2 });
   const target = await RemoteClient.connect(to.addresses);
-  const report = await restoreBackup(new RetryingCalls(target, { timeoutMs: TIMEOUT_MS }), dir, {
-    onVerified: () => {},
-    onSent: () => {},
-  });
+  const report = await restore(target, dir);
   assert.deepEqual(report.byReplicaCount, [1, 0, 500]);
   for (const problem of report.unresponsive.values()) {
     assert.match(
@@ -230,16 +195,14 @@ test("backup: no key is lost when partitions move during backup and restore", as
     await add("n4");
     const during = [];
     while (!isSettled() || during.length === 0) during.push(await backUp(client));
-    for (const { manifest } of during) assert.equal(keysIn(manifest), keys.length);
+    for (const { manifest } of during) assert.equal(sumOf(manifest, "keys"), keys.length);
     await add("n5");
     const { dir } = during[0]!;
     let restores = 0;
     while (!isSettled() || restores === 0) {
-      const calls = new RetryingCalls(client, { timeoutMs: TIMEOUT_MS });
       for (const key of keys) await put(client, key, Uint8Array.of(0));
-      const options = { overwrite: true, onVerified: () => {}, onSent: () => {} };
-      const report = await restoreBackup(calls, dir, options);
-      assert.equal(report.keys.counts.restored, 300, JSON.stringify(report.keys.failedKeys));
+      const report = await restore(client, dir, { overwrite: true });
+      assert.equal(report.keys.restored, 300, JSON.stringify(report.keys.failedKeys));
       restores++;
     }
     for (const key of keys) assert.equal(Buffer.from(await get(gateway, key)).toString(), key);
@@ -248,4 +211,26 @@ test("backup: no key is lost when partitions move during backup and restore", as
     await client.close();
     await cluster.stop();
   }
+});
+
+test("backup: an interrupted backup resumes with the partitions that it lacks", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close().then(() => cluster.stop()));
+  for (let i = 0; i < 160; i++) await put(client, `key ${i}`, new Uint8Array(100_000));
+  const [dir, read] = [newDirectory(), new Set<number>()];
+  let failsAt = 15;
+  const gateway = copyBackend(client, (node, request, timeoutMs) => {
+    if (request.kind === "rows-request") read.add(request.partition);
+    if (read.has(failsAt)) throw new Error("interrupted");
+    return client.copy(node, request, timeoutMs);
+  });
+  await assert.rejects(backUp(gateway, "all", dir), /interrupted/);
+  await assert.rejects(restore(client, dir), /the backup is unfinished/);
+  failsAt = -1;
+  read.clear();
+  const { keys, manifest } = await backUp(gateway, "all", dir);
+  assert.deepEqual([keys, sumOf(manifest, "keys")], [160, 160]);
+  assert.ok(read.size < 16, `${read.size} partitions were read again`);
+  await assert.rejects(backUp(client, "all", dir), /already contains a backup/);
 });

@@ -2,23 +2,14 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { test } from "node:test";
+import { newDirectory } from "../support/backups.ts";
 import { CLI, Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { freeBasePort } from "../support/ports.ts";
 import { enginePackage } from "../support/programs.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
-
-const root = fs.mkdtempSync(join(tmpdir(), "gramme-cli-backup-"));
-after(() => fs.rmSync(root, { recursive: true, force: true }));
-
-let made = 0;
-
-function newDirectory(): string {
-  return join(root, String(made++));
-}
 
 /** These tests count tombstones, which GC would otherwise remove within seconds. */
 const KEEP_TOMBSTONES = ["--set", "tombstones.gcIntervalMs=3600000"];
@@ -58,7 +49,7 @@ interface Report {
   readonly tombstones: number;
   readonly damagedRows: number;
   readonly missing: readonly number[];
-  readonly damage: readonly { readonly file: string | null }[];
+  readonly damage: readonly { readonly object: string }[];
 }
 
 async function verdict(
@@ -107,7 +98,7 @@ for (const [engine, args] of [
     assert.equal(code, 0);
     assert.equal(report.verdict, "good");
     assert.equal(report.damagedRows, 0);
-    assert.equal(report.keys, 301);
+    assert.equal(report.keys, 300);
     assert.equal(report.tombstones, 1);
     await withDev(args, 3, async (dev) => {
       assert.equal((await restore(dev, dir))["replicas"], 3);
@@ -149,7 +140,7 @@ test("backup: restores across storage engines", enginePackage("rocksdb"), async 
       assert.equal((await dev.run(["get", "key 7"])).code, 1);
       dir = await backUp(dev);
       const { report } = await verdict(dir);
-      assert.deepEqual([report.verdict, report.keys - report.tombstones], ["good", 300], engine);
+      assert.deepEqual([report.verdict, report.keys], ["good", 300], engine);
     });
   }
 });
@@ -189,7 +180,7 @@ test("backup: a restore keeps newer writes and is idempotent", async () => {
     assert.equal((await dev.run(["get", "key 2"])).code, 1);
     assert.equal((await dev.json(["get", "key 50"]))["value"], "new");
     const { report } = await verdict(await backUp(dev));
-    assert.equal(report.keys, 51);
+    assert.equal(report.keys, 50);
   });
 });
 
@@ -231,7 +222,7 @@ test("backup: continues and warns when a node dies", async () => {
     const pid = (await dev.pids()).get("n2")!;
     const dir = newDirectory();
     const backup = dev.run(["backup", dir, "--json"]);
-    await until("the backup has started", () => fs.existsSync(join(dir, "data-0001.unfinished")));
+    await until("the backup has started", () => fs.existsSync(join(dir, "archive.json")));
     process.kill(pid, "SIGKILL");
     const { code, stdout, stderr } = await backup;
     assert.equal(code, 0, stderr);
@@ -264,7 +255,7 @@ test("backup: a partition without a live replica fails the backup, unless --part
     assert.equal(failed.code, 3);
     assert.match(failed.stderr, /no replica of partition \d+ is readable \(n1\)/);
     assert.match(failed.stderr, /--partial/);
-    assert.deepEqual(fs.readdirSync(dir), []);
+    assert.equal((await gramme(["verify", dir])).code, 6);
     const partial = await dev.run(["backup", dir, "--partial"]);
     assert.equal(partial.code, 3, partial.stderr);
     assert.match(partial.stdout, /partial backup .* in 8 of 16 partitions/);
@@ -291,14 +282,18 @@ test("backup: reading less than a quorum is reported by backup, verify and resto
     const restored = await dev.run(["restore", dir]);
     assert.equal(restored.code, 3);
     assert.match(restored.stderr, /the backup is incomplete/);
+    const exact = await dev.run(["restore", dir, "--exact"]);
+    assert.equal(exact.code, 2);
+    assert.match(exact.stderr, /--exact would delete the keys that this backup could not read/);
   });
 });
 
-test("backup: a corrupt, truncated or interrupted backup is detected and not restored", async () => {
+test("backup: a corrupt, truncated or unfinished backup is detected and not restored", async () => {
   await withDev(["--memory"], 3, async (dev) => {
-    await fill(dev, 3_000, 1_000);
+    await fill(dev, 100);
     const whole = await backUp(dev);
-    const path = join(whole, "data-0001");
+    const part = fs.readdirSync(whole).find((name) => name.includes("part"))!;
+    const path = join(whole, part);
     const good = fs.readFileSync(path);
     const middle = good.length >> 1;
     for (const bad of [good.with(middle, good[middle]! ^ 1), good.subarray(0, -1)]) {
@@ -306,33 +301,31 @@ test("backup: a corrupt, truncated or interrupted backup is detected and not res
       const { code, report } = await verdict(whole);
       assert.equal(code, 6);
       assert.equal(report.verdict, "damaged");
-      assert.equal(report.damage[0]!.file, "data-0001");
-      assert.match((await gramme(["verify", whole])).stdout, /corrupt {2}data-0001, byte \d+: /);
+      assert.equal(report.damage[0]!.object, part);
+      assert.match(
+        (await gramme(["verify", whole])).stdout,
+        /damaged {2}\S+ fails its integrity check/,
+      );
       await withDev(["--memory"], 1, async (empty) => {
         const refused = await empty.run(["restore", whole]);
         assert.equal(refused.code, 6);
-        assert.match(refused.stderr, /the backup is corrupt, so nothing was restored/);
+        assert.match(refused.stderr, /the backup is damaged/);
         assert.equal((await empty.run(["get", "key 1"])).code, 1);
       });
     }
-    const half = newDirectory();
-    const child = spawn(process.execPath, [CLI, "backup", half, ...dev.nodeFlags]);
-    const closed = new Promise((resolve) => child.once("close", resolve));
-    await until("the backup has started", () => fs.existsSync(join(half, "data-0001.unfinished")));
-    child.kill("SIGKILL");
-    await closed;
-    assert.ok(!fs.existsSync(join(half, "manifest.json")));
-    for (const args of [
-      ["verify", half],
-      ["restore", half, ...dev.nodeFlags],
-    ]) {
-      const refused = await gramme(args);
+    fs.writeFileSync(path, good);
+    fs.rmSync(
+      join(
+        whole,
+        fs.readdirSync(whole).find((name) => name.endsWith("manifest"))!,
+      ),
+    );
+    for (const refused of [await gramme(["verify", whole]), await dev.run(["restore", whole])]) {
       assert.equal(refused.code, 6);
-      assert.match(refused.stderr, /the backup was interrupted and has no manifest/);
+      assert.match(refused.stderr, /the backup is unfinished/);
     }
-    const again = await dev.run(["backup", half]);
-    assert.equal(again.code, 5);
-    assert.match(again.stderr, /contains an unfinished backup/);
+    assert.match((await dev.run(["backup", whole])).stderr, /resuming .* after 16 partitions/);
+    assert.equal((await verdict(whole)).report.keys, 100);
   });
 });
 

@@ -1,24 +1,18 @@
 /** Tests a map that spans many chunks on a real cluster: reads, listing, backup and restore. */
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
-import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
+import { backUp, newDirectory, restore as restoreFrom } from "../support/backups.ts";
 import { gramme } from "../support/cli.ts";
 import { done, LocalCluster } from "../support/local-cluster.ts";
 
 const KEY = keyOf("maps", "large");
 const FIELDS = 3_000;
 const timeoutMs = 20_000;
-const root = fs.mkdtempSync(join(tmpdir(), "gramme-large-collections-"));
+const dir = newDirectory();
 const clusters: LocalCluster[] = [];
 const clients: RemoteClient[] = [];
 
@@ -45,9 +39,7 @@ async function sizeOf(client: RemoteClient): Promise<number> {
 }
 
 async function restore(client: RemoteClient, overwrite: boolean): Promise<readonly string[]> {
-  const options = { overwrite, onVerified: () => {}, onSent: () => {} };
-  const calls = new RetryingCalls(client, { timeoutMs });
-  const { keys } = await restoreBackup(calls, join(root, "backup"), options);
+  const { keys } = await restoreFrom(client, dir, { overwrite });
   return Object.entries(keys.counts).flatMap(([name, n]) => (n === 0 ? [] : [`${n} ${name}`]));
 }
 
@@ -59,7 +51,6 @@ before(async () => {
 after(async () => {
   for (const client of clients) await client.close();
   for (const cluster of clusters) await cluster.stop();
-  fs.rmSync(root, { recursive: true, force: true });
 });
 
 test("large collections: a get finds the type in the header", async () => {
@@ -69,22 +60,16 @@ test("large collections: a get finds the type in the header", async () => {
 });
 
 test("large collections: a restore treats the header and its chunks as one key", async () => {
-  const writer = await BackupWriter.create(join(root, "backup"), new Uint8Array(8));
-  await takeBackup(new RetryingCalls(clients[0]!, { timeoutMs }), writer, {
-    owners: "all",
-    program: "test",
-    findings: new Map(),
-    onPartition: () => {},
-    isPartial: false,
-  });
+  await backUp(clients[0]!, "all", dir);
   const target = await connect();
-  assert.deepEqual(await restore(target, false), ["1 restored"]);
+  assert.deepEqual(await restore(target, false), ["1 created"]);
   assert.equal(await sizeOf(target), FIELDS);
   assert.deepEqual(await restore(target, false), ["1 present"]);
 
   await fill(target, FIELDS, FIELDS + 100);
   assert.deepEqual(await restore(target, false), ["1 changed"]);
-  assert.deepEqual(await restore(target, true), ["1 restored"]);
+  assert.deepEqual(await restore(target, true), ["1 replaced"]);
+  assert.deepEqual(await restore(target, true), ["1 present"]);
   assert.equal(await sizeOf(target), FIELDS);
 
   const deleted = await done(target, { operation: "delete", key: KEY, timeoutMs });

@@ -1,24 +1,11 @@
 /** Checks the results that `gramme restore` reports against the data in the cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { PartitionCopy } from "#src/cli/backup/archive/partition-copy.ts";
-import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
-import {
-  buildManifest,
-  keyRecord,
-  newDirectory,
-  SMALL_ID,
-  valueOf,
-} from "#src/cli/backup/archive/small-backup.test.ts";
-import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
-import { EXPIRING, putDelta } from "#src/core/model/causality/record.ts";
-import { expiringPayload } from "#src/core/model/causality/register.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
 import { open } from "#src/index.ts";
-import { gramme } from "../support/cli.ts";
-import { done, LocalCluster } from "../support/local-cluster.ts";
+import { newDirectory } from "../support/backups.ts";
+import { gramme, grammeJson } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
+import { LocalCluster } from "../support/local-cluster.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -37,7 +24,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
     assert.equal(failed, 0, stdout);
     return { code, restored, present, ...skipped };
   };
-  const none = { restored: 0, present: 0, changed: 0, deleted: 0, expired: 0 };
+  const none = { restored: 0, present: 0, changed: 0, deleted: 0, expired: 0, unreadable: 0 };
   const plain = store.bucket<string>("plain");
   const carts = store.bucket<string>("carts", undefined, { mode: "siblings" });
   const locks = store.bucket<string>("locks", undefined, { mode: "linearizable" });
@@ -91,33 +78,85 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   assert.equal(await plain.counter("count").value(), 6);
 });
 
-test("restore: merges the entries of one key, and skips expired keys", async (t) => {
-  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
-  const client = await RemoteClient.connect(cluster.addresses);
-  t.after(async () => {
-    await client.close();
-    await cluster.stop();
-  });
-  const dir = newDirectory();
-  const writer = await BackupWriter.create(dir, SMALL_ID);
-  // With no buffer, each version of a key becomes an entry of its own.
-  const copy = new PartitionCopy(0, writer, 0);
-  const expiring = { ...valueOf(1).dots[0]!, kind: EXPIRING };
-  const payload = expiringPayload({ ms: 1, tick: 0 }, 2, Uint8Array.of(1));
-  for (const entry of [
-    keyRecord("twice", valueOf(1, 9)),
-    keyRecord("expired", putDelta([], { ...expiring, payload })),
-    keyRecord("twice", valueOf(2, 9)),
-  ]) {
-    copy.add(entry);
-    await copy.flushIfFull();
+test("restore: --exact makes the selected keys equal to the backup, and --as copies them", async (t) => {
+  const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  await using store = await open({ cluster: cluster.addresses });
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  const restore = (...flags: string[]) => grammeJson(["restore", dir, ...node, ...flags]);
+  const keysOf = async (name: string) =>
+    (await store.bucket(name).keys().toArray()).map(String).sort();
+  const shop = store.bucket<string>("shop");
+  const members = Array.from({ length: 200 }, (_, at) => `member ${at}`);
+  await shop.configure({ ttlMs: HOUR_MS });
+  for (const key of ["same", "changed", "deleted", "gone"]) await shop.put(key, "old");
+  await shop.put(["order", 1], "old");
+  await shop.set("large").add(members);
+  await shop.delete("gone");
+  await grammeJson(["backup", dir, ...node]);
+  const before = await keysOf("shop");
+
+  for (const key of ["changed", "gone", "new"]) await shop.put(key, "new");
+  await shop.delete("deleted");
+  await shop.put(["order", 2], "new");
+  await shop.set("large").add("new");
+  await shop.set("new large").add(members);
+  await store.bucket("carts").configure({ mode: "siblings" });
+  await store.bucket("locks").configure({ mode: "linearizable" });
+  for (const name of ["carts", "locks"]) await store.bucket(name).put("new", 1);
+  const after = await keysOf("shop");
+  const dryRun = await gramme(["restore", dir, ...node, "-b", "shop", "--exact", "--dry-run"]);
+  assert.deepEqual(dryRun.stdout.split("\n").slice(0, 7), [
+    '- shop/"[\\"order\\",2]"',
+    '~ shop/"changed"',
+    '+ shop/"deleted"',
+    '- shop/"gone"',
+    '~ shop/"large"',
+    '- shop/"new large"',
+    '- shop/"new"',
+  ]);
+  assert.match(dryRun.stdout, /3 would be restored\n {2}2 already present\n {2}4 would be removed/);
+  const typo = await gramme(["restore", dir, ...node, "-b", "shp", "--as", "shop", "--exact"]);
+  assert.equal(typo.code, 1);
+  assert.deepEqual(await keysOf("shop"), after);
+
+  assert.equal((await restore("-b", "shop", "--as", "copy"))["restored"], 5);
+  assert.deepEqual([await keysOf("copy"), await keysOf("shop")], [before, after]);
+  assert.equal(await store.bucket("copy").set("large").size(), members.length);
+  const copy = await grammeJson(["bucket", "show", "copy", ...node]);
+  assert.deepEqual(copy["settings"], { ttlMs: HOUR_MS });
+
+  assert.equal((await restore("-b", "shop", "-p", "new", "--exact"))["removed"], 2);
+  assert.equal((await restore("-b", "shop", "--exact"))["removed"], 2);
+  assert.deepEqual([await keysOf("shop"), await keysOf("carts")], [before, ["new"]]);
+  assert.equal(await shop.set("large").size(), members.length);
+  const all = await restore("--exact");
+  assert.deepEqual([all["restored"], all["present"], all["removed"]], [0, 5, 7]);
+  for (const name of ["carts", "locks", "copy"]) {
+    assert.deepEqual(await keysOf(name), []);
+    assert.deepEqual((await grammeJson(["bucket", "show", name, ...node]))["settings"], {});
   }
-  await copy.end();
-  await writer.finish((files) => buildManifest([copy], files));
-  const calls = new RetryingCalls(client, { timeoutMs: 5_000 });
-  const options = { overwrite: true, onVerified: () => {}, onSent: () => {} };
-  const { counts, total } = (await restoreBackup(calls, dir, options)).keys;
-  assert.deepEqual([total, counts.restored, counts.expired], [2, 1, 1]);
-  const found = await done(client, { operation: "get", key: keyOf("b", "twice") });
-  assert.equal(found.kind === "found" && found.siblings.length, 2);
+});
+
+test("restore: verify counts the same keys, expired keys and tombstones", async (t) => {
+  const settings = { partitions: 16, tombstones: { gcIntervalMs: HOUR_MS } };
+  const cluster = await LocalCluster.start({ count: 1, settings });
+  t.after(() => cluster.stop());
+  await using store = await open({ cluster: cluster.addresses });
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  const shop = store.bucket<string>("shop");
+  await shop.set("a large set").add(Array.from({ length: 200 }, (_, at) => `${at}`));
+  for (const key of ["a value", "a deleted value", "other"]) await shop.put(key, "old");
+  await shop.delete("a deleted value");
+  await shop.put("an expiring value", "old", { ttlMs: 1_000 });
+  await store.bucket("other").put("a value", 1);
+  await grammeJson(["backup", dir, ...node]);
+  await eventually("the expiry", async () => assert.ok(!(await shop.get("an expiring value"))));
+  await shop.put("an expiring value", "new");
+  const selection = ["--bucket", "shop", "--prefix", "a"];
+  const { keys, expired, tombstones } = await grammeJson(["verify", dir, ...selection]);
+  assert.deepEqual([keys, expired, tombstones], [3, 1, 1]);
+  const report = await grammeJson(["restore", dir, ...node, ...selection, "--exact"]);
+  assert.deepEqual([report["keys"], report["tombstones"], report["removed"]], [3, 1, 1]);
+  assert.deepEqual(report["skipped"], { changed: 0, deleted: 0, expired: 1, unreadable: 0 });
 });

@@ -24,6 +24,10 @@ export function helmProgram(): Program {
   return firstOf(["helm"], ["version"], "see https://helm.sh/docs/intro/install/");
 }
 
+export function minioProgram(): Program {
+  return firstOf(["minio"], ["--version"], "micromamba install --channel conda-forge minio-server");
+}
+
 /** Finds a Python interpreter that has the module, since several may be installed. */
 export function pythonWith(module: string, debian: string): Program {
   const paths = ["python3", "/usr/bin/python3"];

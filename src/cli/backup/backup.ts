@@ -1,12 +1,10 @@
-/** `gramme backup`: copies the data of a running cluster into a directory. */
-import { randomBytes } from "node:crypto";
+/** `gramme backup`: copies the data of a running cluster into a directory or to S3. */
 import { Option, type Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { VERSION } from "../../server/version.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
@@ -18,100 +16,94 @@ import {
   formatBytes,
   formatDuration,
 } from "../shared/output.ts";
-import { BackupWriter } from "./archive/backup-writer.ts";
+import { type ArchiveFlags, archiveFlags, encryptionKeyOf, storeAt } from "./archive-flags.ts";
+import { Archive, formatSource } from "./archive/archive.ts";
 import {
-  type BackedUpNode,
+  countBelowQuorum,
   isIncomplete,
-  partitionsBelowQuorum,
+  lostRows,
   type Manifest,
+  missingPartitions,
+  sumOf,
 } from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
-import { withBackupErrors, countProgress, formatUnderRead } from "./reporting.ts";
-import { toFullKey } from "../../client/request/user-key.ts";
+import { backupWarnings, TerminalProgress } from "./reporting.ts";
 
-interface BackupFlags extends AdminFlags {
+interface BackupFlags extends AdminFlags, ArchiveFlags {
   readonly replicas: "all" | "one";
   readonly partial?: true;
-  readonly bucket?: string;
 }
 
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
 
 const EXTRA_HELP = `
-The directory must be new or empty. The backup is complete once it contains manifest.json; verify
-and restore reject an interrupted backup.
+The location must be new or empty. To resume an interrupted backup, run the command again.
 
 The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may
-not be included. Tombstones are included, so a restore does not bring deleted keys back.
+not be included.
 
 Exit codes: 0 success, 3 too few replicas were readable, so the backup failed or is incomplete,
-5 the directory cannot be used, 6 finished, but some row is corrupt on every replica read.`;
+5 the location cannot be used, 6 finished, but some row is corrupt on every replica read.`;
 
 export function defineBackup(command: Command): void {
-  adminFlags(command, RESPONSE_TIMEOUT_MS)
-    .argument("<dir>", "destination directory")
+  archiveFlags(adminFlags(command, RESPONSE_TIMEOUT_MS), "back up")
     .addOption(
       new Option("--replicas <which>", "read all reachable replicas of each key, or only one")
         .choices(["all", "one"])
         .default("all"),
     )
-    .option("-b, --bucket <name>", "back up only this bucket")
     .option("--partial", "skip data that cannot be read instead of failing")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme backup backups/monday", ""],
-    ["gramme backup backups/monday --node db0:7400,db1:7400", "connect through either node"],
+    ["gramme backup s3://backups/monday --encryption-key-file backup.key", ""],
     ["gramme verify backups/monday", "check the backup"],
   ]);
-  command.action(async (dir: string, flags: BackupFlags) => {
-    const startedAt = performance.now();
-    const manifest = await withBackupErrors(() => runBackup(dir, flags));
-    const elapsedMs = performance.now() - startedAt;
-    const summary = summarize(manifest);
-    if (!summary.complete) process.exitCode = EXIT.unavailable;
-    if (summary.lost > 0) process.exitCode = EXIT.damaged;
-    if (flags.json) printJson({ directory: dir, ...summary, elapsedMs: Math.round(elapsedMs) });
-    else printSummary(dir, manifest, elapsedMs);
-    warn(manifest);
+  command.action(async (location: string, flags: BackupFlags) => {
+    const [store, key] = [await storeAt(location), encryptionKeyOf(flags)];
+    await withCluster(flags, async (client) => {
+      const source = { clusterId: client.layout().clusterId, bucket: flags.bucket };
+      const open = (): Promise<Archive> => Archive.openOrCreate(store, source, key);
+      await backUpOnce(client, open, flags);
+    });
   });
 }
 
-async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
-  // Building a key validates the bucket name.
-  if (flags.bucket !== undefined) toFullKey(flags.bucket, "key");
-  const outcomeOf = (manifest: Manifest): { keys: number; code: string | undefined } => {
-    const { keys, complete } = summarize(manifest);
-    return { keys, code: complete ? undefined : "INCOMPLETE" };
+async function backUpOnce(
+  client: RemoteClient,
+  open: () => Promise<Archive>,
+  flags: BackupFlags,
+): Promise<void> {
+  const startedAt = performance.now();
+  const outcomeOf = ([, manifest]: [Archive, Manifest]) => {
+    const code = isIncomplete(manifest) ? "INCOMPLETE" : undefined;
+    return { keys: sumOf(manifest, "keys"), code };
   };
   const operation = { action: "backup", bucket: flags.bucket, outcomeOf } as const;
-  return withCluster(flags, (client) =>
-    runAudited(client, operation, () => copy(client, dir, flags)),
-  );
+  const [archive, manifest] = await runAudited<[Archive, Manifest]>(client, operation, async () => {
+    const opened = await open();
+    using progress = new TerminalProgress("partitions");
+    const taken = await takeBackup(
+      new RetryingCalls(client, { timeoutMs: flags.timeout }),
+      opened,
+      {
+        owners: flags.replicas,
+        isPartial: flags.partial === true,
+        findings: await fetchRecoveryFindings(client),
+        onResume,
+        onPartition: () => progress.step(client.layout().partitionCount),
+      },
+    );
+    return [opened, taken];
+  });
+  if (isIncomplete(manifest)) process.exitCode = EXIT.unavailable;
+  if (lostRows(manifest).length > 0) process.exitCode = EXIT.damaged;
+  printResult(archive, manifest, performance.now() - startedAt, flags);
 }
 
-async function copy(client: RemoteClient, dir: string, flags: BackupFlags): Promise<Manifest> {
-  const timeoutMs = flags.timeout;
-  const findings = await fetchRecoveryFindings(client);
-  // This creates files. `takeBackup` removes them if it fails.
-  const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
-  const progress = countProgress(client.layout().partitionCount, "partitions");
-  let total = 0;
-  try {
-    return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
-      owners: flags.replicas,
-      isPartial: flags.partial === true,
-      bucket: flags.bucket,
-      program: VERSION,
-      findings,
-      onPartition: (bytes) => {
-        total += bytes;
-        progress?.step(formatBytes(total));
-      },
-    });
-  } finally {
-    progress?.end();
-  }
+function onResume(partitions: number): void {
+  printStderr(`resuming an interrupted backup after ${formatCount(partitions, "partition")}`);
 }
 
 async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
@@ -123,75 +115,56 @@ async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<
   return findings;
 }
 
-interface Summary {
-  readonly id: string;
-  readonly clusterId: string;
-  readonly bucket: string | undefined;
-  readonly complete: boolean;
-  readonly keys: number;
-  readonly entries: number;
-  readonly bytes: number;
-  readonly files: number;
-  readonly partitions: number;
-  readonly missing: readonly number[];
-  readonly belowQuorum: number;
-  readonly damaged: number;
-  /** The number of listed unreadable rows that no other replica supplied. */
-  readonly lost: number;
-  readonly nodes: readonly BackedUpNode[];
-}
-
-function summarize(manifest: Manifest): Summary {
-  const { id, cluster, partitions, files, damaged } = manifest;
-  const missing = partitions.filter(({ read }) => read.length === 0);
-  return {
-    id,
-    clusterId: cluster.id,
-    bucket: manifest.bucket,
-    complete: !isIncomplete(manifest),
-    keys: partitions.reduce((sum, { keys }) => sum + keys, 0),
-    entries: partitions.reduce((sum, { entries }) => sum + entries, 0),
-    bytes: partitions.reduce((sum, each) => sum + each.bytes, 0),
-    files: files.length,
-    partitions: partitions.length,
-    missing: missing.map(({ partition }) => partition),
-    belowQuorum: partitionsBelowQuorum(manifest).length,
-    damaged: damaged.count,
-    lost: damaged.rows.filter(({ isSaved }) => !isSaved).length,
-    nodes: cluster.nodes,
-  };
-}
-
-function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
-  const { keys, bytes, partitions, missing } = summarize(manifest);
-  const totals = `${formatCount(keys, "key")} including tombstones, ${formatBytes(bytes)}`;
-  const coverage = `${partitions - missing.length} of ${partitions} partitions`;
-  const label = isIncomplete(manifest) ? "partial backup" : "backup";
-  const scope = manifest.bucket === undefined ? "" : `bucket ${manifest.bucket} of `;
-  print(`${label} of ${scope}cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
-  print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
+function printResult(
+  archive: Archive,
+  manifest: Manifest,
+  elapsedMs: number,
+  flags: BackupFlags,
+): void {
+  const { location } = archive.store;
+  const [keys, bytes] = [sumOf(manifest, "keys"), sumOf(manifest, "bytes")];
+  const { partitions, nodes } = manifest.cluster;
+  const missing = missingPartitions(manifest);
+  if (flags.json) {
+    printJson({
+      location,
+      ...archive.source,
+      complete: !isIncomplete(manifest),
+      keys,
+      bytes,
+      partitions,
+      missing,
+      belowQuorum: countBelowQuorum(manifest),
+      damaged: sumOf(manifest, "damaged"),
+      lost: lostRows(manifest).length,
+      damagedRows: manifest.damagedRows,
+      nodes,
+      elapsedMs: Math.round(elapsedMs),
+    });
+  } else {
+    const label = isIncomplete(manifest) ? "partial backup" : "backup";
+    const totals = `${formatCount(keys, "key")}, ${formatBytes(bytes)}`;
+    const coverage = `${partitions - missing.length} of ${partitions} partitions`;
+    print(`${label} of ${formatSource(archive.source)} in ${location}: ${totals} in ${coverage}`);
+    print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
+  }
+  warn(manifest);
 }
 
 function warn(manifest: Manifest): void {
-  const { missing, belowQuorum, damaged, lost, nodes } = summarize(manifest);
-  for (const { id, reached, findings } of nodes) {
+  for (const { id, reached, findings } of manifest.cluster.nodes) {
     if (!reached) {
       printStderr(`${id} was unreachable at times: data stored only on it may be missing`);
     }
     if (findings !== "") printStderr(`${id} reported at startup: ${findings}`);
   }
-  if (missing.length > 0) printStderr(`unreadable partitions: ${missing.join(" ")}`);
-  const underRead = formatUnderRead(manifest);
-  if (underRead !== undefined) printStderr(underRead);
-  else if (belowQuorum > missing.length) {
-    printStderr(`${belowQuorum} partitions were read from less than a quorum of replicas:`);
-    printStderr("writes acknowledged only by the other replicas are missing");
-  }
+  for (const warning of backupWarnings(manifest)) printStderr(warning);
+  const damaged = sumOf(manifest, "damaged");
   if (damaged === 0) return;
-  printStderr(`${damaged} rows are corrupt on a replica; ${lost} of the listed rows are lost`);
-  for (const { node, bucket, key, isSaved } of manifest.damaged.rows.slice(0, LISTED_MAX)) {
+  printStderr(`corrupt rows on replicas: ${damaged}`);
+  for (const { node, bucket, key, isSaved } of manifest.damagedRows.slice(0, LISTED_MAX)) {
     const end = isSaved ? "copied from another replica" : "not in the backup";
     printStderr(`  ${node}: ${bucket}/${JSON.stringify(key)}, ${end}`);
   }
-  if (damaged > LISTED_MAX) printStderr("  and more: the manifest lists up to 1000");
+  if (damaged > LISTED_MAX) printStderr("  and more: --json lists up to 1000");
 }

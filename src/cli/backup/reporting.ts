@@ -1,74 +1,52 @@
-/**
- * Progress and error reporting shared by `backup`, `verify` and `restore`. Progress is shown only
- * on a terminal.
- */
-import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
+/** Progress and warnings that `backup`, `verify` and `restore` share. */
 import { formatCount } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
-import { BackupError, type BackupErrorKind } from "./archive/backup-error.ts";
-import { underReadPartitions, type Manifest } from "./archive/manifest.ts";
+import {
+  countBelowQuorum,
+  lostRows,
+  type Manifest,
+  missingPartitions,
+} from "./archive/manifest.ts";
 
-const MIB = 1024 * 1024;
-
-/** Shows progress through a number of bytes, in MiB. */
-export class ByteProgress {
+/** Counts items on a terminal, and shows nothing elsewhere. */
+export class TerminalProgress implements Disposable {
   readonly #unit: string;
   #progress: Progress | undefined = undefined;
-  #bytes = 0;
 
   constructor(unit: string) {
     this.#unit = unit;
   }
 
-  readonly add = (bytes: number, totalBytes: number): void => {
-    if (!process.stderr.isTTY) return;
-    this.#progress ??= new Progress(Math.ceil(totalBytes / MIB), this.#unit);
-    const before = Math.floor(this.#bytes / MIB);
-    this.#bytes += bytes;
-    for (let mib = before; mib < Math.floor(this.#bytes / MIB); mib++) this.#progress.step();
+  readonly step = (total: number): void => {
+    if (process.stderr.isTTY) (this.#progress ??= new Progress(total, this.#unit)).step();
   };
 
-  /** Clears the line. A later `add` starts a new one. */
-  end(): void {
+  [Symbol.dispose](): void {
     this.#progress?.end();
-    this.#progress = undefined;
   }
 }
 
-/** Returns a progress display for `total` items, or undefined if stderr is not a terminal. */
-export function countProgress(total: number, unit: string): Progress | undefined {
-  return process.stderr.isTTY ? new Progress(total, unit) : undefined;
-}
-
-/** Formats a total that includes tombstones, for example as "2 live keys, 2 tombstones". */
-export function formatKeyCounts(total: number, tombstones: number): string {
-  const live = Math.max(0, total - tombstones);
-  return `${formatCount(live, "live key")}, ${formatCount(tombstones, "tombstone")}`;
-}
-
-/** Describes the partitions that were read from too few replicas, if there are any. */
-export function formatUnderRead(manifest: Manifest): string | undefined {
-  const count = underReadPartitions(manifest).length;
-  if (count === 0) return undefined;
-  return (
-    `the backup is incomplete: it read ${formatCount(count, "partition")} from less than a ` +
-    "quorum of replicas, so acknowledged writes may be missing; take another backup when more " +
-    "nodes are up"
-  );
-}
-
-/** The exit code for each kind of BackupError. */
-const EXIT_BY_KIND: { readonly [Problem in BackupErrorKind]: ExitCode } = {
-  directory: EXIT.storage,
-  damaged: EXIT.damaged,
-  unavailable: EXIT.unavailable,
-};
-
-export async function withBackupErrors<T>(run: () => Promise<T>): Promise<T> {
-  try {
-    return await run();
-  } catch (error) {
-    if (!(error instanceof BackupError)) throw error;
-    throw new CommandError(EXIT_BY_KIND[error.problem], error.message, error.hint);
+/** Describes each way in which a backup may lack data. */
+export function backupWarnings(manifest: Manifest): readonly string[] {
+  const warnings: string[] = [];
+  const missing = missingPartitions(manifest);
+  if (missing.length > 0) {
+    warnings.push(`the backup is partial: missing partitions ${missing.join(" ")}`);
   }
+  const count = countBelowQuorum(manifest);
+  if (count > 0) {
+    const problem =
+      `it read ${formatCount(count, "partition")} from less than a quorum of replicas, so ` +
+      "acknowledged writes may be missing";
+    warnings.push(
+      manifest.owners === "one"
+        ? `the backup used --replicas one: ${problem}`
+        : `the backup is incomplete: ${problem}; take another backup when more nodes are up`,
+    );
+  }
+  const lost = new Set(lostRows(manifest).map(({ bucket, key }) => `${bucket}/${key}`));
+  if (lost.size > 0) {
+    warnings.push(`the backup lacks ${formatCount(lost.size, "row")} that no replica could read`);
+  }
+  return warnings;
 }

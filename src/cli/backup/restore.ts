@@ -5,26 +5,38 @@
 import type { Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { toFullKey } from "../../client/request/user-key.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
-import { toBinary } from "../../core/base/utf8.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { bucketOf, type Key, partitionKeyOf } from "../../core/model/ring/key.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
+import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
-import { isIncomplete, type Manifest } from "./archive/manifest.ts";
-import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
+import {
+  encryptionKeyOf,
+  parseBucket,
+  type SnapshotFlags,
+  snapshotFlags,
+  storeAt,
+} from "./archive-flags.ts";
+import { Archive } from "./archive/archive.ts";
+import { isIncomplete, missingPartitions } from "./archive/manifest.ts";
+import { assertExactIsSafe, restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
+import { Snapshot } from "./archive/snapshot.ts";
 import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
-import { withBackupErrors, ByteProgress, formatUnderRead } from "./reporting.ts";
+import { backupWarnings, TerminalProgress } from "./reporting.ts";
 
-interface RestoreFlags extends AdminFlags {
+interface RestoreFlags extends AdminFlags, SnapshotFlags {
   readonly overwrite?: true;
+  readonly exact?: true;
+  readonly as?: string;
   readonly dryRun?: true;
-  readonly bucket?: string;
-  readonly prefix?: string;
+}
+
+interface Restored extends RestoreReport {
+  readonly snapshot: Snapshot;
+  readonly settings: readonly SettingsResult[];
+  readonly clusterId: string;
 }
 
 const RESPONSE_TIMEOUT_MS = 5_000;
@@ -33,162 +45,171 @@ const SKIP_MESSAGES: Readonly<Record<RestoreSkipReason, string>> = {
   changed: "changed since the backup",
   deleted: "deleted since the backup",
   expired: "expired",
+  unreadable: "unreadable during the backup",
 };
+const CHANGE_SIGNS = { created: "+", replaced: "~", removed: "-" } as const;
 
 const EXTRA_HELP = `
-The backup is verified first, and nothing is restored if it is corrupt. The cluster may have
-different node, replica and partition counts, and may already contain data. A key that was changed
-or deleted since the backup is skipped, unless you pass --overwrite. A restore never deletes a key,
-and an interrupted restore can be run again. Bucket settings are restored last, by the same rules,
-unless you pass --prefix.
+The backup is verified first, and nothing is restored if it is damaged. The cluster may have
+different node, replica and partition counts, and may already contain data.
 
-Exit codes: 0 the cluster has every unexpired key, 1 no key matches --bucket and --prefix, 3 some
-key failed or the backup is partial, 5 the backup is missing or has a newer format, 6 the backup is
-corrupt, 7 some key was skipped because it differs.`;
+By default, a restore adds the missing keys and skips those that differ. --overwrite replaces them.
+--exact also deletes the keys that the backup does not have, so that the selected data equals the
+backup. Bucket settings follow the same rules, unless you pass --prefix. An interrupted restore can
+be run again.
+
+Exit codes: 0 success, 1 no key matches --bucket and --prefix, 3 some key failed or the backup is
+partial, 5 the backup is missing or has a newer format, 6 the backup is damaged, 7 some key was
+skipped because it differs.`;
 
 export function defineRestore(command: Command): void {
-  adminFlags(command, RESPONSE_TIMEOUT_MS)
-    .argument("<dir>", "backup directory")
+  snapshotFlags(adminFlags(command, RESPONSE_TIMEOUT_MS), "restore")
     .option("--overwrite", "also restore keys that were changed or deleted since the backup")
-    .option("-b, --bucket <name>", "restore only this bucket (default: all buckets)")
-    .option("-p, --prefix <text>", "restore only keys with this prefix")
-    .option("--dry-run", "compare the backup with the cluster and write nothing")
+    .option("--exact", "like --overwrite, and delete the keys that the backup does not have")
+    .option("--as <name>", "restore the bucket of --bucket under this name", parseBucket)
+    .option("--dry-run", "list what would change, and write nothing")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme restore backups/monday", "restore missing keys"],
-    ["gramme restore backups/monday --dry-run", "list the keys that differ"],
-    ["gramme restore backups/monday -b users -p ada --overwrite", "roll some keys back"],
+    ["gramme restore backups/monday -b users --exact --dry-run", "show the difference"],
+    ["gramme restore backups/monday -b users --exact", "roll a bucket back"],
+    ["gramme restore backups/monday -b users --as old-users", "restore a copy"],
   ]);
-  command.action(async (dir: string, flags: RestoreFlags) => {
+  command.action(async (location: string, flags: RestoreFlags) => {
+    if (flags.as !== undefined && flags.bucket === undefined) {
+      throw new CommandError(EXIT.usage, "--as requires --bucket", "name the bucket to restore");
+    }
     const startedAt = performance.now();
-    const { report, settings, clusterId } = await withBackupErrors(() => restore(dir, flags));
+    const restored = await withCluster(flags, (client) => restoreAudited(client, location, flags));
     const elapsedMs = Math.round(performance.now() - startedAt);
-    process.exitCode = exitCodeFor(report, settings, flags);
-    if (flags.json) {
-      printJson({ directory: dir, clusterId, ...toDocument(report, flags), settings, elapsedMs });
-    } else {
+    process.exitCode = exitCodeFor(restored, flags);
+    const { clusterId, keys, snapshot, settings } = restored;
+    if (flags.json) printJson({ location, ...toDocument(restored, flags), elapsedMs });
+    else {
+      if (flags.dryRun) printDifference(restored);
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
-      print(`${action}: ${formatCount(report.keys.total, "key")} in ${formatDuration(elapsedMs)}`);
-      printCounts(report, flags);
+      print(`${action}: ${formatCount(keys.total, "key")} in ${formatDuration(elapsedMs)}`);
+      printCounts(restored, flags);
       printSettingsResults(settings, flags);
     }
-    warnAboutBackup(report);
-    warnAboutKeys(report, flags);
-    // A new cluster may reuse the id, so only the operator knows if this is the source cluster.
-    const isSource = report.backup.manifest.cluster.id === clusterId;
-    if (isSource && !flags.overwrite && report.keys.counts.restored > 0) {
-      printStderr(
-        "if the backup came from this cluster, restored keys may have been deleted on purpose: " +
-          "after tombstone GC, a deleted key cannot be distinguished from a lost one",
-      );
-    }
+    for (const warning of backupWarnings(snapshot.manifest)) printStderr(warning);
+    warnAboutKeys(restored, flags);
+    warnAboutMode(restored, flags);
   });
 }
 
-interface Restored {
-  readonly report: RestoreReport;
-  readonly settings: readonly SettingsResult[];
-  readonly clusterId: string;
-}
-
-async function restore(dir: string, flags: RestoreFlags): Promise<Restored> {
-  const selects = keySelector(flags);
-  const declaredIn = ({ buckets = [] }: Manifest): readonly CatalogueEntry[] =>
-    buckets.filter(([name]) => flags.prefix === undefined && name === (flags.bucket ?? name));
-  const run = async (client: RemoteClient): Promise<Restored> => {
-    const { timeout: timeoutMs, overwrite, dryRun } = flags;
-    const verified = new ByteProgress("MiB verified");
-    const sent = new ByteProgress(dryRun ? "MiB compared" : "MiB restored");
-    try {
-      const report = await restoreBackup(new RetryingCalls(client, { timeoutMs }), dir, {
-        overwrite,
-        dryRun,
-        selects,
-        onVerified: verified.add,
-        onValid: (manifest) => restorePlacements(client, declaredIn(manifest), flags),
-        onSent: (bytes, totalBytes) => {
-          verified.end();
-          sent.add(bytes, totalBytes);
-        },
-      });
-      const settings = await restoreSettings(client, declaredIn(report.backup.manifest), flags);
-      return { report, settings, clusterId: client.layout().clusterId };
-    } finally {
-      verified.end();
-      sent.end();
-    }
-  };
-  const outcomeOf = ({
-    report,
-    settings,
-  }: Restored): { keys: number; code: string | undefined } => {
-    const hasFailed = exitCodeFor(report, settings, flags) === EXIT.unavailable;
-    return { keys: report.keys.counts.restored, code: hasFailed ? "INCOMPLETE" : undefined };
-  };
-  const { bucket, prefix, dryRun } = flags;
-  const operation = { action: "restore", bucket, hasPrefix: Boolean(prefix), outcomeOf } as const;
-  return withCluster(flags, (client) => {
-    return dryRun ? run(client) : runAudited(client, operation, () => run(client));
-  });
-}
-
-function keySelector({ bucket, prefix = "" }: RestoreFlags): (key: Key) => boolean {
-  // Building a key validates the bucket name.
-  if (bucket !== undefined) toFullKey(bucket, "key");
-  const start = toBinary(prefix);
-  return (key) => {
-    return (
-      (bucket === undefined || bucketOf(key) === bucket) && partitionKeyOf(key).startsWith(start)
-    );
-  };
-}
-
-function matchesNothing({ keys }: RestoreReport, { bucket, prefix }: RestoreFlags): boolean {
-  return keys.total === 0 && (bucket !== undefined || prefix !== undefined);
-}
-
-function exitCodeFor(
-  report: RestoreReport,
-  settings: readonly SettingsResult[],
+function restoreAudited(
+  client: RemoteClient,
+  location: string,
   flags: RestoreFlags,
-): ExitCode {
-  const { counts, skippedKeys } = report.keys;
-  if (counts.failed > 0 || isIncomplete(report.backup.manifest)) return EXIT.unavailable;
-  if (settings.some(({ result }) => result === "failed")) return EXIT.unavailable;
-  if (matchesNothing(report, flags) && settings.length === 0) return EXIT.notFound;
-  const hasChangedSettings = settings.some(({ result }) => result === "changed");
-  return skippedKeys.length > 0 || hasChangedSettings ? EXIT.conflict : EXIT.ok;
+): Promise<Restored> {
+  const run = (): Promise<Restored> => restore(client, location, flags);
+  const outcomeOf = (restored: Restored): { keys: number; code: string | undefined } => {
+    const hasFailed = exitCodeFor(restored, flags) === EXIT.unavailable;
+    const { restored: written, counts } = restored.keys;
+    return { keys: written + counts.removed, code: hasFailed ? "INCOMPLETE" : undefined };
+  };
+  const [bucket, hasPrefix] = [flags.as ?? flags.bucket, Boolean(flags.prefix)];
+  const operation = { action: "restore", bucket, hasPrefix, outcomeOf } as const;
+  return flags.dryRun ? run() : runAudited(client, operation, run);
 }
 
-function toDocument(report: RestoreReport, flags: RestoreFlags): object {
-  const { backup, keys, tombstones, byReplicaCount } = report;
-  const { restored, present, failed, changed, deleted, expired } = keys.counts;
+async function restore(
+  client: RemoteClient,
+  location: string,
+  flags: RestoreFlags,
+): Promise<Restored> {
+  await using snapshot = await load(location, flags);
+  if (flags.exact) assertExactIsSafe(snapshot);
+  // A misspelled --bucket must not empty the bucket of --as.
+  const exact = flags.exact && (flags.as === undefined || snapshot.rowCount > 0);
+  const options = { overwrite: flags.overwrite ?? exact, exact, dryRun: flags.dryRun };
+  const declared = flags.prefix === undefined ? settingsOf(snapshot, client, exact) : [];
+  await restorePlacements(client, declared, options);
+  using progress = new TerminalProgress(flags.dryRun ? "keys compared" : "keys restored");
+  const calls = new RetryingCalls(client, { timeoutMs: flags.timeout });
+  const onKey = (): void => progress.step(snapshot.rowCount);
+  const report = await restoreBackup(calls, snapshot, { ...options, onKey });
+  const settings = await restoreSettings(client, declared, options);
+  return { ...report, snapshot, settings, clusterId: client.layout().clusterId };
+}
+
+async function load(location: string, flags: RestoreFlags): Promise<Snapshot> {
+  const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
+  using progress = new TerminalProgress("objects verified");
+  return await Snapshot.load(archive, { ...flags, onObject: progress.step });
+}
+
+/** An exact restore also removes the settings of the buckets that had none. */
+function settingsOf(
+  { buckets, scope }: Snapshot,
+  client: RemoteClient,
+  exact: boolean | undefined,
+): readonly CatalogueEntry[] {
+  const current = exact ? client.layout().catalogue.entries : [];
+  const names = current.map(([name]) => name).filter((name) => name === (scope.bucket ?? name));
+  return [...new Map([...names.map((name): CatalogueEntry => [name, {}]), ...buckets])];
+}
+
+function matchesNothing({ keys }: Restored, { bucket, prefix }: RestoreFlags): boolean {
+  const count = keys.total + keys.counts.removed + keys.counts.unreadable;
+  return count === 0 && (bucket !== undefined || prefix !== undefined);
+}
+
+function exitCodeFor(restored: Restored, flags: RestoreFlags): ExitCode {
+  const { keys, snapshot, settings } = restored;
+  if (keys.counts.failed > 0 || isIncomplete(snapshot.manifest)) return EXIT.unavailable;
+  if (settings.some(({ result }) => result === "failed")) return EXIT.unavailable;
+  if (matchesNothing(restored, flags) && settings.length === 0) return EXIT.notFound;
+  const hasChangedSettings = settings.some(({ result }) => result === "changed");
+  return keys.skippedKeys.length > 0 || hasChangedSettings ? EXIT.conflict : EXIT.ok;
+}
+
+function toDocument(report: Restored, flags: RestoreFlags): object {
+  const { snapshot, keys, byReplicaCount } = report;
+  const { present, removed, failed, changed, deleted, expired, unreadable } = keys.counts;
   return {
-    backupId: backup.manifest.id,
-    backupClusterId: backup.manifest.cluster.id,
-    backupComplete: !isIncomplete(backup.manifest),
-    missing: backup.missing,
+    clusterId: report.clusterId,
+    backupClusterId: snapshot.archive.source.clusterId,
+    backupComplete: !isIncomplete(snapshot.manifest),
+    missing: missingPartitions(snapshot.manifest),
     dryRun: flags.dryRun === true,
     keys: keys.total,
-    restored,
+    restored: keys.restored,
     present,
-    skipped: { changed, deleted, expired },
+    removed,
+    skipped: { changed, deleted, expired, unreadable },
     failed,
+    changedKeys: keys.changedKeys,
     skippedKeys: keys.skippedKeys,
     failedKeys: keys.failedKeys,
     failures: Object.fromEntries(keys.failures),
-    tombstones,
+    tombstones: keys.tombstones,
     replicas: byReplicaCount.length - 1,
     byReplicaCount,
     rejections: Object.fromEntries(report.rejections),
     unresponsive: Object.fromEntries(report.unresponsive),
+    settings: report.settings,
   };
 }
 
-function printCounts({ keys: { counts }, tombstones }: RestoreReport, flags: RestoreFlags): void {
-  print(`  ${counts.restored} ${flags.dryRun ? "would be restored" : "restored"}`);
+function printDifference({ keys }: Restored): void {
+  const lines = keys.changedKeys.map(({ bucket, key, reason }) => {
+    return { name: `${bucket}/${JSON.stringify(key)}`, sign: CHANGE_SIGNS[reason] };
+  });
+  lines.sort((left, right) => (left.name < right.name ? -1 : 1));
+  for (const { sign, name } of lines) print(`${sign} ${name}`);
+  const more = keys.restored + keys.counts.removed - lines.length;
+  if (more > 0) print(`and ${more} more; use --bucket and --prefix to see them`);
+}
+
+function printCounts({ keys }: Restored, flags: RestoreFlags): void {
+  const { counts, restored, tombstones } = keys;
+  const would = flags.dryRun ? "would be " : "";
+  print(`  ${restored} ${would}restored`);
   print(`  ${counts.present} already present`);
+  if (flags.exact) print(`  ${counts.removed} ${would}removed: not in the backup`);
   for (const [reason, message] of Object.entries(SKIP_MESSAGES)) {
     const count = counts[reason as RestoreSkipReason];
     if (count > 0) print(`  ${count} skipped: ${message}`);
@@ -210,15 +231,21 @@ function printSettingsResults(settings: readonly SettingsResult[], flags: Restor
   }
 }
 
-function warnAboutBackup({ backup: { missing, manifest } }: RestoreReport): void {
-  if (missing.length > 0) {
-    printStderr(`the backup is partial: missing partitions ${missing.join(" ")}`);
+function warnAboutMode({ snapshot, clusterId, keys }: Restored, flags: RestoreFlags): void {
+  if (flags.exact) return;
+  if (flags.overwrite) {
+    return printStderr("keys that were created after the backup stay; --exact deletes them");
   }
-  const underRead = formatUnderRead(manifest);
-  if (underRead !== undefined) printStderr(underRead);
+  // A new cluster may reuse the id, so only the operator knows if this is the source cluster.
+  const isSource = snapshot.archive.source.clusterId === clusterId && flags.as === undefined;
+  if (!isSource || keys.restored === 0) return;
+  printStderr(
+    "if the backup came from this cluster, restored keys may have been deleted on purpose: " +
+      "after tombstone GC, a deleted key cannot be distinguished from a lost one",
+  );
 }
 
-function warnAboutKeys(report: RestoreReport, flags: RestoreFlags): void {
+function warnAboutKeys(report: Restored, flags: RestoreFlags): void {
   const { keys, byReplicaCount, rejections, unresponsive } = report;
   const { counts } = keys;
   if (matchesNothing(report, flags)) {

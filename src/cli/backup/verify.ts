@@ -1,102 +1,80 @@
-/** `gramme verify`: reads a whole backup and reports any corruption. */
+/** `gramme verify`: reads a whole backup, reports any damage, and counts its keys. */
 import type { Command } from "commander";
 import { EXIT } from "../shared/exit-codes.ts";
 import { addExamples, jsonFlag } from "../shared/flags.ts";
-import {
-  colorize,
-  formatCount,
-  print,
-  printJson,
-  printStderr,
-  formatBytes,
-} from "../shared/output.ts";
-import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
-import { isIncomplete } from "./archive/manifest.ts";
-import { withBackupErrors, ByteProgress, formatKeyCounts, formatUnderRead } from "./reporting.ts";
+import { colorize, formatCount, print, printJson, printStderr } from "../shared/output.ts";
+import { encryptionKeyOf, type SnapshotFlags, snapshotFlags, storeAt } from "./archive-flags.ts";
+import { Archive, formatSource } from "./archive/archive.ts";
+import { isIncomplete, missingPartitions, sumOf } from "./archive/manifest.ts";
+import { type VerifiedBackup, verifyBackup } from "./archive/verify-backup.ts";
+import { backupWarnings, TerminalProgress } from "./reporting.ts";
 
 const LISTED_MAX = 20;
+const VERDICT_EXIT = { good: EXIT.ok, partial: EXIT.unavailable, damaged: EXIT.damaged } as const;
 
 const EXTRA_HELP = `
-Reads every block and record, and compares each partition with the manifest. No running node is
-needed.
+Reads and checks every object, and counts the keys that a restore with the same flags would find.
+No running node is needed.
 
 Exit codes: 0 the backup is intact and complete, 3 it is intact but partial, 5 it is missing or
-has a newer format, 6 it is corrupt.`;
+has a newer format, 6 it is damaged or unfinished.`;
 
 export function defineVerify(command: Command): void {
-  jsonFlag(command).argument("<dir>", "backup directory").addHelpText("after", EXTRA_HELP);
+  snapshotFlags(jsonFlag(command), "count").addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme verify backups/monday", ""],
-    ["gramme verify backups/monday --json", ""],
+    ["gramme verify s3://backups/shop --encryption-key-file backup.key", ""],
   ]);
-  command.action(async (dir: string, flags: { readonly json?: true }) => {
-    const progress = new ByteProgress("MiB verified");
-    const verified = await withBackupErrors(() => verifyBackup(dir, progress.add)).finally(() =>
-      progress.end(),
-    );
-    if (isIncomplete(verified.manifest)) process.exitCode = EXIT.unavailable;
-    if (verified.damage.length > 0) process.exitCode = EXIT.damaged;
-    if (flags.json) printJson(toDocument(dir, verified));
-    else printVerification(dir, verified);
+  command.action(async (location: string, flags: SnapshotFlags & { readonly json?: true }) => {
+    const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
+    const verified = await verify(archive, flags);
+    process.exitCode = VERDICT_EXIT[verdictOf(verified)];
+    if (flags.json) printJson(toDocument(archive, verified));
+    else printVerification(archive, verified);
   });
 }
 
-function toDocument(dir: string, verified: VerifiedBackup): object {
-  const { manifest, entries, tombstones, bytes, damage, missing } = verified;
-  const { id, cluster, owners, startedAt, finishedAt, program, files, damaged } = manifest;
+async function verify(archive: Archive, flags: SnapshotFlags): Promise<VerifiedBackup> {
+  using progress = new TerminalProgress("objects verified");
+  return await verifyBackup(archive, { ...flags, onObject: progress.step });
+}
+
+function toDocument({ store, source }: Archive, verified: VerifiedBackup): object {
+  const { manifest, ...counts } = verified;
+  const { cluster, owners, startedAt, finishedAt, program } = manifest;
   return {
-    directory: dir,
+    location: store.location,
     verdict: verdictOf(verified),
-    id,
-    clusterId: cluster.id,
-    bucket: manifest.bucket,
+    ...source,
     program,
     startedAt,
     finishedAt,
     owners,
     partitions: cluster.partitions,
-    missing,
-    keys: countKeys(verified),
-    entries,
-    tombstones,
-    bytes,
-    files: files.length,
-    damagedRows: damaged.count,
-    damage,
+    missing: missingPartitions(manifest),
+    damagedRows: sumOf(manifest, "damaged"),
+    ...counts,
   };
 }
 
-function printVerification(dir: string, verified: VerifiedBackup): void {
-  const { manifest, tombstones, bytes, damage, missing } = verified;
-  const { cluster, startedAt, damaged } = manifest;
-  const keys = `${formatKeyCounts(countKeys(verified), tombstones)}, ${formatBytes(bytes)}`;
-  print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, started ${startedAt}`);
-  print(
-    `${keys}, ${formatCount(cluster.partitions, "partition")}, ` +
-      `${formatCount(manifest.files.length, "file")}`,
-  );
-  if (manifest.bucket !== undefined) print(`it holds only the bucket ${manifest.bucket}`);
-  if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
-  const underRead = formatUnderRead(manifest);
-  if (underRead !== undefined) print(underRead);
-  if (damaged.count > 0) print(`${damaged.count} rows were unreadable during the backup`);
-  if (damage.length === 0) {
-    if (isIncomplete(manifest)) return print(`${dir}: ${colorize("yellow", "intact but partial")}`);
-    return print(`${dir}: ${colorize("green", "ok")}`);
-  }
-  for (const { file, offset, partition, problem } of damage.slice(0, LISTED_MAX)) {
-    const location = file === null ? `partition ${partition}` : `${file}, byte ${offset}`;
-    print(`${colorize("red", "corrupt")}  ${location}: ${problem}`);
+function printVerification({ store, source }: Archive, verified: VerifiedBackup): void {
+  const { manifest, keys, expired, tombstones, damage } = verified;
+  print(`backup of ${formatSource(source)}, started ${manifest.startedAt}`);
+  const ofWhich = expired === 0 ? "" : ` (${expired} expired)`;
+  print(`${formatCount(keys, "key")}${ofWhich}, ${formatCount(tombstones, "tombstone")}`);
+  for (const warning of backupWarnings(manifest)) print(warning);
+  for (const { object, problem } of damage.slice(0, LISTED_MAX)) {
+    print(`${colorize("red", "damaged")}  ${object} ${problem}`);
   }
   if (damage.length > LISTED_MAX) printStderr(`and ${damage.length - LISTED_MAX} more, see --json`);
+  const verdict = verdictOf(verified);
+  if (verdict === "good") print(`${store.location}: ${colorize("green", "ok")}`);
+  if (verdict === "partial") {
+    print(`${store.location}: ${colorize("yellow", "intact but partial")}`);
+  }
 }
 
-function verdictOf({ damage, manifest }: VerifiedBackup): "good" | "partial" | "damaged" {
+function verdictOf({ damage, manifest }: VerifiedBackup): keyof typeof VERDICT_EXIT {
   if (damage.length > 0) return "damaged";
   return isIncomplete(manifest) ? "partial" : "good";
-}
-
-/** Uses the manifest's counts, because a key in a very large partition may have several entries. */
-function countKeys({ manifest }: VerifiedBackup): number {
-  return manifest.partitions.reduce((sum, { keys }) => sum + keys, 0);
 }

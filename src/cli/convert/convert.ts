@@ -9,7 +9,7 @@ import {
 import type { DataDirectory } from "../../server/disk/data-directory.ts";
 import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
 import { readWorkerMarker, workerDirectory } from "../../server/disk/worker-marker.ts";
-import { ByteProgress } from "../backup/reporting.ts";
+import { Progress } from "../shared/progress.ts";
 import { withDirectory } from "../inspect/inspect-store.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, jsonFlag } from "../shared/flags.ts";
@@ -93,4 +93,31 @@ function printConversion(conversion: Conversion, engine: BuiltInEngineKind): voi
   if (quarantined === null) return;
   print(`skipped: ${skipped.join("; ")}`);
   print(`the old rows are in ${quarantined}; delete them once the node has refilled`);
+}
+
+const MIB = 1024 * 1024;
+
+/** Shows progress through a number of bytes, in MiB. */
+class ByteProgress {
+  readonly #unit: string;
+  #progress: Progress | undefined = undefined;
+  #bytes = 0;
+
+  constructor(unit: string) {
+    this.#unit = unit;
+  }
+
+  readonly add = (bytes: number, totalBytes: number): void => {
+    if (!process.stderr.isTTY) return;
+    this.#progress ??= new Progress(Math.ceil(totalBytes / MIB), this.#unit);
+    const before = Math.floor(this.#bytes / MIB);
+    this.#bytes += bytes;
+    for (let mib = before; mib < Math.floor(this.#bytes / MIB); mib++) this.#progress.step();
+  };
+
+  /** Clears the line. A later `add` starts a new one. */
+  end(): void {
+    this.#progress?.end();
+    this.#progress = undefined;
+  }
 }

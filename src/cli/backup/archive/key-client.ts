@@ -16,7 +16,6 @@ import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
-
 export interface BackupBackend extends Backend, RowBackend {}
 
 export interface CurrentRecord {

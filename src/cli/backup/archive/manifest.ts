@@ -1,18 +1,11 @@
 /**
- * The backup manifest, which describes the source cluster and the expected content of the data
- * files. A directory without a manifest is not a backup.
- *
- *     {"backup":{ … },"crc32c":"9a8b7c6d"}
- *
- * It is JSON so that people and scripts can read it. The checksum covers the exact bytes of the
- * inner document, so even reformatting the file is detected.
+ * The manifest of a base backup, which describes the source cluster and the rows that were read. It
+ * is written last, so a base backup without a manifest is unfinished.
  */
 import * as v from "valibot";
-import { crc32c } from "../../../core/base/crc32c.ts";
-import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
+import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, isOrdered, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
 import { nodeOf } from "../../../core/model/ring/node-id.ts";
-import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
 import {
   type CatalogueEntry,
   changedSettings,
@@ -20,10 +13,7 @@ import {
 } from "../../../core/model/ring/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../../net/admin-methods.ts";
 import { formatUserKey } from "../../../core/model/ring/tuple.ts";
-import { BACKUP_VERSION } from "./backup-format.ts";
 
-export const MANIFEST_NAME = "manifest.json";
-export const MANIFEST_BYTES_MAX: number = 64 * 1024 * 1024;
 /** The maximum number of unreadable rows that a manifest lists. */
 export const DAMAGED_LISTED_MAX = 1_000;
 
@@ -41,7 +31,6 @@ export interface BackedUpNode {
 }
 
 export interface BackedUpCluster {
-  readonly id: string;
   readonly epoch: number;
   readonly strategy: string;
   /** The number of replicas of a key, in all regions together. */
@@ -52,20 +41,15 @@ export interface BackedUpCluster {
   readonly nodes: readonly BackedUpNode[];
 }
 
-export interface DataFile {
-  readonly name: string;
-  readonly bytes: number;
-  readonly blocks: number;
-}
-
 export interface BackedUpPartition {
   readonly partition: number;
   /** The replicas that were read completely. Empty if the partition is missing. */
   readonly read: readonly string[];
+  /** The keys that are not tombstones. A collection is one key. */
   readonly keys: number;
-  readonly entries: number;
   readonly bytes: number;
-  readonly digest: string;
+  /** The number of rows that a replica could not read. */
+  readonly damaged: number;
 }
 
 /** A row that a replica could not read. */
@@ -79,28 +63,28 @@ export interface DamagedRow {
   readonly isSaved: boolean;
 }
 
-export interface Manifest {
-  readonly version: number;
-  readonly id: string;
-  readonly program: string;
+/** The header of each part of a base backup, from which an interrupted backup resumes. */
+export interface ScanProgress {
   readonly startedAt: string;
+  /** The partitions whose rows are all in this part and in earlier ones. */
+  readonly partitions: readonly BackedUpPartition[];
+  readonly damagedRows: readonly DamagedRow[];
+}
+
+export interface Manifest extends ScanProgress {
+  readonly program: string;
   readonly finishedAt: string;
   readonly cluster: BackedUpCluster;
-  /** The settings of the declared buckets. It is absent if there are none. */
-  readonly buckets?: readonly CatalogueEntry[];
-  /** Present if the backup holds only this bucket. */
-  readonly bucket?: string;
+  /** The settings of the declared buckets. */
+  readonly buckets: readonly CatalogueEntry[];
   readonly owners: "all" | "one";
-  readonly complete: boolean;
-  readonly files: readonly DataFile[];
-  readonly partitions: readonly BackedUpPartition[];
-  readonly damaged: { readonly count: number; readonly rows: readonly DamagedRow[] };
+  /** The number of objects that hold the rows. */
+  readonly parts: number;
 }
 
 const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** Text that is safe to print to a terminal unescaped. */
-const PRINTABLE = v.pipe(v.string(), v.regex(/^[\x20-\x7e]*$/));
-const HEX = v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/));
+export const PRINTABLE: v.GenericSchema<string> = v.pipe(v.string(), v.regex(/^[\x20-\x7e]*$/));
 const NODE = v.object({
   id: PRINTABLE,
   address: PRINTABLE,
@@ -112,9 +96,8 @@ const PARTITION = v.object({
   partition: COUNT,
   read: v.array(PRINTABLE),
   keys: COUNT,
-  entries: COUNT,
   bytes: COUNT,
-  digest: HEX,
+  damaged: COUNT,
 });
 const ROW = v.object({
   node: PRINTABLE,
@@ -128,15 +111,22 @@ const SETTINGS = v.pipe(
   BUCKET_SETTINGS_CHANGE,
   v.transform((fields) => changedSettings({}, fields)),
 );
-/** The checksum detects only accidental changes, so a manifest is validated as untrusted input. */
-const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
-  version: COUNT,
-  id: HEX,
-  program: PRINTABLE,
+const BUCKETS: v.GenericSchema<unknown, readonly CatalogueEntry[]> = v.pipe(
+  v.array(v.tuple([PRINTABLE, SETTINGS])),
+  v.check((entries) => checkCatalogue(entries) === undefined),
+);
+const PROGRESS_FIELDS = {
   startedAt: PRINTABLE,
+  partitions: v.array(PARTITION),
+  damagedRows: v.array(ROW),
+};
+export const SCAN_PROGRESS: v.GenericSchema<unknown, ScanProgress> = v.object(PROGRESS_FIELDS);
+/** Without encryption, anyone can write a valid object, so a manifest is untrusted input. */
+export const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
+  ...PROGRESS_FIELDS,
+  program: PRINTABLE,
   finishedAt: PRINTABLE,
   cluster: v.object({
-    id: PRINTABLE,
     epoch: COUNT,
     strategy: PRINTABLE,
     replicas: COUNT,
@@ -144,64 +134,16 @@ const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
     partitions: COUNT,
     nodes: v.array(NODE),
   }),
-  buckets: v.exactOptional(v.array(v.tuple([PRINTABLE, SETTINGS]))),
-  bucket: v.exactOptional(PRINTABLE),
+  buckets: BUCKETS,
   owners: v.picklist(["all", "one"]),
-  complete: v.boolean(),
-  files: v.array(v.object({ name: PRINTABLE, bytes: COUNT, blocks: COUNT })),
-  partitions: v.array(PARTITION),
-  damaged: v.object({ count: COUNT, rows: v.array(ROW) }),
+  parts: COUNT,
 });
 
-const ENVELOPE_PREFIX = '{"backup":';
-const CHECKSUM_PREFIX = ',"crc32c":"';
-const ENVELOPE_SUFFIX = '"}\n';
+export const MANIFEST_NAME = "manifest";
 
-/** The reason why a manifest was rejected. */
-export interface ManifestError {
-  readonly problem: string;
-  /** True if the manifest is intact but has a version newer than this program supports. */
-  readonly isNewer: boolean;
-}
-
-export function dataFileName(number: number): string {
-  return `data-${String(number).padStart(4, "0")}`;
-}
-
-export function encodeManifest(manifest: Manifest): Uint8Array {
-  const document = JSON.stringify(manifest);
-  return utf8Encode(
-    `${ENVELOPE_PREFIX}${document}${CHECKSUM_PREFIX}${checksumOf(document)}${ENVELOPE_SUFFIX}`,
-  );
-}
-
-/** Returns the validated manifest, or the reason why it is invalid. */
-export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
-  const text = utf8Decode(bytes, 0, bytes.length);
-  if (text === undefined || !text.startsWith(ENVELOPE_PREFIX)) {
-    return manifestError("not a backup manifest");
-  }
-  const end = text.lastIndexOf(CHECKSUM_PREFIX);
-  if (end < 0) return manifestError("the manifest is truncated");
-  const document = text.slice(ENVELOPE_PREFIX.length, end);
-  if (text.slice(end) !== `${CHECKSUM_PREFIX}${checksumOf(document)}${ENVELOPE_SUFFIX}`) {
-    return manifestError("checksum mismatch");
-  }
-  const manifest = tryParseJson(document);
-  const version = (manifest as Partial<Manifest> | null | undefined)?.version;
-  if (typeof version === "number" && version !== BACKUP_VERSION) {
-    const supported = `this program reads version ${BACKUP_VERSION}`;
-    const problem = `unsupported format version ${version}; ${supported}`;
-    return { problem, isNewer: version > BACKUP_VERSION };
-  }
-  const result = v.safeParse(MANIFEST, manifest, { abortEarly: true });
-  if (!result.success) {
-    const keys = result.issues[0].path?.map(({ key }) => key) ?? [];
-    const steps = keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`));
-    return manifestError(`field backup${steps.join("")} is missing or invalid`);
-  }
-  const problem = checkConsistency(result.output);
-  return problem === undefined ? result.output : manifestError(problem);
+/** Parts are numbered from 1. */
+export function partName(number: number): string {
+  return `part-${String(number).padStart(8, "0")}`;
 }
 
 /** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */
@@ -214,59 +156,37 @@ export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "enc
   return { bucket, key: Buffer.from(binary, "latin1").toString("base64"), encoding: "base64" };
 }
 
-/** Checks that the well-formed fields of a manifest agree with each other. */
-function checkConsistency({ cluster, buckets, files, partitions }: Manifest): string | undefined {
-  const problem = checkPartitionCount(cluster.partitions) ?? checkCatalogue(buckets ?? []);
-  if (problem !== undefined) return problem;
-  if (partitions.length !== cluster.partitions) {
-    return `the manifest lists ${partitions.length} of ${cluster.partitions} partitions`;
-  }
-  const misplaced = partitions.findIndex(({ partition }, index) => partition !== index);
-  if (misplaced >= 0) return `partition ${misplaced} is out of order`;
-  const misnamed = files.findIndex(({ name }, index) => name !== dataFileName(index + 1));
-  if (misnamed < 0) return undefined;
-  return `file ${misnamed + 1} has the unexpected name ${files[misnamed]!.name}`;
-}
-
-function manifestError(problem: string): ManifestError {
-  return { problem, isNewer: false };
-}
-
-function tryParseJson(document: string): unknown {
-  try {
-    return JSON.parse(document);
-  } catch {
-    return undefined;
-  }
-}
-
-function checksumOf(document: string): string {
-  const bytes = utf8Encode(document);
-  return crc32c(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
-}
-
-/** Returns the partitions whose replicas that were read do not overlap every write quorum. */
-export function partitionsBelowQuorum({
-  cluster,
-  partitions,
-}: Manifest): readonly BackedUpPartition[] {
+/** Returns true if the replicas that were read do not overlap every write quorum. */
+export function isBelowQuorum(cluster: BackedUpCluster, read: readonly string[]): boolean {
   const { size } = new Set(cluster.nodes.map(({ id }) => nodeOf(id)));
-  const regionOf = new Map(cluster.nodes.map(({ id, region }) => [id, region]));
-  return partitions.filter(({ read }) => {
-    const lacks = ([name, replicas]: [string, number]): boolean =>
-      2 * read.filter((id) => regionOf.get(id) === name).length <= replicas;
-    if (Object.entries(cluster.regions ?? {}).some(lacks)) return true;
-    return 2 * read.length <= Math.min(cluster.replicas, size);
-  });
+  const lacks = ([name, replicas]: [string, number]): boolean =>
+    2 * cluster.nodes.filter(({ id, region }) => region === name && read.includes(id)).length <=
+    replicas;
+  if (Object.entries(cluster.regions ?? {}).some(lacks)) return true;
+  return 2 * read.length <= Math.min(cluster.replicas, size);
 }
 
-/** Returns the partitions that were read, but from fewer replicas than the backup requested. */
-export function underReadPartitions(manifest: Manifest): number[] {
-  const short = manifest.owners === "one" ? [] : partitionsBelowQuorum(manifest);
-  return short.filter(({ read }) => read.length > 0).map(({ partition }) => partition);
+/** Returns the partitions of which no replica was read. */
+export function missingPartitions({ partitions }: Manifest): number[] {
+  return partitions.filter(({ read }) => read.length === 0).map(({ partition }) => partition);
+}
+
+/** Returns the number of partitions that were read, but from less than a quorum of replicas. */
+export function countBelowQuorum({ cluster, partitions }: Manifest): number {
+  return partitions.filter(({ read }) => read.length > 0 && isBelowQuorum(cluster, read)).length;
 }
 
 /** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */
 export function isIncomplete(manifest: Manifest): boolean {
-  return !manifest.complete || underReadPartitions(manifest).length > 0;
+  const isUnderRead = manifest.owners === "all" && countBelowQuorum(manifest) > 0;
+  return isUnderRead || missingPartitions(manifest).length > 0;
+}
+
+/** Returns the listed unreadable rows that no other replica supplied. */
+export function lostRows({ damagedRows }: Manifest): readonly DamagedRow[] {
+  return damagedRows.filter(({ isSaved }) => !isSaved);
+}
+
+export function sumOf({ partitions }: Manifest, field: "keys" | "bytes" | "damaged"): number {
+  return partitions.reduce((sum, partition) => sum + partition[field], 0);
 }

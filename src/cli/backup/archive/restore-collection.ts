@@ -9,34 +9,57 @@
  *
  * Every write renews the marker, so the same marker means that the collection has not changed. Its
  * chunks are still sent, because an interrupted restore may have stored only some of them.
+ *
+ * New writes use an identity of which one half is a hash of the saved rows, and the other half is
+ * random. A later restore recognizes the marker of such a write, and can repeat its chunks.
  */
-import { type CausalRecord, MARKER, compareDots } from "../../../core/model/causality/record.ts";
+import { createHash, randomBytes } from "node:crypto";
+import type { ActorId } from "../../../core/model/causality/actor.ts";
+import {
+  type CausalRecord,
+  type Dot,
+  MARKER,
+  compareDots,
+} from "../../../core/model/causality/record.ts";
 import { isDead } from "../../../core/model/causality/register.ts";
-import type { KeyRestoreResult } from "./restore-tally.ts";
+import type { SavedKey } from "./snapshot.ts";
 
-export interface CollectionPlan {
-  /** The key's result, unless its header is written. */
-  readonly result: KeyRestoreResult;
-  /** `copy` sends the backup's rows, and `rewrite` their content under new dots. */
-  readonly rows: "skip" | "copy" | "rewrite";
-}
+export type CollectionPlan =
+  | "changed"
+  | "deleted"
+  | {
+      /** If true, the cluster has the header already. */
+      readonly isPresent: boolean;
+      /** The identity of the new writes, or undefined to send the backup's rows. */
+      readonly writer: ActorId | undefined;
+    };
 
 export function planCollectionRestore(
-  saved: CausalRecord,
+  saved: SavedKey,
   current: CausalRecord,
   wallMs: number,
   overwrite: boolean,
 ): CollectionPlan {
-  if (isDead(saved, wallMs)) return { result: "expired", rows: "skip" };
-  if (hasSameMarkers(saved, current)) return { result: "present", rows: "copy" };
-  if (overwrite) return { result: "restored", rows: "rewrite" };
-  if (current.context.length === 0) return { result: "restored", rows: "copy" };
-  return { result: isDead(current, wallMs) ? "deleted" : "changed", rows: "skip" };
+  const [ours, theirs] = [markersOf(saved.record), markersOf(current)];
+  const high = hashOf(saved);
+  if (ours.length === theirs.length) {
+    const isCopy = ours.every((dot, index) => compareDots(dot, theirs[index]!) === 0);
+    if (isCopy) return { isPresent: true, writer: undefined };
+    const { low } = theirs[0]!;
+    const isRewritten = theirs.every((dot) => dot.high === high && dot.low === low);
+    if (isRewritten) return { isPresent: true, writer: { high, low } };
+  }
+  if (overwrite) return { isPresent: false, writer: { high, low: randomBytes(4).readInt32BE() } };
+  if (current.context.length === 0) return { isPresent: false, writer: undefined };
+  return isDead(current, wallMs) ? "deleted" : "changed";
 }
 
-function hasSameMarkers(left: CausalRecord, right: CausalRecord): boolean {
-  const ours = left.dots.filter(({ kind }) => kind === MARKER);
-  const theirs = right.dots.filter(({ kind }) => kind === MARKER);
-  if (ours.length !== theirs.length) return false;
-  return ours.every((dot, index) => compareDots(dot, theirs[index]!) === 0);
+function markersOf({ dots }: CausalRecord): readonly Dot[] {
+  return dots.filter(({ kind }) => kind === MARKER);
+}
+
+function hashOf({ bytes, chunks }: SavedKey): number {
+  const hash = createHash("sha256").update(bytes);
+  for (const { key, record } of chunks) hash.update(key).update(record);
+  return hash.digest().readInt32BE();
 }

@@ -89,7 +89,8 @@ function hasSameContent(left: CausalRecord, right: CausalRecord, wallMs: number)
   );
 }
 
-function rewrite(
+/** Returns a write of the saved content that covers the current record. */
+export function rewrite(
   saved: CausalRecord,
   current: CausalRecord,
   wallMs: number,

@@ -1,88 +1,116 @@
 /**
- * Backs up a running cluster by reading a few partitions at a time from their replicas.
+ * Copies the rows of a running cluster by reading a few partitions at a time from their replicas.
  *
  *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
- *               └▶ PartitionCopy: merged by key ─▶ BackupWriter
+ *               └▶ RowMerger ─▶ parts of 4 MiB, one at a time
  *
  * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
- * of a partition can be read completely, the backup fails, or lists the partition as missing if a
- * partial backup is allowed.
+ * of a partition can be read completely, the scan fails, or lists the partition as missing if a
+ * partial backup is allowed. Each part lists the finished partitions, so a scan can be resumed.
  */
-import { BACKUP_VERSION } from "./backup-format.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
+import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
+import { type Key, kindOf } from "../../../core/model/ring/key.ts";
+import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
-import { BackupError } from "./backup-error.ts";
-import type { BackupWriter } from "./backup-writer.ts";
+import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { VERSION } from "../../../server/version.ts";
+import { BackupError } from "../storage/backup-error.ts";
+import type { Archive } from "./archive.ts";
 import {
+  type BackedUpCluster,
   type BackedUpPartition,
   type DamagedRow,
-  type DataFile,
   type Manifest,
+  type ScanProgress,
   DAMAGED_LISTED_MAX,
+  isBelowQuorum,
+  MANIFEST_NAME,
+  partName,
   printableKey,
+  SCAN_PROGRESS,
 } from "./manifest.ts";
-import { PartitionCopy } from "./partition-copy.ts";
+import { RowMerger } from "./row-merger.ts";
 
 export interface BackupOptions {
   readonly owners: "all" | "one";
   /** If true, an unreadable partition does not fail the backup. */
-  readonly isPartial: boolean;
-  /** Limits the backup to the keys and settings of one bucket. */
-  readonly bucket?: string | undefined;
-  readonly program: string;
+  readonly isPartial?: boolean;
   /** The storage problems that each node found at startup, recorded in the manifest. */
-  readonly findings: ReadonlyMap<NodeId, string>;
-  /** Called after each partition. */
-  readonly onPartition: (bytes: number) => void;
+  readonly findings?: ReadonlyMap<NodeId, string>;
+  /** Called with the number of partitions that an interrupted backup has already copied. */
+  readonly onResume?: (partitions: number) => void;
+  readonly onPartition?: (bytes: number) => void;
+}
+
+/** The rows of one partition while its replicas are read. */
+interface PartitionCopy {
+  readonly partition: number;
+  readonly rows: RowMerger;
+  /** The replicas that could not read each key. */
+  readonly damaged: Map<Key, Set<NodeId>>;
 }
 
 const PAGE_BYTES: number = 128 * 1024;
+const PART_BYTES: number = 4 * 1024 * 1024;
 const CONCURRENT_PARTITIONS = 4;
 
-/** On failure, removes the files written so far and rejects with a BackupError. */
+/** Starts or resumes the backup in the archive. */
 export async function takeBackup(
   calls: RetryingCalls,
-  writer: BackupWriter,
+  archive: Archive,
   options: BackupOptions,
 ): Promise<Manifest> {
-  const run = new BackupRun(calls, writer, options);
-  try {
-    return await run.run();
-  } catch (error) {
-    await writer.abort();
-    throw error;
+  const names = new Set(await archive.store.list());
+  if (names.has(MANIFEST_NAME)) {
+    const problem = `${archive.store.location} already contains a backup`;
+    throw new BackupError("storage", problem, "choose a new or empty location");
   }
+  let parts = 0;
+  while (names.has(partName(parts + 1))) parts++;
+  const manifest = await new BaseScan(calls, archive, options).run(parts);
+  await archive.write(MANIFEST_NAME, { header: manifest, rows: [] });
+  return manifest;
 }
 
-class BackupRun {
+/** Returns the settings of the declared buckets that an archive covers. */
+function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly CatalogueEntry[] {
+  return catalogue.entries.filter(([name]) => name === (source.bucket ?? name));
+}
+
+class BaseScan {
   readonly #calls: RetryingCalls;
-  readonly #writer: BackupWriter;
+  readonly #archive: Archive;
   readonly #options: BackupOptions;
-  readonly #startedAt: Date = new Date();
-  readonly #partitions: BackedUpPartition[] = [];
-  readonly #damaged: DamagedRow[] = [];
-  #damagedCount = 0;
+  #startedAt: string = new Date().toISOString();
+  readonly #partitions: Map<number, BackedUpPartition> = new Map();
+  #damagedRows: DamagedRow[] = [];
+  #parts = 0;
+  /** The rows of the next part. */
+  #rows: KeyRecord[] = [];
+  #rowBytes = 0;
+  /** Parts are written in order, because each header describes the earlier parts too. */
+  #writing: Promise<void> = Promise.resolve();
   #hasFailed = false;
 
-  constructor(calls: RetryingCalls, writer: BackupWriter, options: BackupOptions) {
+  constructor(calls: RetryingCalls, archive: Archive, options: BackupOptions) {
     this.#calls = calls;
-    this.#writer = writer;
+    this.#archive = archive;
     this.#options = options;
   }
 
-  async run(): Promise<Manifest> {
+  /** Continues after the parts that exist. The caller writes the manifest. */
+  async run(parts: number): Promise<Manifest> {
+    if (parts > 0) await this.#resume(parts);
     const { partitionCount } = this.#calls.backend.layout();
     let next = 0;
-    const worker = async (): Promise<void> => {
-      while (next < partitionCount && !this.#hasFailed) await this.#copy(next++);
-    };
     const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
       try {
-        await worker();
+        while (next < partitionCount && !this.#hasFailed) await this.#copy(next++);
       } catch (error) {
         this.#hasFailed = true;
         throw error;
@@ -90,32 +118,80 @@ class BackupRun {
     });
     const ends = await Promise.allSettled(workers);
     for (const end of ends) if (end.status === "rejected") throw end.reason;
-    return this.#writer.finish((files) => this.#manifest(files));
+    await this.#writePart();
+    return {
+      ...this.#progress(),
+      program: VERSION,
+      finishedAt: new Date().toISOString(),
+      cluster: this.#cluster(),
+      buckets: bucketsIn(this.#archive, this.#calls.backend.layout()),
+      owners: this.#options.owners,
+      parts: this.#parts,
+    };
+  }
+
+  /** Partitions that were read from too few replicas are read again. */
+  async #resume(parts: number): Promise<void> {
+    const { header } = await this.#archive.read(partName(parts), SCAN_PROGRESS);
+    const cluster = this.#cluster();
+    for (const copied of header.partitions) {
+      const { partition, read } = copied;
+      const isOne = this.#options.owners === "one" && read.length > 0;
+      if (isOne || !isBelowQuorum(cluster, read)) this.#partitions.set(partition, copied);
+    }
+    this.#parts = parts;
+    this.#startedAt = header.startedAt;
+    this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
+    this.#options.onResume?.(this.#partitions.size);
   }
 
   async #copy(partition: number): Promise<void> {
-    const copy = new PartitionCopy(partition, this.#writer);
-    const damaged = new Map<NodeId, Set<Key>>();
-    const read = await this.#readReplicas(copy, damaged);
-    for (const [node, keys] of damaged) this.#recordDamagedKeys(copy, node, keys);
-    await copy.end();
-    const { keys, sum } = copy;
-    const { entries, bytes } = sum;
-    this.#partitions[partition] = { partition, read, keys, entries, bytes, digest: sum.digest() };
-    this.#options.onPartition(bytes);
+    const copied = this.#partitions.get(partition) ?? (await this.#copyRows(partition));
+    this.#partitions.set(partition, copied);
+    this.#options.onPartition?.(copied.bytes);
+  }
+
+  async #copyRows(partition: number): Promise<BackedUpPartition> {
+    await using rows = new RowMerger();
+    const damaged = new Map<Key, Set<NodeId>>();
+    const read = await this.#readReplicas({ partition, rows, damaged });
+    const totals = { keys: 0, bytes: 0, damaged: 0 };
+    const saved = new Set<Key>();
+    for await (const table of rows.tables()) {
+      for (const [key, record] of table) {
+        if (damaged.has(key)) saved.add(key);
+        if (kindOf(key) !== "chunk" && !isTombstoneRecord(record)) totals.keys++;
+        totals.bytes += key.length + record.length;
+        this.#rows.push({ key, record });
+        this.#rowBytes += key.length + record.length;
+        if (this.#rowBytes >= PART_BYTES) await this.#writePart();
+      }
+    }
+    for (const [key, nodes] of damaged) {
+      totals.damaged += nodes.size;
+      for (const node of nodes) {
+        this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
+      }
+    }
+    return { partition, read, ...totals };
+  }
+
+  #writePart(): Promise<void> {
+    const name = partName(++this.#parts);
+    const content = { header: this.#progress(), rows: this.#rows };
+    this.#rows = [];
+    this.#rowBytes = 0;
+    return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
   }
 
   /** Returns the replicas that were read completely. */
-  async #readReplicas(
-    copy: PartitionCopy,
-    damaged: Map<NodeId, Set<Key>>,
-  ): Promise<readonly NodeId[]> {
+  async #readReplicas(copy: PartitionCopy): Promise<readonly NodeId[]> {
     const { partition } = copy;
     const { backend } = this.#calls;
     for (let attempts = 1; ; attempts++) {
       const owners = backend.layout().owners(partition);
       const problems: string[] = [];
-      const read = await this.#readSelected(copy, owners, { damaged, problems });
+      const read = await this.#readSelected(copy, owners, problems);
       if (read.length > 0) return read.toSorted();
       // The partition may have moved. Wait briefly for the new layout to arrive.
       await sleep(MOVE_RETRY_DELAY_MS);
@@ -134,13 +210,13 @@ class BackupRun {
   async #readSelected(
     copy: PartitionCopy,
     owners: readonly NodeId[],
-    found: { readonly damaged: Map<NodeId, Set<Key>>; readonly problems: string[] },
+    problems: string[],
   ): Promise<readonly NodeId[]> {
     const read: NodeId[] = [];
     const readOne = async (replica: NodeId): Promise<void> => {
-      const problem = await this.#readReplica(copy, replica, found.damaged);
+      const problem = await this.#readReplica(copy, replica);
       if (problem === undefined) read.push(replica);
-      else found.problems.push(problem);
+      else problems.push(problem);
     };
     if (this.#options.owners === "all") {
       await Promise.all(owners.map(readOne));
@@ -152,84 +228,49 @@ class BackupRun {
 
   /** Returns the reason why the replica could not be read completely, or undefined on success. */
   async #readReplica(
-    copy: PartitionCopy,
+    { partition, rows, damaged }: PartitionCopy,
     replica: NodeId,
-    damaged: Map<NodeId, Set<Key>>,
   ): Promise<string | undefined> {
-    const { partition } = copy;
-    const { bucket } = this.#options;
+    const { bucket } = this.#archive.source;
     const failure = await readReplica(this.#calls, replica, {
       nextRequest: (epoch, position) => {
         return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position, bucket };
       },
       onSlice: async ({ records, damaged: unreadable }) => {
-        const bad = records.filter((record) => !copy.add(record)).map(({ key }) => key);
-        for (const key of [...unreadable, ...bad]) addTo(damaged, replica, key);
-        await copy.flushIfFull();
+        const bad = records.filter((record) => !rows.add(record)).map(({ key }) => key);
+        for (const key of [...unreadable, ...bad]) {
+          damaged.set(key, (damaged.get(key) ?? new Set<NodeId>()).add(replica));
+        }
+        await rows.spillIfFull();
       },
     });
     return failure?.problem;
   }
 
-  #recordDamagedKeys(copy: PartitionCopy, node: NodeId, keys: ReadonlySet<Key>): void {
-    const { partition } = copy;
-    for (const key of keys) {
-      this.#listDamaged({ node, partition, ...printableKey(key), isSaved: copy.has(key) });
-    }
-  }
-
-  #listDamaged(row: DamagedRow): void {
-    this.#damagedCount++;
-    if (this.#damaged.length < DAMAGED_LISTED_MAX) this.#damaged.push(row);
-    else if (!row.isSaved) this.#replaceSavedRow(row);
-  }
-
   /** When the list is full, a lost row takes the place of a row that another replica supplied. */
-  #replaceSavedRow(lost: DamagedRow): void {
-    const saved = this.#damaged.findIndex(({ isSaved }) => isSaved);
-    if (saved >= 0) this.#damaged[saved] = lost;
+  #listDamaged(row: DamagedRow): void {
+    const listed = this.#damagedRows;
+    if (listed.length < DAMAGED_LISTED_MAX) return void listed.push(row);
+    const saved = row.isSaved ? -1 : listed.findIndex(({ isSaved }) => isSaved);
+    if (saved >= 0) listed[saved] = row;
   }
 
-  #manifest(files: readonly DataFile[]): Manifest {
+  #progress(): ScanProgress {
+    const partitions = [...this.#partitions.values()];
+    partitions.sort((left, right) => left.partition - right.partition);
+    return { startedAt: this.#startedAt, partitions, damagedRows: [...this.#damagedRows] };
+  }
+
+  #cluster(): BackedUpCluster {
     const layout = this.#calls.backend.layout();
     const nodes = layout.nodes.map(({ id, address, region }) => {
       const reached = !this.#calls.problems.has(id);
-      const findings = this.#options.findings.get(id) ?? "";
+      const findings = this.#options.findings?.get(id) ?? "";
       return { id, address, ...(region && { region }), reached, findings };
     });
     const counts = regionsOf(layout.nodes, layout).map((each) => [each.name, each.ownersEach]);
     const regions = counts.length > 1 && { regions: Object.fromEntries(counts) as RegionReplicas };
-    const { clusterId, epoch, strategy, ownersEach: replicas, partitionCount } = layout;
-    const { bucket } = this.#options;
-    const buckets = layout.catalogue.entries.filter(([name]) => name === (bucket ?? name));
-    return {
-      version: BACKUP_VERSION,
-      id: Buffer.from(this.#writer.id).toString("hex"),
-      program: this.#options.program,
-      startedAt: this.#startedAt.toISOString(),
-      finishedAt: new Date().toISOString(),
-      cluster: {
-        id: clusterId,
-        epoch,
-        strategy,
-        replicas,
-        ...regions,
-        partitions: partitionCount,
-        nodes,
-      },
-      ...(buckets.length > 0 && { buckets }),
-      ...(bucket !== undefined && { bucket }),
-      owners: this.#options.owners,
-      complete: this.#partitions.every(({ read }) => read.length > 0),
-      files,
-      partitions: this.#partitions,
-      damaged: { count: this.#damagedCount, rows: this.#damaged },
-    };
+    const { epoch, strategy, ownersEach: replicas, partitionCount: partitions } = layout;
+    return { epoch, strategy, replicas, ...regions, partitions, nodes };
   }
-}
-
-function addTo(damaged: Map<NodeId, Set<Key>>, node: NodeId, key: Key): void {
-  const keys = damaged.get(node);
-  if (keys === undefined) damaged.set(node, new Set([key]));
-  else keys.add(key);
 }

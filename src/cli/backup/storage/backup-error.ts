@@ -1,0 +1,34 @@
+/** The error type for a backup, verification or restore that cannot continue. */
+import { CommandError, EXIT } from "../../shared/exit-codes.ts";
+
+export type BackupErrorKind = "usage" | "storage" | "damaged" | "unavailable";
+
+export class BackupError extends CommandError {
+  readonly problem: BackupErrorKind;
+
+  constructor(problem: BackupErrorKind, message: string, hint = "") {
+    super(EXIT[problem], message, hint);
+    this.problem = problem;
+  }
+}
+
+/** Runs file system calls, and reports their failure as a BackupError. */
+export async function withFileErrors<T>(path: string, run: () => Promise<T>): Promise<T> {
+  try {
+    return await run();
+  } catch (error) {
+    const code = systemErrorCode(error);
+    if (code === undefined) throw error;
+    const hint =
+      code === "ENOSPC" || code === "EDQUOT"
+        ? "free some disk space, then run the command again"
+        : "check that the path is a directory that this user may use";
+    throw new BackupError("storage", `${path}: ${(error as Error).message}`, hint);
+  }
+}
+
+/** Returns undefined if the error did not come from a system call. */
+export function systemErrorCode(error: unknown): string | undefined {
+  if (!(error instanceof Error) || !("errno" in error) || !("code" in error)) return undefined;
+  return typeof error.code === "string" ? error.code : undefined;
+}

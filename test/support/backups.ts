@@ -1,0 +1,59 @@
+/** Takes, verifies and restores backups in temporary directories, without starting the CLI. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Archive } from "#src/cli/backup/archive/archive.ts";
+import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
+import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
+import {
+  restoreBackup,
+  type RestoreOptions,
+  type RestoreReport,
+} from "#src/cli/backup/archive/restore-backup.ts";
+import { Snapshot, type SnapshotOptions } from "#src/cli/backup/archive/snapshot.ts";
+import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
+import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
+import { DirectoryStore } from "#src/cli/backup/storage/directory-store.ts";
+import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
+
+export interface TakenBackup {
+  readonly dir: string;
+  readonly manifest: Manifest;
+  /** The number of keys with a value. */
+  readonly keys: number;
+}
+
+const TIMEOUT_MS = 10_000;
+const root = mkdtempSync(join(tmpdir(), "gramme-backups-"));
+process.once("exit", () => rmSync(root, { recursive: true, force: true }));
+
+let made = 0;
+
+/** Returns a path that does not exist yet, and that is removed after the tests. */
+export function newDirectory(): string {
+  return join(root, String(made++));
+}
+
+export async function backUp(
+  backend: BackupBackend,
+  owners: "all" | "one" = "all",
+  dir: string = newDirectory(),
+): Promise<TakenBackup> {
+  const { clusterId } = backend.layout();
+  const archive = await Archive.openOrCreate(new DirectoryStore(dir), { clusterId });
+  await takeBackup(new RetryingCalls(backend, { timeoutMs: TIMEOUT_MS }), archive, { owners });
+  const { damage, manifest, keys } = await verifyBackup(archive);
+  assert.deepEqual(damage, []);
+  return { dir, manifest, keys };
+}
+
+export async function restore(
+  backend: BackupBackend,
+  dir: string,
+  options: RestoreOptions & SnapshotOptions = {},
+): Promise<RestoreReport> {
+  await using snapshot = await Snapshot.load(await Archive.open(new DirectoryStore(dir)), options);
+  const calls = new RetryingCalls(backend, { timeoutMs: TIMEOUT_MS });
+  return await restoreBackup(calls, snapshot, options);
+}
