@@ -386,6 +386,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["restore --overwrite --bucket --prefix --dry-run"],
   ],
   ["test/end-to-end/restore-results", "restore: --exact makes", ["restore --exact --as"]],
+  [
+    "test/end-to-end/backup-follow",
+    "follow: a gap ends a period",
+    ["backup --follow --base-interval --retention", "restore --at", "verify --at"],
+  ],
   ["test/end-to-end/restore-results", "restore: verify counts", ["verify --bucket --prefix"]],
   [
     "test/end-to-end/backup-s3",

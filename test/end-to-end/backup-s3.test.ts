@@ -10,7 +10,7 @@ import { S3Client } from "@bradenmacdonald/s3-lite-client";
 import { S3Store } from "#src/cli/backup/storage/s3-store.ts";
 import { open, text } from "#src/index.ts";
 import { newDirectory } from "../support/backups.ts";
-import { gramme } from "../support/cli.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -86,6 +86,14 @@ test("backup: an encrypted round trip through S3", minio, async (t) => {
   await users.delete("ada");
   await run(["restore", location, "--exact", ...node, ...key], 0, /1 restored/);
   assert.equal(await users.get("ada"), "Lovelace");
+
+  const follow = ["--follow", "--base-interval", "1s", "--retention", "1s"];
+  const running = await RunningProcess.start(["backup", location, ...follow, ...node, ...key], env);
+  t.after(() => running.kill("SIGKILL"));
+  await eventually("pruning", async () => assert.match(running.stdout, /pruned/), 60_000);
+  await users.put("grace", "Hopper");
+  assert.equal(await running.stop(), 0, running.stderr);
+  await run(["verify", location, ...key], 0, /2 keys, 0 tombstones[^]*: ok/);
 
   await run(["verify", location], 2, /the backup is encrypted/);
   await run(["verify", location, "--encryption-key-file", "package.json"], 2, /64 hexadecimal/);

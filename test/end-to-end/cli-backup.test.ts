@@ -292,8 +292,8 @@ test("backup: a corrupt, truncated or unfinished backup is detected and not rest
   await withDev(["--memory"], 3, async (dev) => {
     await fill(dev, 100);
     const whole = await backUp(dev);
-    const part = fs.readdirSync(whole).find((name) => name.includes("part"))!;
-    const path = join(whole, part);
+    const pack = fs.readdirSync(whole).find((name) => name.includes("pack"))!;
+    const path = join(whole, pack);
     const good = fs.readFileSync(path);
     const middle = good.length >> 1;
     for (const bad of [good.with(middle, good[middle]! ^ 1), good.subarray(0, -1)]) {
@@ -301,7 +301,7 @@ test("backup: a corrupt, truncated or unfinished backup is detected and not rest
       const { code, report } = await verdict(whole);
       assert.equal(code, 6);
       assert.equal(report.verdict, "damaged");
-      assert.equal(report.damage[0]!.object, part);
+      assert.equal(report.damage[0]!.object, pack);
       assert.match(
         (await gramme(["verify", whole])).stdout,
         /damaged {2}\S+ fails its integrity check/,

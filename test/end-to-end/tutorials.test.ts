@@ -40,7 +40,7 @@ const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+
 /** The native, HTTP and Redis ports of the three nodes of `gramme dev`, and its console port. */
 const DEFAULT_PORTS = [7400, 7401, 7402, 7480, 7481, 7482, 6379, 6380, 6381, 7479];
 /** These commands keep running, as if in a terminal of their own. */
-const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start)\b/;
+const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start|backup .*--follow)\b/;
 const COMMAND_TIMEOUT_MS = 60_000;
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 

@@ -42,10 +42,10 @@ export async function backUp(
 ): Promise<TakenBackup> {
   const { clusterId } = backend.layout();
   const archive = await Archive.openOrCreate(new DirectoryStore(dir), { clusterId });
-  await takeBackup(new RetryingCalls(backend, { timeoutMs: TIMEOUT_MS }), archive, { owners });
-  const { damage, manifest, keys } = await verifyBackup(archive);
-  assert.deepEqual(damage, []);
-  return { dir, manifest, keys };
+  await takeBackup(backend, archive, { owners, needs: "one", timeoutMs: TIMEOUT_MS });
+  const verified = await verifyBackup(archive);
+  assert.ok(!("damage" in verified), JSON.stringify(verified));
+  return { dir, manifest: verified.manifest, keys: verified.keys };
 }
 
 export async function restore(

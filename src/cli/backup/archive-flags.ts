@@ -1,6 +1,6 @@
 /** The arguments and flags that `backup`, `verify` and `restore` share. */
 import { readFileSync } from "node:fs";
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { BackupError } from "./storage/backup-error.ts";
 import { DirectoryStore } from "./storage/directory-store.ts";
@@ -13,6 +13,7 @@ export interface ArchiveFlags {
 
 export interface SnapshotFlags extends ArchiveFlags {
   readonly prefix?: string;
+  readonly at?: number;
 }
 
 const LOCATION_HELP = `
@@ -28,10 +29,22 @@ export function archiveFlags(command: Command, verb: string): Command {
 }
 
 export function snapshotFlags(command: Command, verb: string): Command {
-  return archiveFlags(command, verb).option(
-    "-p, --prefix <text>",
-    `${verb} only keys with this prefix`,
-  );
+  return archiveFlags(command, verb)
+    .option("-p, --prefix <text>", `${verb} only keys with this prefix`)
+    .option("--at <time>", `${verb} the keys as of this moment (default: the newest)`, parseMoment);
+}
+
+/** A time without a zone is rejected, because it would mean different moments on two machines. */
+function parseMoment(text: string): number {
+  const day = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)$/.exec(
+    text,
+  )?.[1];
+  const ms = Date.parse(text);
+  // JavaScript would read February 30 as a day in March.
+  if (day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day)) {
+    return ms;
+  }
+  throw new InvalidArgumentError("Expected a time with a zone, such as 2026-03-01T14:30:00Z.");
 }
 
 export function parseBucket(name: string): string {

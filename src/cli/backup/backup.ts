@@ -1,13 +1,18 @@
-/** `gramme backup`: copies the data of a running cluster into a directory or to S3. */
+/** `gramme backup`: copies a running cluster to a directory or to S3, once or continuously. */
 import { Option, type Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { EXIT } from "../shared/exit-codes.ts";
-import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import {
+  adminFlags,
+  addExamples,
+  type AdminFlags,
+  durationOption,
+  WAIT_RANGE,
+} from "../shared/flags.ts";
 import {
   formatCount,
   print,
@@ -16,8 +21,10 @@ import {
   formatBytes,
   formatDuration,
 } from "../shared/output.ts";
+import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type ArchiveFlags, archiveFlags, encryptionKeyOf, storeAt } from "./archive-flags.ts";
 import { Archive, formatSource } from "./archive/archive.ts";
+import { formatMoment, momentOf } from "./archive/chains.ts";
 import {
   countBelowQuorum,
   isIncomplete,
@@ -26,22 +33,30 @@ import {
   missingPartitions,
   sumOf,
 } from "./archive/manifest.ts";
-import { takeBackup } from "./archive/take-backup.ts";
-import { backupWarnings, TerminalProgress } from "./reporting.ts";
+import { type BackupOptions, followBackup, takeBackup } from "./archive/take-backup.ts";
+import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 interface BackupFlags extends AdminFlags, ArchiveFlags {
   readonly replicas: "all" | "one";
   readonly partial?: true;
+  readonly follow?: true;
+  readonly baseInterval: number;
+  readonly retention: number;
 }
 
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
 
-const EXTRA_HELP = `
-The location must be new or empty. To resume an interrupted backup, run the command again.
+const DAY_MS = 86_400_000;
+const BASE_INTERVAL = { minMs: 1_000, maxMs: WAIT_RANGE.maxMs, defaultMs: DAY_MS };
+const RETENTION = { minMs: 1_000, maxMs: 36_500 * DAY_MS, defaultMs: 7 * DAY_MS };
 
-The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may
-not be included.
+const EXTRA_HELP = `
+A backup holds the state of one moment, and no part of a transaction. The location must be new or
+empty. To resume an interrupted backup, run the command again.
+
+With --follow, the command keeps running and archives every write, so that gramme restore --at can
+restore any moment of the retention. It continues the backup that the location already has.
 
 Exit codes: 0 success, 3 too few replicas were readable, so the backup failed or is incomplete,
 5 the location cannot be used, 6 finished, but some row is corrupt on every replica read.`;
@@ -54,56 +69,110 @@ export function defineBackup(command: Command): void {
         .default("all"),
     )
     .option("--partial", "skip data that cannot be read instead of failing")
+    .addOption(
+      new Option("--follow", "keep running, and archive every write").conflicts([
+        "replicas",
+        "partial",
+        "json",
+      ]),
+    )
+    .addOption(
+      durationOption(
+        "--base-interval",
+        "with --follow, the time between base backups",
+        BASE_INTERVAL,
+      ),
+    )
+    .addOption(
+      durationOption("--retention", "with --follow, how long moments stay recoverable", RETENTION),
+    )
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme backup backups/monday", ""],
-    ["gramme backup s3://backups/monday --encryption-key-file backup.key", ""],
+    ["gramme backup s3://backups/shop --follow", "back up continuously"],
     ["gramme verify backups/monday", "check the backup"],
   ]);
   command.action(async (location: string, flags: BackupFlags) => {
+    const isSet = (name: string): boolean => command.getOptionValueSource(name) === "cli";
+    if (!flags.follow && (isSet("baseInterval") || isSet("retention"))) {
+      const problem = "--base-interval and --retention require --follow";
+      throw new CommandError(EXIT.usage, problem, "add --follow, or omit them");
+    }
     const [store, key] = [await storeAt(location), encryptionKeyOf(flags)];
     await withCluster(flags, async (client) => {
       const source = { clusterId: client.layout().clusterId, bucket: flags.bucket };
-      const open = (): Promise<Archive> => Archive.openOrCreate(store, source, key);
-      await backUpOnce(client, open, flags);
+      const archive = await Archive.openOrCreate(store, source, key);
+      await (flags.follow ? follow : backUpOnce)(client, archive, flags);
     });
   });
 }
 
 async function backUpOnce(
   client: RemoteClient,
-  open: () => Promise<Archive>,
+  archive: Archive,
   flags: BackupFlags,
 ): Promise<void> {
   const startedAt = performance.now();
-  const outcomeOf = ([, manifest]: [Archive, Manifest]) => {
+  const outcomeOf = (manifest: Manifest): { keys: number; code: string | undefined } => {
     const code = isIncomplete(manifest) ? "INCOMPLETE" : undefined;
     return { keys: sumOf(manifest, "keys"), code };
   };
   const operation = { action: "backup", bucket: flags.bucket, outcomeOf } as const;
-  const [archive, manifest] = await runAudited<[Archive, Manifest]>(client, operation, async () => {
-    const opened = await open();
+  const manifest = await runAudited(client, operation, async () => {
     using progress = new TerminalProgress("partitions");
-    const taken = await takeBackup(
-      new RetryingCalls(client, { timeoutMs: flags.timeout }),
-      opened,
-      {
-        owners: flags.replicas,
-        isPartial: flags.partial === true,
-        findings: await fetchRecoveryFindings(client),
-        onResume,
-        onPartition: () => progress.step(client.layout().partitionCount),
-      },
-    );
-    return [opened, taken];
+    return await takeBackup(client, archive, {
+      ...commonOptions(client, flags),
+      owners: flags.replicas,
+      needs: flags.partial ? "none" : "one",
+      onPartition: () => progress.step(client.layout().partitionCount),
+    });
   });
   if (isIncomplete(manifest)) process.exitCode = EXIT.unavailable;
   if (lostRows(manifest).length > 0) process.exitCode = EXIT.damaged;
   printResult(archive, manifest, performance.now() - startedAt, flags);
 }
 
-function onResume(partitions: number): void {
-  printStderr(`resuming an interrupted backup after ${formatCount(partitions, "partition")}`);
+async function follow(client: RemoteClient, archive: Archive, flags: BackupFlags): Promise<void> {
+  const stop = new AbortController();
+  void waitForStopSignal().then(() => stop.abort());
+  const subject = `${formatSource(archive.source)} in ${archive.store.location}`;
+  await runAudited(client, { action: "backup", bucket: flags.bucket }, () =>
+    followBackup(client, archive, {
+      ...commonOptions(client, flags),
+      baseIntervalMs: flags.baseInterval,
+      retentionMs: flags.retention,
+      signal: stop.signal,
+      onBase: (manifest, isNew) => {
+        const label = isNew ? "finished a base backup" : "continuing the base backup";
+        print(`${label} of ${subject}: ${totalsOf(manifest)}`);
+        print(`ready to restore any moment from ${formatMoment(momentOf(manifest.end!))} on`);
+        if (isNew) warn(manifest);
+      },
+      onRetry: ({ message }) => printStderr(`the base backup will be tried again: ${message}`),
+      onPrune: (objects) => print(`pruned ${formatCount(objects, "object")}`),
+    }),
+  );
+}
+
+function commonOptions(
+  client: RemoteClient,
+  flags: BackupFlags,
+): Omit<BackupOptions, "owners" | "needs"> {
+  return {
+    timeoutMs: flags.timeout,
+    fetchFindings: () => fetchRecoveryFindings(client),
+    onResume: (partitions) =>
+      printStderr(`resuming an interrupted backup after ${formatCount(partitions, "partition")}`),
+    onGap: () => printStderr("the journal has a gap, so a new base backup starts"),
+    onWait: (members) => {
+      if (members.length === 0) printStderr("the journal advances again");
+      else printStderr(`the journal waits for unreachable members: ${members.join(", ")}`);
+    },
+  };
+}
+
+function totalsOf(manifest: Manifest): string {
+  return `${formatCount(sumOf(manifest, "keys"), "key")}, ${formatBytes(sumOf(manifest, "bytes"))}`;
 }
 
 async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
@@ -122,7 +191,7 @@ function printResult(
   flags: BackupFlags,
 ): void {
   const { location } = archive.store;
-  const [keys, bytes] = [sumOf(manifest, "keys"), sumOf(manifest, "bytes")];
+  const moment = momentField(manifest.end && momentOf(manifest.end));
   const { partitions, nodes } = manifest.cluster;
   const missing = missingPartitions(manifest);
   if (flags.json) {
@@ -130,8 +199,9 @@ function printResult(
       location,
       ...archive.source,
       complete: !isIncomplete(manifest),
-      keys,
-      bytes,
+      moment,
+      keys: sumOf(manifest, "keys"),
+      bytes: sumOf(manifest, "bytes"),
       partitions,
       missing,
       belowQuorum: countBelowQuorum(manifest),
@@ -143,10 +213,11 @@ function printResult(
     });
   } else {
     const label = isIncomplete(manifest) ? "partial backup" : "backup";
-    const totals = `${formatCount(keys, "key")}, ${formatBytes(bytes)}`;
+    const totals = totalsOf(manifest);
     const coverage = `${partitions - missing.length} of ${partitions} partitions`;
     print(`${label} of ${formatSource(archive.source)} in ${location}: ${totals} in ${coverage}`);
-    print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
+    const asOf = moment === null ? "" : `; the backup is consistent as of ${moment}`;
+    print(`finished in ${formatDuration(elapsedMs)}${asOf}`);
   }
   warn(manifest);
 }

@@ -1,6 +1,7 @@
 /** Progress and warnings that `backup`, `verify` and `restore` share. */
 import { formatCount } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
+import { formatMoment } from "./archive/chains.ts";
 import {
   countBelowQuorum,
   lostRows,
@@ -26,6 +27,11 @@ export class TerminalProgress implements Disposable {
   }
 }
 
+/** Returns null for a backup that is not consistent, and so has no moment. */
+export function momentField(momentMs: number | undefined): string | null {
+  return momentMs === undefined ? null : formatMoment(momentMs);
+}
+
 /** Describes each way in which a backup may lack data. */
 export function backupWarnings(manifest: Manifest): readonly string[] {
   const warnings: string[] = [];
@@ -43,6 +49,10 @@ export function backupWarnings(manifest: Manifest): readonly string[] {
         ? `the backup used --replicas one: ${problem}`
         : `the backup is incomplete: ${problem}; take another backup when more nodes are up`,
     );
+  }
+  if (manifest.end === undefined) {
+    const cause = warnings.length > 0 ? "" : "too many members were unreachable, so ";
+    warnings.push(`${cause}the backup is not consistent: it may hold part of a transaction`);
   }
   const lost = new Set(lostRows(manifest).map(({ bucket, key }) => `${bucket}/${key}`));
   if (lost.size > 0) {

@@ -24,7 +24,7 @@ import { assertExactIsSafe, restoreBackup, type RestoreReport } from "./archive/
 import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
 import { Snapshot } from "./archive/snapshot.ts";
 import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
-import { backupWarnings, TerminalProgress } from "./reporting.ts";
+import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags, SnapshotFlags {
   readonly overwrite?: true;
@@ -58,9 +58,9 @@ By default, a restore adds the missing keys and skips those that differ. --overw
 backup. Bucket settings follow the same rules, unless you pass --prefix. An interrupted restore can
 be run again.
 
-Exit codes: 0 success, 1 no key matches --bucket and --prefix, 3 some key failed or the backup is
-partial, 5 the backup is missing or has a newer format, 6 the backup is damaged, 7 some key was
-skipped because it differs.`;
+Exit codes: 0 success, 1 no key matches --bucket and --prefix, 2 the moment is not recoverable,
+3 some key failed or the backup is partial, 5 the backup is missing or has a newer format, 6 the
+backup is damaged, 7 some key was skipped because it differs.`;
 
 export function defineRestore(command: Command): void {
   snapshotFlags(adminFlags(command, RESPONSE_TIMEOUT_MS), "restore")
@@ -74,6 +74,7 @@ export function defineRestore(command: Command): void {
     ["gramme restore backups/monday -b users --exact --dry-run", "show the difference"],
     ["gramme restore backups/monday -b users --exact", "roll a bucket back"],
     ["gramme restore backups/monday -b users --as old-users", "restore a copy"],
+    ["gramme restore s3://backups/shop --at 2026-03-01T14:30:00Z --exact", "restore a moment"],
   ]);
   command.action(async (location: string, flags: RestoreFlags) => {
     if (flags.as !== undefined && flags.bucket === undefined) {
@@ -89,7 +90,9 @@ export function defineRestore(command: Command): void {
       if (flags.dryRun) printDifference(restored);
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
-      print(`${action}: ${formatCount(keys.total, "key")} in ${formatDuration(elapsedMs)}`);
+      const asOf =
+        snapshot.momentMs === undefined ? "" : ` as of ${momentField(snapshot.momentMs)}`;
+      print(`${action}: ${formatCount(keys.total, "key")}${asOf} in ${formatDuration(elapsedMs)}`);
       printCounts(restored, flags);
       printSettingsResults(settings, flags);
     }
@@ -138,7 +141,7 @@ async function restore(
 async function load(location: string, flags: RestoreFlags): Promise<Snapshot> {
   const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
   using progress = new TerminalProgress("objects verified");
-  return await Snapshot.load(archive, { ...flags, onObject: progress.step });
+  return await Snapshot.load(archive, { ...flags, onObject: (_, total) => progress.step(total) });
 }
 
 /** An exact restore also removes the settings of the buckets that had none. */
@@ -172,6 +175,7 @@ function toDocument(report: Restored, flags: RestoreFlags): object {
   return {
     clusterId: report.clusterId,
     backupClusterId: snapshot.archive.source.clusterId,
+    moment: momentField(snapshot.momentMs),
     backupComplete: !isIncomplete(snapshot.manifest),
     missing: missingPartitions(snapshot.manifest),
     dryRun: flags.dryRun === true,

@@ -5,16 +5,17 @@ import { addExamples, jsonFlag } from "../shared/flags.ts";
 import { colorize, formatCount, print, printJson, printStderr } from "../shared/output.ts";
 import { encryptionKeyOf, type SnapshotFlags, snapshotFlags, storeAt } from "./archive-flags.ts";
 import { Archive, formatSource } from "./archive/archive.ts";
+import { formatMoment, formatPeriod } from "./archive/chains.ts";
 import { isIncomplete, missingPartitions, sumOf } from "./archive/manifest.ts";
-import { type VerifiedBackup, verifyBackup } from "./archive/verify-backup.ts";
-import { backupWarnings, TerminalProgress } from "./reporting.ts";
+import { type DamagedBackup, type IntactBackup, verifyBackup } from "./archive/verify-backup.ts";
+import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 const LISTED_MAX = 20;
 const VERDICT_EXIT = { good: EXIT.ok, partial: EXIT.unavailable, damaged: EXIT.damaged } as const;
 
 const EXTRA_HELP = `
-Reads and checks every object, and counts the keys that a restore with the same flags would find.
-No running node is needed.
+Reads and checks every object, lists the recoverable periods, and counts the keys that a restore
+with the same flags would find. No running node is needed.
 
 Exit codes: 0 the backup is intact and complete, 3 it is intact but partial, 5 it is missing or
 has a newer format, 6 it is damaged or unfinished.`;
@@ -28,24 +29,38 @@ export function defineVerify(command: Command): void {
   command.action(async (location: string, flags: SnapshotFlags & { readonly json?: true }) => {
     const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
     const verified = await verify(archive, flags);
-    process.exitCode = VERDICT_EXIT[verdictOf(verified)];
-    if (flags.json) printJson(toDocument(archive, verified));
-    else printVerification(archive, verified);
+    const verdict = verdictOf(verified);
+    process.exitCode = VERDICT_EXIT[verdict];
+    if (flags.json) {
+      const details = "damage" in verified ? verified : toDocument(verified);
+      return printJson({ location, verdict, ...archive.source, ...details });
+    }
+    if ("damage" in verified) return printDamage(verified);
+    printContents(archive, verified);
+    const good = verdict === "good";
+    print(
+      `${location}: ${good ? colorize("green", "ok") : colorize("yellow", "intact but partial")}`,
+    );
   });
 }
 
-async function verify(archive: Archive, flags: SnapshotFlags): Promise<VerifiedBackup> {
+async function verify(
+  archive: Archive,
+  flags: SnapshotFlags,
+): Promise<IntactBackup | DamagedBackup> {
   using progress = new TerminalProgress("objects verified");
-  return await verifyBackup(archive, { ...flags, onObject: progress.step });
+  return await verifyBackup(archive, { ...flags, onObject: (_, total) => progress.step(total) });
 }
 
-function toDocument({ store, source }: Archive, verified: VerifiedBackup): object {
-  const { manifest, ...counts } = verified;
+function toDocument({ manifest, momentMs, periods, ...counts }: IntactBackup): object {
   const { cluster, owners, startedAt, finishedAt, program } = manifest;
   return {
-    location: store.location,
-    verdict: verdictOf(verified),
-    ...source,
+    periods: periods.map(({ fromMs, toMs }) => ({
+      from: formatMoment(fromMs),
+      to: formatMoment(toMs),
+    })),
+    moment: momentField(momentMs),
+    ...counts,
     program,
     startedAt,
     finishedAt,
@@ -53,28 +68,28 @@ function toDocument({ store, source }: Archive, verified: VerifiedBackup): objec
     partitions: cluster.partitions,
     missing: missingPartitions(manifest),
     damagedRows: sumOf(manifest, "damaged"),
-    ...counts,
+    damage: [],
   };
 }
 
-function printVerification({ store, source }: Archive, verified: VerifiedBackup): void {
-  const { manifest, keys, expired, tombstones, damage } = verified;
-  print(`backup of ${formatSource(source)}, started ${manifest.startedAt}`);
+function printContents({ source }: Archive, verified: IntactBackup): void {
+  const { manifest, momentMs, periods, keys, expired, tombstones } = verified;
+  print(`backup of ${formatSource(source)}`);
+  for (const period of periods) print(`recoverable from ${formatPeriod(period)}`);
   const ofWhich = expired === 0 ? "" : ` (${expired} expired)`;
-  print(`${formatCount(keys, "key")}${ofWhich}, ${formatCount(tombstones, "tombstone")}`);
+  const asOf = momentMs === undefined ? "" : ` as of ${formatMoment(momentMs)}`;
+  print(`${formatCount(keys, "key")}${ofWhich}, ${formatCount(tombstones, "tombstone")}${asOf}`);
   for (const warning of backupWarnings(manifest)) print(warning);
+}
+
+function printDamage({ damage }: DamagedBackup): void {
   for (const { object, problem } of damage.slice(0, LISTED_MAX)) {
     print(`${colorize("red", "damaged")}  ${object} ${problem}`);
   }
   if (damage.length > LISTED_MAX) printStderr(`and ${damage.length - LISTED_MAX} more, see --json`);
-  const verdict = verdictOf(verified);
-  if (verdict === "good") print(`${store.location}: ${colorize("green", "ok")}`);
-  if (verdict === "partial") {
-    print(`${store.location}: ${colorize("yellow", "intact but partial")}`);
-  }
 }
 
-function verdictOf({ damage, manifest }: VerifiedBackup): keyof typeof VERDICT_EXIT {
-  if (damage.length > 0) return "damaged";
-  return isIncomplete(manifest) ? "partial" : "good";
+function verdictOf(verified: IntactBackup | DamagedBackup): keyof typeof VERDICT_EXIT {
+  if ("damage" in verified) return "damaged";
+  return isIncomplete(verified.manifest) ? "partial" : "good";
 }

@@ -12,18 +12,18 @@ import { decodeObject, encodeObject } from "./object-codec.ts";
 
 const KEY = new Uint8Array(32).fill(7);
 const SOURCE = { clusterId: "shop" };
-const ROWS = [{ key: keyOf("b", "\xff\x00"), record: Buffer.from("secret ".repeat(100)) }];
+const ROWS = [{ key: keyOf("b", "\xff\x00"), record: Buffer.from("secret ".repeat(100)), time: 9 }];
 const CONTENT = { header: { n: 1 }, rows: ROWS };
 const HEADER = v.object({ n: v.number() });
 /** Objects that earlier builds wrote under the label "golden". zlib's output may change. */
 const GOLDEN = [
   [
     undefined,
-    "H4sIAAAAAAAEA2OvVspTsjKsZUnS/8+wh7U4NbkotURhlBoNgiGXCgDIq2Z2ywIAAG8FoX+C+qT59MaBCXp8kYKAa/A7pMpEj/qLkC/W9/6N",
+    "H4sIAAAAAAAEA2OvVspTsjKs5WRJ0v/PsIe1ODW5KLVEYZQaDYIhlwoAyW2ltMwCAABbytbOiBId/QO+pjmFa9DSU9GsNuJwwnLJnDSH11b1Pw==",
   ],
   [
     KEY,
-    "iTvKF1o0ItuJys2T4dXIT4kegThdonrWO8+IlLmIWM/8VIFAiH3WgXddHnE1s0gNxJk225com6IRaDN2y47wmQpz/xao29MCbXb4jgd7RTcWMgCg6OFQAZ7B+M9UK/NABw==",
+    "RLDqCOjatHgU2Zbha+fWtXyXuW/Mu5W4YJu40lC6xbwmrd13t+3FOHfFkoUDSxEUZsaUwj4SPp+GGkF5TNCPZzBu14oj1dmhZU2CPp4FPoYppkGQAb35/kEFDL1zPivsDwo=",
   ],
 ] as const;
 

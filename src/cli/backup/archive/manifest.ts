@@ -63,12 +63,19 @@ export interface DamagedRow {
   readonly isSaved: boolean;
 }
 
-/** The header of each part of a base backup, from which an interrupted backup resumes. */
+/** The header of each pack of a base backup, from which an interrupted backup resumes. */
 export interface ScanProgress {
   readonly startedAt: string;
-  /** The partitions whose rows are all in this part and in earlier ones. */
+  /** The partitions whose rows are all in this pack and in earlier ones. */
   readonly partitions: readonly BackedUpPartition[];
   readonly damagedRows: readonly DamagedRow[];
+}
+
+export interface JournalTime {
+  /** A cluster time, in microseconds. */
+  readonly time: number;
+  /** How far the cluster time was ahead of the clock of the process that took the backup. */
+  readonly aheadUs: number;
 }
 
 export interface Manifest extends ScanProgress {
@@ -79,7 +86,11 @@ export interface Manifest extends ScanProgress {
   readonly buckets: readonly CatalogueEntry[];
   readonly owners: "all" | "one";
   /** The number of objects that hold the rows. */
-  readonly parts: number;
+  readonly packs: number;
+  /** The last segment of the journal that the base needs. */
+  readonly lastSegment: number;
+  /** The first time that the base can restore. It is absent if the base is not consistent. */
+  readonly end?: JournalTime;
 }
 
 const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -111,7 +122,11 @@ const SETTINGS = v.pipe(
   BUCKET_SETTINGS_CHANGE,
   v.transform((fields) => changedSettings({}, fields)),
 );
-const BUCKETS: v.GenericSchema<unknown, readonly CatalogueEntry[]> = v.pipe(
+export const JOURNAL_TIME: v.GenericSchema<JournalTime> = v.pipe(
+  v.object({ time: COUNT, aheadUs: v.number() }),
+  v.check(({ time, aheadUs }) => Math.abs(time - aheadUs) <= Number.MAX_SAFE_INTEGER),
+);
+export const BUCKETS: v.GenericSchema<unknown, readonly CatalogueEntry[]> = v.pipe(
   v.array(v.tuple([PRINTABLE, SETTINGS])),
   v.check((entries) => checkCatalogue(entries) === undefined),
 );
@@ -136,15 +151,10 @@ export const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
   }),
   buckets: BUCKETS,
   owners: v.picklist(["all", "one"]),
-  parts: COUNT,
+  packs: COUNT,
+  lastSegment: COUNT,
+  end: v.exactOptional(JOURNAL_TIME),
 });
-
-export const MANIFEST_NAME = "manifest";
-
-/** Parts are numbered from 1. */
-export function partName(number: number): string {
-  return `part-${String(number).padStart(8, "0")}`;
-}
 
 /** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */
 export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding"> {
@@ -178,8 +188,8 @@ export function countBelowQuorum({ cluster, partitions }: Manifest): number {
 
 /** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */
 export function isIncomplete(manifest: Manifest): boolean {
-  const isUnderRead = manifest.owners === "all" && countBelowQuorum(manifest) > 0;
-  return isUnderRead || missingPartitions(manifest).length > 0;
+  const isInconsistent = manifest.owners === "all" && manifest.end === undefined;
+  return isInconsistent || missingPartitions(manifest).length > 0;
 }
 
 /** Returns the listed unreadable rows that no other replica supplied. */

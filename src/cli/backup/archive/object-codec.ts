@@ -15,9 +15,14 @@ import { ByteReader, bytesEqual, ByteWriter } from "../../../core/base/bytes.ts"
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 
+export interface ArchivedRow extends KeyRecord {
+  /** The cluster time of the row's journal entry. It is absent in a base backup. */
+  readonly time?: number;
+}
+
 export interface ObjectContent<Header = unknown> {
   readonly header: Header;
-  readonly rows: readonly KeyRecord[];
+  readonly rows: readonly ArchivedRow[];
 }
 
 export const ENCRYPTION_KEY_BYTES = 32;
@@ -36,6 +41,7 @@ export async function encodeObject(
   const writer = new ByteWriter();
   writer.blob(Buffer.from(JSON.stringify(header)));
   for (const row of rows) {
+    writer.varint(row.time ?? 0);
     writer.binary(row.key);
     writer.blob(row.record);
   }
@@ -58,8 +64,12 @@ export async function decodeObject(
     const content = await promisify(gunzip)(body, { maxOutputLength: CONTENT_BYTES_MAX });
     const reader = new ByteReader(content);
     const header: unknown = JSON.parse(Buffer.from(reader.blob()).toString());
-    const rows: KeyRecord[] = [];
-    while (reader.remaining > 0) rows.push({ key: reader.binary() as Key, record: reader.blob() });
+    const rows: ArchivedRow[] = [];
+    while (reader.remaining > 0) {
+      const time = reader.varint();
+      const row = { key: reader.binary() as Key, record: reader.blob() };
+      rows.push(time === 0 ? row : { ...row, time });
+    }
     return reader.failed ? undefined : { header, rows };
   } catch {
     // The cipher, zlib and the JSON parser all throw on invalid input.

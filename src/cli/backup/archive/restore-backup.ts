@@ -12,7 +12,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { HASH_END, type ListingStart } from "../../../client/scan/key-union.ts";
 import { PartitionKeys } from "../../../client/scan/partition-keys.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
@@ -51,7 +50,6 @@ export interface RestoreReport extends WriteReport {
 /** The limits of a group of keys that are read concurrently. */
 const GROUP_KEYS_MAX = 64;
 const GROUP_BYTES_MAX: number = 4 * 1024 * 1024;
-const CONCURRENT_LISTINGS = 4;
 
 export async function restoreBackup(
   calls: RetryingCalls<BackupBackend>,
@@ -101,9 +99,10 @@ async function addClusterKeys(calls: RetryingCalls, { scope, rows }: Snapshot): 
       }
     }
   };
-  const partitions = Array.from({ length: calls.backend.layout().partitionCount }, (_, at) => at);
+  const { partitionCount } = calls.backend.layout();
   try {
-    await mapConcurrent(partitions, addPartition, CONCURRENT_LISTINGS);
+    // A listing may hold 200,000 keys in memory, so only one runs at a time.
+    for (let partition = 0; partition < partitionCount; partition++) await addPartition(partition);
   } catch (error) {
     if (!(error instanceof ScanFailure)) throw error;
     const problem = `cannot list the cluster's keys, so none was restored: ${error.failure.detail}`;

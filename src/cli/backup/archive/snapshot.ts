@@ -1,6 +1,6 @@
 /**
- * The keys that a backup holds. `verify` counts them and `restore` writes them, so both see the
- * same keys. Loading reads and checks every object once, before the first key is returned.
+ * The keys at one moment: a base backup merged with the journal up to that moment. `verify` counts
+ * them and `restore` writes them. Loading checks every object before the first key is returned.
  */
 import { toBinary } from "../../../core/base/utf8.ts";
 import { decodeRecord, isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
@@ -17,16 +17,22 @@ import {
 } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
-import { type Archive, DamagedObjectError, formatSource } from "./archive.ts";
+import { type Archive, formatSource } from "./archive.ts";
+import {
+  findRestorePoint,
+  namesOf,
+  type RestorePoint,
+  SEGMENT_HEADER,
+  type JournalSegmentHeader,
+} from "./chains.ts";
 import {
   type DamagedRow,
   lostRows,
   type Manifest,
-  MANIFEST,
-  MANIFEST_NAME,
-  partName,
   SCAN_PROGRESS,
+  type ScanProgress,
 } from "./manifest.ts";
+import type { ArchivedRow, ObjectContent } from "./object-codec.ts";
 import { RowMerger } from "./row-merger.ts";
 
 export interface SnapshotOptions {
@@ -34,10 +40,10 @@ export interface SnapshotOptions {
   readonly prefix?: string | undefined;
   /** The name that `bucket` has in the snapshot. */
   readonly as?: string | undefined;
-  /** Makes loading continue after a damaged object, instead of rejecting. */
-  readonly onDamage?: (error: DamagedObjectError) => void;
+  /** The moment, in milliseconds since 1970. The default is the newest one. */
+  readonly at?: number | undefined;
   /** Called after each object. */
-  readonly onObject?: (total: number) => void;
+  readonly onObject?: (name: string, total: number) => void;
 }
 
 export interface SavedKey {
@@ -52,16 +58,20 @@ export interface SavedKey {
 
 export type SavedState = "live" | "expired" | "tombstone" | "absent";
 
-const CONCURRENT_READS = 8;
+export const CONCURRENT_READS = 8;
 
 export class Snapshot implements AsyncDisposable {
   readonly archive: Archive;
   readonly manifest: Manifest;
+  /** Undefined if the backup is not consistent. */
+  readonly momentMs: number | undefined;
   readonly rows: RowMerger = new RowMerger();
   /** The number of selected rows that were loaded, apart from chunks. */
   rowCount = 0;
   readonly #options: SnapshotOptions;
   readonly #prefix: string;
+  readonly #point: RestorePoint;
+  #buckets: readonly CatalogueEntry[];
 
   static async load(archive: Archive, options: SnapshotOptions): Promise<Snapshot> {
     const { bucket = archive.source.bucket } = options;
@@ -69,7 +79,7 @@ export class Snapshot implements AsyncDisposable {
       const problem = `${archive.store.location} holds only ${formatSource(archive.source)}`;
       throw new BackupError("usage", problem, "correct --bucket");
     }
-    const snapshot = new Snapshot(archive, await readManifest(archive), options);
+    const snapshot = new Snapshot(archive, await findRestorePoint(archive, options.at), options);
     try {
       await snapshot.#load();
       return snapshot;
@@ -79,9 +89,12 @@ export class Snapshot implements AsyncDisposable {
     }
   }
 
-  private constructor(archive: Archive, manifest: Manifest, options: SnapshotOptions) {
+  private constructor(archive: Archive, point: RestorePoint, options: SnapshotOptions) {
     this.archive = archive;
-    this.manifest = manifest;
+    this.manifest = point.base.manifest;
+    this.momentMs = point.momentMs;
+    this.#point = point;
+    this.#buckets = this.manifest.buckets;
     this.#options = options;
     this.#prefix = toBinary(options.prefix ?? "");
   }
@@ -95,7 +108,7 @@ export class Snapshot implements AsyncDisposable {
   /** The settings of the selected buckets. */
   get buckets(): readonly CatalogueEntry[] {
     const { bucket, as } = this.#options;
-    return this.manifest.buckets
+    return this.#buckets
       .filter(([name]) => name === (bucket ?? name))
       .map(([name, settings]) => [as ?? name, settings]);
   }
@@ -127,28 +140,32 @@ export class Snapshot implements AsyncDisposable {
   }
 
   async #load(): Promise<void> {
-    const { parts } = this.manifest;
-    const { onDamage, onObject } = this.#options;
-    for (let first = 1; first <= parts; first += CONCURRENT_READS) {
-      const length = Math.min(CONCURRENT_READS, parts - first + 1);
-      const names = Array.from({ length }, (_, at) => partName(first + at));
-      const reads = names.map((name) => this.archive.read(name, SCAN_PROGRESS));
-      for (const [at, read] of (await Promise.allSettled(reads)).entries()) {
-        try {
-          if (read.status === "rejected") throw read.reason;
-          await this.#add(names[at]!, read.value.rows);
-        } catch (error) {
-          if (onDamage === undefined || !(error instanceof DamagedObjectError)) throw error;
-          onDamage(error);
-        }
-        onObject?.(parts);
+    const { base, lastSegment, time } = this.#point;
+    const names = namesOf(base, lastSegment);
+    const read = (
+      name: string,
+      at: number,
+    ): Promise<ObjectContent<JournalSegmentHeader | ScanProgress>> =>
+      at < base.manifest.packs
+        ? this.archive.read(name, SCAN_PROGRESS)
+        : this.archive.read(name, SEGMENT_HEADER);
+    for (let first = 0; first < names.length; first += CONCURRENT_READS) {
+      const some = names.slice(first, first + CONCURRENT_READS);
+      const contents = await Promise.all(some.map((name, at) => read(name, first + at)));
+      for (const [at, { header, rows }] of contents.entries()) {
+        const isAfterScan = "time" in header && header.time >= (base.manifest.end?.time ?? 0);
+        if (isAfterScan && header.time <= time) this.#buckets = header.buckets;
+        await this.#add(some[at]!, rows);
+        this.#options.onObject?.(some[at]!, names.length);
       }
     }
   }
 
-  async #add(name: string, rows: readonly KeyRecord[]): Promise<void> {
+  /** The rows of a journal entry have the same time, so they are added or left out together. */
+  async #add(name: string, rows: readonly ArchivedRow[]): Promise<void> {
     const { bucket, as } = this.#options;
-    for (const { key, record } of rows) {
+    for (const { key, record, time = 0 } of rows) {
+      if (time > this.#point.time) continue;
       if (bucket !== undefined && bucketOf(key) !== bucket) continue;
       if (!partitionKeyOf(key).startsWith(this.#prefix)) continue;
       const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);
@@ -165,14 +182,6 @@ export function stateOf({ record }: SavedKey, wallMs: number): SavedState {
   if (record.context.length === 0) return "absent";
   if (record.isTombstone) return "tombstone";
   return isDead(record, wallMs) ? "expired" : "live";
-}
-
-async function readManifest(archive: Archive): Promise<Manifest> {
-  if (!(await archive.store.list()).includes(MANIFEST_NAME)) {
-    const problem = `${archive.store.location}: the backup is unfinished`;
-    throw new BackupError("damaged", problem, "run gramme backup again to resume it");
-  }
-  return (await archive.read(MANIFEST_NAME, MANIFEST)).header;
 }
 
 function groupChunks(table: ReadonlyMap<Key, Uint8Array>): ReadonlyMap<Key, KeyRecord[]> {

@@ -1,276 +1,208 @@
 /**
- * Copies the rows of a running cluster by reading a few partitions at a time from their replicas.
+ * Takes consistent backups, once or continuously. See docs/internals/formats/backup.md.
  *
- *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
- *               └▶ RowMerger ─▶ parts of 4 MiB, one at a time
- *
- * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
- * of a partition can be read completely, the scan fails, or lists the partition as missing if a
- * partial backup is allowed. Each part lists the finished partitions, so a scan can be resumed.
+ * A scan sees each row at another moment. The journal of the same period has every write that the
+ * scan may have seen in part, so merging both gives the state at the end of the scan.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
-import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
-import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
-import { type Key, kindOf } from "../../../core/model/ring/key.ts";
-import type { Layout } from "../../../core/model/ring/layout.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
-import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
-import { VERSION } from "../../../server/version.ts";
+import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
+import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
+import { BaseScan, type BaseScanOptions } from "./base-scan.ts";
 import {
-  type BackedUpCluster,
-  type BackedUpPartition,
-  type DamagedRow,
-  type Manifest,
-  type ScanProgress,
-  DAMAGED_LISTED_MAX,
-  isBelowQuorum,
-  MANIFEST_NAME,
-  partName,
-  printableKey,
-  SCAN_PROGRESS,
-} from "./manifest.ts";
-import { RowMerger } from "./row-merger.ts";
+  type ArchivedObject,
+  compareIds,
+  type FinishedBase,
+  lastSegmentOf,
+  listObjects,
+  manifestName,
+  momentOf,
+  readBases,
+} from "./chains.ts";
+import { JournalGapError, JournalRecorder, type RecorderOptions } from "./journal-recorder.ts";
+import { isBelowQuorum, type Manifest } from "./manifest.ts";
 
-export interface BackupOptions {
-  readonly owners: "all" | "one";
-  /** If true, an unreadable partition does not fail the backup. */
-  readonly isPartial?: boolean;
-  /** The storage problems that each node found at startup, recorded in the manifest. */
-  readonly findings?: ReadonlyMap<NodeId, string>;
-  /** Called with the number of partitions that an interrupted backup has already copied. */
-  readonly onResume?: (partitions: number) => void;
-  readonly onPartition?: (bytes: number) => void;
+export interface BackupOptions extends BaseScanOptions, Pick<RecorderOptions, "onWait"> {
+  /** The time limit for one request, and for a journal that waits for unreachable members. */
+  readonly timeoutMs: number;
+  /** Called before the backup starts over with a new chain. */
+  readonly onGap?: () => void;
 }
 
-/** The rows of one partition while its replicas are read. */
-interface PartitionCopy {
-  readonly partition: number;
-  readonly rows: RowMerger;
-  /** The replicas that could not read each key. */
-  readonly damaged: Map<Key, Set<NodeId>>;
+export interface FollowOptions extends Omit<BackupOptions, "owners" | "needs"> {
+  readonly baseIntervalMs: number;
+  readonly retentionMs: number;
+  /** Ends the backup, after a last segment. */
+  readonly signal: AbortSignal;
+  /** Called after each base backup, and at the start if the chain already has one. */
+  readonly onBase?: (manifest: Manifest, isNew: boolean) => void;
+  /** Called when a base backup has failed and will be tried again. */
+  readonly onRetry?: (error: BackupError) => void;
+  readonly onPrune?: (objects: number) => void;
 }
 
-const PAGE_BYTES: number = 128 * 1024;
-const PART_BYTES: number = 4 * 1024 * 1024;
-const CONCURRENT_PARTITIONS = 4;
+const GAPS_MAX = 3;
+const RETRY_DELAY_MS = 10_000;
+const CONCURRENT_DELETES = 16;
 
-/** Starts or resumes the backup in the archive. */
+/** Starts or resumes the only backup of an archive. */
 export async function takeBackup(
-  calls: RetryingCalls,
+  backend: RowBackend,
   archive: Archive,
   options: BackupOptions,
 ): Promise<Manifest> {
-  const names = new Set(await archive.store.list());
-  if (names.has(MANIFEST_NAME)) {
+  if ((await listObjects(archive)).some(({ kind }) => kind === "manifest")) {
     const problem = `${archive.store.location} already contains a backup`;
-    throw new BackupError("storage", problem, "choose a new or empty location");
+    throw new BackupError("storage", problem, "choose a new or empty location, or add --follow");
   }
-  let parts = 0;
-  while (names.has(partName(parts + 1))) parts++;
-  const manifest = await new BaseScan(calls, archive, options).run(parts);
-  await archive.write(MANIFEST_NAME, { header: manifest, rows: [] });
+  return withRecorder(backend, archive, { ...options, gapsMax: GAPS_MAX }, async (recorder) => {
+    const scope = { backend, archive, recorder, signal: recorder.signal };
+    const manifest = await takeBase(scope, options, options.timeoutMs);
+    await prune(archive, 0);
+    return manifest;
+  });
+}
+
+/** Archives the journal and takes base backups until the signal is aborted. */
+export async function followBackup(
+  backend: RowBackend,
+  archive: Archive,
+  options: FollowOptions,
+): Promise<void> {
+  await withRecorder(backend, archive, { ...options, gapsMax: Infinity }, async (recorder) => {
+    const signal = AbortSignal.any([recorder.signal, options.signal]);
+    try {
+      await takeBases({ backend, archive, recorder, signal }, options);
+    } catch (error) {
+      recorder.signal.throwIfAborted();
+      if (!options.signal.aborted) throw error;
+      await recorder.archiveUntil(await recorder.now(), 0);
+    }
+  });
+}
+
+interface BackupScope {
+  readonly backend: RowBackend;
+  readonly archive: Archive;
+  readonly recorder: JournalRecorder;
+  readonly signal: AbortSignal;
+}
+
+/** Continues the newest chain. After a gap, it calls `use` again with a new chain. */
+async function withRecorder<T>(
+  backend: RowBackend,
+  archive: Archive,
+  { gapsMax, onGap, onWait }: Pick<BackupOptions, "onGap" | "onWait"> & { gapsMax: number },
+  use: (recorder: JournalRecorder) => Promise<T>,
+): Promise<T> {
+  const objects = await listObjects(archive);
+  let chain = objects.at(-1)?.chain ?? 0;
+  let segment = lastSegmentOf(objects, chain);
+  if (segment === 0) chain++;
+  for (let gaps = 0; ; gaps++, chain++, segment = 0) {
+    await using recorder = await JournalRecorder.start(backend, archive, {
+      chain,
+      segment,
+      onWait,
+    });
+    try {
+      return await use(recorder);
+    } catch (error) {
+      if (!(error instanceof JournalGapError) || gaps >= gapsMax) throw error;
+      onGap?.();
+    }
+  }
+}
+
+async function takeBases(scope: BackupScope, options: FollowOptions): Promise<never> {
+  const { archive, recorder, signal } = scope;
+  for (let isNew = false; ; isNew = true) {
+    const { bases, deleted } = await prune(archive, options.retentionMs);
+    const { manifest } = bases.findLast(({ chain }) => chain === recorder.chain) ?? {};
+    recorder.isReporting = manifest?.end !== undefined;
+    // This segment shows whether the chain has a gap, and gives the next base a new name.
+    if (manifest !== undefined) await recorder.archiveUntil(0);
+    if (manifest?.end !== undefined) options.onBase?.(manifest, isNew);
+    if (deleted > 0) options.onPrune?.(deleted);
+    const dueMs = manifest?.end === undefined ? 0 : momentOf(manifest.end) + options.baseIntervalMs;
+    await sleep(Math.max(0, Math.min(dueMs - Date.now(), options.baseIntervalMs)), null, {
+      signal,
+    });
+    while (!(await tryBase(scope, options))) await sleep(RETRY_DELAY_MS, null, { signal });
+  }
+}
+
+async function tryBase(scope: BackupScope, options: FollowOptions): Promise<boolean> {
+  try {
+    await takeBase(scope, { ...options, owners: "all", needs: "quorum" }, Infinity);
+    return true;
+  } catch (error) {
+    scope.signal.throwIfAborted();
+    if (!(error instanceof BackupError) || error.problem !== "unavailable") throw error;
+    options.onRetry?.(error);
+    return false;
+  }
+}
+
+/** Resumes the chain's unfinished base, if it has one. */
+async function takeBase(
+  { backend, archive, recorder, signal }: BackupScope,
+  options: BackupOptions,
+  patienceMs: number,
+): Promise<Manifest> {
+  const { chain } = recorder;
+  const objects = (await listObjects(archive)).filter((each) => each.chain === chain);
+  const finished = objects.findLast(({ kind }) => kind === "manifest")?.segment ?? 0;
+  const packs = objects.filter(({ kind, segment }) => kind === "pack" && segment > finished);
+  // After a crash, the next process continues from the durable segment, so the base starts there.
+  const base = { chain, segment: packs[0]?.segment ?? recorder.segment };
+  const calls = new RetryingCalls(backend, options);
+  const scanned = await new BaseScan(calls, archive, { base, signal }, options).run(packs.length);
+  const time = await recorder.now();
+  const reached = await untilAborted(recorder.archiveUntil(time, patienceMs), signal);
+  // A write that is older than the journal may be only on the replicas that were not read.
+  const hasQuorums = !scanned.partitions.some(({ read }) => isBelowQuorum(scanned.cluster, read));
+  const end = hasQuorums && reached.time >= time && { end: { time, aheadUs: reached.aheadUs } };
+  const manifest = { ...scanned, lastSegment: recorder.segment, ...end };
+  await archive.write(manifestName(base), { header: manifest, rows: [] });
   return manifest;
 }
 
-/** Returns the settings of the declared buckets that an archive covers. */
-function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly CatalogueEntry[] {
-  return catalogue.entries.filter(([name]) => name === (source.bucket ?? name));
+function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(signal.reason as Error);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
 }
 
-class BaseScan {
-  readonly #calls: RetryingCalls;
-  readonly #archive: Archive;
-  readonly #options: BackupOptions;
-  #startedAt: string = new Date().toISOString();
-  readonly #partitions: Map<number, BackedUpPartition> = new Map();
-  #damagedRows: DamagedRow[] = [];
-  #parts = 0;
-  /** The rows of the next part. */
-  #rows: KeyRecord[] = [];
-  #rowBytes = 0;
-  /** Parts are written in order, because each header describes the earlier parts too. */
-  #writing: Promise<void> = Promise.resolve();
-  #hasFailed = false;
-
-  constructor(calls: RetryingCalls, archive: Archive, options: BackupOptions) {
-    this.#calls = calls;
-    this.#archive = archive;
-    this.#options = options;
-  }
-
-  /** Continues after the parts that exist. The caller writes the manifest. */
-  async run(parts: number): Promise<Manifest> {
-    if (parts > 0) await this.#resume(parts);
-    const { partitionCount } = this.#calls.backend.layout();
-    let next = 0;
-    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
-      try {
-        while (next < partitionCount && !this.#hasFailed) await this.#copy(next++);
-      } catch (error) {
-        this.#hasFailed = true;
-        throw error;
-      }
-    });
-    const ends = await Promise.allSettled(workers);
-    for (const end of ends) if (end.status === "rejected") throw end.reason;
-    await this.#writePart();
-    return {
-      ...this.#progress(),
-      program: VERSION,
-      finishedAt: new Date().toISOString(),
-      cluster: this.#cluster(),
-      buckets: bucketsIn(this.#archive, this.#calls.backend.layout()),
-      owners: this.#options.owners,
-      parts: this.#parts,
-    };
-  }
-
-  /** Partitions that were read from too few replicas are read again. */
-  async #resume(parts: number): Promise<void> {
-    const { header } = await this.#archive.read(partName(parts), SCAN_PROGRESS);
-    const cluster = this.#cluster();
-    for (const copied of header.partitions) {
-      const { partition, read } = copied;
-      const isOne = this.#options.owners === "one" && read.length > 0;
-      if (isOne || !isBelowQuorum(cluster, read)) this.#partitions.set(partition, copied);
-    }
-    this.#parts = parts;
-    this.#startedAt = header.startedAt;
-    this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
-    this.#options.onResume?.(this.#partitions.size);
-  }
-
-  async #copy(partition: number): Promise<void> {
-    const copied = this.#partitions.get(partition) ?? (await this.#copyRows(partition));
-    this.#partitions.set(partition, copied);
-    this.#options.onPartition?.(copied.bytes);
-  }
-
-  async #copyRows(partition: number): Promise<BackedUpPartition> {
-    await using rows = new RowMerger();
-    const damaged = new Map<Key, Set<NodeId>>();
-    const read = await this.#readReplicas({ partition, rows, damaged });
-    const totals = { keys: 0, bytes: 0, damaged: 0 };
-    const saved = new Set<Key>();
-    for await (const table of rows.tables()) {
-      for (const [key, record] of table) {
-        if (damaged.has(key)) saved.add(key);
-        if (kindOf(key) !== "chunk" && !isTombstoneRecord(record)) totals.keys++;
-        totals.bytes += key.length + record.length;
-        this.#rows.push({ key, record });
-        this.#rowBytes += key.length + record.length;
-        if (this.#rowBytes >= PART_BYTES) await this.#writePart();
-      }
-    }
-    for (const [key, nodes] of damaged) {
-      totals.damaged += nodes.size;
-      for (const node of nodes) {
-        this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
-      }
-    }
-    return { partition, read, ...totals };
-  }
-
-  #writePart(): Promise<void> {
-    const name = partName(++this.#parts);
-    const content = { header: this.#progress(), rows: this.#rows };
-    this.#rows = [];
-    this.#rowBytes = 0;
-    return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
-  }
-
-  /** Returns the replicas that were read completely. */
-  async #readReplicas(copy: PartitionCopy): Promise<readonly NodeId[]> {
-    const { partition } = copy;
-    const { backend } = this.#calls;
-    for (let attempts = 1; ; attempts++) {
-      const owners = backend.layout().owners(partition);
-      const problems: string[] = [];
-      const read = await this.#readSelected(copy, owners, problems);
-      if (read.length > 0) return read.toSorted();
-      // The partition may have moved. Wait briefly for the new layout to arrive.
-      await sleep(MOVE_RETRY_DELAY_MS);
-      const isMoved = backend.layout().owners(partition).join() !== owners.join();
-      if (isMoved && attempts < MOVES_MAX) continue;
-      if (this.#options.isPartial) return read;
-      const names = owners.join(", ");
-      throw new BackupError(
-        "unavailable",
-        `no replica of partition ${partition} is readable (${names}): ${problems.join("; ")}`,
-        "retry when one of them is up, or add --partial to skip unreadable partitions",
-      );
-    }
-  }
-
-  async #readSelected(
-    copy: PartitionCopy,
-    owners: readonly NodeId[],
-    problems: string[],
-  ): Promise<readonly NodeId[]> {
-    const read: NodeId[] = [];
-    const readOne = async (replica: NodeId): Promise<void> => {
-      const problem = await this.#readReplica(copy, replica);
-      if (problem === undefined) read.push(replica);
-      else problems.push(problem);
-    };
-    if (this.#options.owners === "all") {
-      await Promise.all(owners.map(readOne));
-    } else {
-      for (const replica of owners) if (read.length === 0) await readOne(replica);
-    }
-    return read;
-  }
-
-  /** Returns the reason why the replica could not be read completely, or undefined on success. */
-  async #readReplica(
-    { partition, rows, damaged }: PartitionCopy,
-    replica: NodeId,
-  ): Promise<string | undefined> {
-    const { bucket } = this.#archive.source;
-    const failure = await readReplica(this.#calls, replica, {
-      nextRequest: (epoch, position) => {
-        return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position, bucket };
-      },
-      onSlice: async ({ records, damaged: unreadable }) => {
-        const bad = records.filter((record) => !rows.add(record)).map(({ key }) => key);
-        for (const key of [...unreadable, ...bad]) {
-          damaged.set(key, (damaged.get(key) ?? new Set<NodeId>()).add(replica));
-        }
-        await rows.spillIfFull();
-      },
-    });
-    return failure?.problem;
-  }
-
-  /** When the list is full, a lost row takes the place of a row that another replica supplied. */
-  #listDamaged(row: DamagedRow): void {
-    const listed = this.#damagedRows;
-    if (listed.length < DAMAGED_LISTED_MAX) return void listed.push(row);
-    const saved = row.isSaved ? -1 : listed.findIndex(({ isSaved }) => isSaved);
-    if (saved >= 0) listed[saved] = row;
-  }
-
-  #progress(): ScanProgress {
-    const partitions = [...this.#partitions.values()];
-    partitions.sort((left, right) => left.partition - right.partition);
-    return { startedAt: this.#startedAt, partitions, damagedRows: [...this.#damagedRows] };
-  }
-
-  #cluster(): BackedUpCluster {
-    const layout = this.#calls.backend.layout();
-    const nodes = layout.nodes.map(({ id, address, region }) => {
-      const reached = !this.#calls.problems.has(id);
-      const findings = this.#options.findings?.get(id) ?? "";
-      return { id, address, ...(region && { region }), reached, findings };
-    });
-    const counts = regionsOf(layout.nodes, layout).map((each) => [each.name, each.ownersEach]);
-    const regions = counts.length > 1 && { regions: Object.fromEntries(counts) as RegionReplicas };
-    const { epoch, strategy, ownersEach: replicas, partitionCount: partitions } = layout;
-    return { epoch, strategy, replicas, ...regions, partitions, nodes };
-  }
+/**
+ * Keeps the newest consistent base that is older than the retention, and everything after it. It
+ * also deletes earlier chains that never got a base. Returns the bases that were found.
+ */
+async function prune(
+  archive: Archive,
+  retentionMs: number,
+): Promise<{ readonly bases: readonly FinishedBase[]; readonly deleted: number }> {
+  const objects = await listObjects(archive);
+  const bases = await readBases(archive, objects);
+  const limitMs = Date.now() - retentionMs;
+  const oldest = bases.findLast(({ manifest: { end } }) => end && momentOf(end) <= limitMs);
+  const usedChains = new Set([...bases, ...objects.slice(-1)].map(({ chain }) => chain));
+  const obsolete = objects.filter((each) => {
+    return !usedChains.has(each.chain) || (oldest !== undefined && compareIds(each, oldest) < 0);
+  });
+  // Manifests go first, so that an interruption leaves no base that lacks objects.
+  const manifests = obsolete.filter(({ kind }) => kind === "manifest");
+  const remove = ({ name }: ArchivedObject): Promise<void> => archive.store.delete(name);
+  await mapConcurrent(manifests, remove, CONCURRENT_DELETES);
+  await mapConcurrent(
+    obsolete.filter(({ kind }) => kind !== "manifest"),
+    remove,
+    CONCURRENT_DELETES,
+  );
+  return { bases, deleted: obsolete.length };
 }

@@ -1,0 +1,272 @@
+/**
+ * Copies the rows of a running cluster by reading a few partitions at a time from their replicas.
+ *
+ *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
+ *               └▶ RowMerger ─▶ packs of 4 MiB, one at a time
+ *
+ * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
+ * of a partition can be read completely, the scan fails, or lists the partition as missing if a
+ * partial backup is allowed. Each pack lists the finished partitions, so a scan can be resumed.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
+import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
+import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
+import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
+import { type Key, kindOf } from "../../../core/model/ring/key.ts";
+import type { Layout } from "../../../core/model/ring/layout.ts";
+import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
+import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { VERSION } from "../../../server/version.ts";
+import { BackupError } from "../storage/backup-error.ts";
+import type { Archive } from "./archive.ts";
+import { type BaseId, packName } from "./chains.ts";
+import {
+  type BackedUpCluster,
+  type BackedUpPartition,
+  type DamagedRow,
+  type Manifest,
+  type ScanProgress,
+  DAMAGED_LISTED_MAX,
+  isBelowQuorum,
+  printableKey,
+  SCAN_PROGRESS,
+} from "./manifest.ts";
+import { RowMerger } from "./row-merger.ts";
+
+export interface BaseScanOptions {
+  readonly owners: "all" | "one";
+  /** The replicas of each partition that must be read, or else the scan fails. */
+  readonly needs: "none" | "one" | "quorum";
+  /** The storage problems that each node found at startup, recorded in the manifest. */
+  readonly fetchFindings?: () => Promise<ReadonlyMap<NodeId, string>>;
+  /** Called with the number of partitions that an interrupted backup has already copied. */
+  readonly onResume?: (partitions: number) => void;
+  readonly onPartition?: () => void;
+}
+
+/** The rows of one partition while its replicas are read. */
+interface PartitionCopy {
+  readonly partition: number;
+  readonly rows: RowMerger;
+  /** The replicas that could not read each key. */
+  readonly damaged: Map<Key, Set<NodeId>>;
+}
+
+const PAGE_BYTES: number = 128 * 1024;
+const PACK_BYTES: number = 4 * 1024 * 1024;
+const CONCURRENT_PARTITIONS = 4;
+
+/** Returns the settings of the declared buckets that an archive covers. */
+export function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly CatalogueEntry[] {
+  return catalogue.entries.filter(([name]) => name === (source.bucket ?? name));
+}
+
+export class BaseScan {
+  readonly #calls: RetryingCalls;
+  readonly #archive: Archive;
+  readonly #base: BaseId;
+  readonly #signal: AbortSignal;
+  readonly #options: BaseScanOptions;
+  #startedAt: string = new Date().toISOString();
+  readonly #partitions: Map<number, BackedUpPartition> = new Map();
+  #damagedRows: DamagedRow[] = [];
+  #findings: ReadonlyMap<NodeId, string> | undefined = undefined;
+  #packs = 0;
+  /** The rows of the next pack. */
+  #rows: KeyRecord[] = [];
+  #rowBytes = 0;
+  /** Packs are written in order, because each header describes the earlier packs too. */
+  #writing: Promise<void> = Promise.resolve();
+  #hasFailed = false;
+
+  constructor(
+    calls: RetryingCalls,
+    archive: Archive,
+    { base, signal }: { readonly base: BaseId; readonly signal: AbortSignal },
+    options: BaseScanOptions,
+  ) {
+    this.#base = base;
+    this.#signal = signal;
+    this.#calls = calls;
+    this.#archive = archive;
+    this.#options = options;
+  }
+
+  /** Continues after the packs that exist. The caller writes the manifest. */
+  async run(packs: number): Promise<Omit<Manifest, "lastSegment">> {
+    this.#findings = await this.#options.fetchFindings?.();
+    if (packs > 0) await this.#resume(packs);
+    const { partitionCount } = this.#calls.backend.layout();
+    let next = 0;
+    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
+      try {
+        while (next < partitionCount && !this.#hasFailed) await this.#copy(next++);
+      } catch (error) {
+        this.#hasFailed = true;
+        throw error;
+      }
+    });
+    const ends = await Promise.allSettled(workers);
+    for (const end of ends) if (end.status === "rejected") throw end.reason;
+    await this.#writePack();
+    return {
+      ...this.#progress(),
+      program: VERSION,
+      finishedAt: new Date().toISOString(),
+      cluster: this.#cluster(),
+      buckets: bucketsIn(this.#archive, this.#calls.backend.layout()),
+      owners: this.#options.owners,
+      packs: this.#packs,
+    };
+  }
+
+  /** Partitions that were read from too few replicas are read again. */
+  async #resume(packs: number): Promise<void> {
+    const { header } = await this.#archive.read(packName(this.#base, packs), SCAN_PROGRESS);
+    const cluster = this.#cluster();
+    for (const copied of header.partitions) {
+      const { partition, read } = copied;
+      const isOne = this.#options.owners === "one" && read.length > 0;
+      if (isOne || !isBelowQuorum(cluster, read)) this.#partitions.set(partition, copied);
+    }
+    this.#packs = packs;
+    this.#startedAt = header.startedAt;
+    this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
+    this.#options.onResume?.(this.#partitions.size);
+  }
+
+  async #copy(partition: number): Promise<void> {
+    const copied = this.#partitions.get(partition) ?? (await this.#copyRows(partition));
+    this.#partitions.set(partition, copied);
+    this.#options.onPartition?.();
+  }
+
+  async #copyRows(partition: number): Promise<BackedUpPartition> {
+    await using rows = new RowMerger();
+    const damaged = new Map<Key, Set<NodeId>>();
+    const read = await this.#readReplicas({ partition, rows, damaged });
+    const totals = { keys: 0, bytes: 0, damaged: 0 };
+    const saved = new Set<Key>();
+    for await (const table of rows.tables()) {
+      for (const [key, record] of table) {
+        if (damaged.has(key)) saved.add(key);
+        if (kindOf(key) !== "chunk" && !isTombstoneRecord(record)) totals.keys++;
+        totals.bytes += key.length + record.length;
+        this.#rows.push({ key, record });
+        this.#rowBytes += key.length + record.length;
+        if (this.#rowBytes >= PACK_BYTES) await this.#writePack();
+      }
+    }
+    for (const [key, nodes] of damaged) {
+      totals.damaged += nodes.size;
+      for (const node of nodes) {
+        this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
+      }
+    }
+    return { partition, read, ...totals };
+  }
+
+  #writePack(): Promise<void> {
+    const name = packName(this.#base, ++this.#packs);
+    const content = { header: this.#progress(), rows: this.#rows };
+    this.#rows = [];
+    this.#rowBytes = 0;
+    return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
+  }
+
+  /** Returns the replicas that were read completely. */
+  async #readReplicas(copy: PartitionCopy): Promise<readonly NodeId[]> {
+    const { partition } = copy;
+    const { backend } = this.#calls;
+    for (let attempts = 1; ; attempts++) {
+      const owners = backend.layout().owners(partition);
+      const problems: string[] = [];
+      const read = await this.#readSelected(copy, owners, problems);
+      const { needs } = this.#options;
+      const isEnough = needs === "quorum" ? !isBelowQuorum(this.#cluster(), read) : read.length > 0;
+      if (isEnough) return read.toSorted();
+      // The partition may have moved. Wait briefly for the new layout to arrive.
+      await sleep(MOVE_RETRY_DELAY_MS);
+      const isMoved = backend.layout().owners(partition).join() !== owners.join();
+      if (isMoved && attempts < MOVES_MAX) continue;
+      if (needs === "none") return read;
+      const names = owners.join(", ");
+      const lacking = needs === "quorum" ? "no quorum" : "no replica";
+      throw new BackupError(
+        "unavailable",
+        `${lacking} of partition ${partition} is readable (${names}): ${problems.join("; ")}`,
+        "retry when one of them is up, or add --partial to skip unreadable partitions",
+      );
+    }
+  }
+
+  async #readSelected(
+    copy: PartitionCopy,
+    owners: readonly NodeId[],
+    problems: string[],
+  ): Promise<readonly NodeId[]> {
+    const read: NodeId[] = [];
+    const readOne = async (replica: NodeId): Promise<void> => {
+      const problem = await this.#readReplica(copy, replica);
+      if (problem === undefined) read.push(replica);
+      else problems.push(problem);
+    };
+    if (this.#options.owners === "all") {
+      await Promise.all(owners.map(readOne));
+    } else {
+      for (const replica of owners) if (read.length === 0) await readOne(replica);
+    }
+    return read;
+  }
+
+  /** Returns the reason why the replica could not be read completely, or undefined on success. */
+  async #readReplica(
+    { partition, rows, damaged }: PartitionCopy,
+    replica: NodeId,
+  ): Promise<string | undefined> {
+    const { bucket } = this.#archive.source;
+    const failure = await readReplica(this.#calls, replica, {
+      nextRequest: (epoch, position) => {
+        return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position, bucket };
+      },
+      onSlice: async ({ records, damaged: unreadable }) => {
+        this.#signal.throwIfAborted();
+        const bad = records.filter((record) => !rows.add(record)).map(({ key }) => key);
+        for (const key of [...unreadable, ...bad]) {
+          damaged.set(key, (damaged.get(key) ?? new Set<NodeId>()).add(replica));
+        }
+        await rows.spillIfFull();
+      },
+    });
+    return failure?.problem;
+  }
+
+  /** When the list is full, a lost row takes the place of a row that another replica supplied. */
+  #listDamaged(row: DamagedRow): void {
+    const listed = this.#damagedRows;
+    if (listed.length < DAMAGED_LISTED_MAX) return void listed.push(row);
+    const saved = row.isSaved ? -1 : listed.findIndex(({ isSaved }) => isSaved);
+    if (saved >= 0) listed[saved] = row;
+  }
+
+  #progress(): ScanProgress {
+    const partitions = [...this.#partitions.values()];
+    partitions.sort((left, right) => left.partition - right.partition);
+    return { startedAt: this.#startedAt, partitions, damagedRows: [...this.#damagedRows] };
+  }
+
+  #cluster(): BackedUpCluster {
+    const layout = this.#calls.backend.layout();
+    const nodes = layout.nodes.map(({ id, address, region }) => {
+      const reached = !this.#calls.problems.has(id);
+      const findings = this.#findings?.get(id) ?? "";
+      return { id, address, ...(region && { region }), reached, findings };
+    });
+    const counts = regionsOf(layout.nodes, layout).map((each) => [each.name, each.ownersEach]);
+    const regions = counts.length > 1 && { regions: Object.fromEntries(counts) as RegionReplicas };
+    const { epoch, strategy, ownersEach: replicas, partitionCount: partitions } = layout;
+    return { epoch, strategy, replicas, ...regions, partitions, nodes };
+  }
+}

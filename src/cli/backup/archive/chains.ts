@@ -1,0 +1,226 @@
+/**
+ * The names of an archive's objects, and the moments that they can restore.
+ *
+ *     chain 1   segments  1  2  3  4  5  6  7  8      a gap      chain 2   1  2  3
+ *               bases     └─────┘     └──┘                                 └──┘
+ *               periods         ├──────────────┤                              ├──┤
+ *
+ * A chain is a part of the journal without gaps, and the base backups that were taken during it. A
+ * base is named after the first segment that it needs.
+ */
+import * as v from "valibot";
+import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
+import { BackupError } from "../storage/backup-error.ts";
+import { type Archive, DamagedObjectError } from "./archive.ts";
+import { BUCKETS, JOURNAL_TIME, type JournalTime, type Manifest, MANIFEST } from "./manifest.ts";
+
+export interface BaseId {
+  readonly chain: number;
+  readonly segment: number;
+}
+
+export interface ArchivedObject extends BaseId {
+  readonly name: string;
+  readonly kind: "segment" | "pack" | "manifest";
+}
+
+export interface FinishedBase extends BaseId {
+  readonly manifest: Manifest;
+  /** The last segment of the base's chain. */
+  readonly chainEnd: number;
+}
+
+/** The segments up to this one have all entries up to `time`, except for late ones. */
+export interface JournalSegmentHeader extends JournalTime {
+  readonly cursor: string;
+  readonly buckets: readonly CatalogueEntry[];
+}
+
+/** Both ends are inclusive, in milliseconds since 1970. */
+export interface RecoverablePeriod {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** What a restore reads: the base, and the entries up to `time` of the segments up to the last. */
+export interface RestorePoint {
+  readonly base: FinishedBase;
+  readonly lastSegment: number;
+  readonly time: number;
+  /** Undefined if the base is not consistent. */
+  readonly momentMs: number | undefined;
+}
+
+/** How long members keep their journal for a backup that has stopped reading it. */
+export const LEASE_MS = 600_000;
+
+export const SEGMENT_HEADER: v.GenericSchema<unknown, JournalSegmentHeader> = v.intersect([
+  JOURNAL_TIME,
+  v.object({
+    cursor: v.string(),
+    buckets: BUCKETS,
+  }),
+]);
+
+const NAME = /^(\d+)-(?:journal-(\d+)|base-(\d+)-(manifest|pack)(?:-\d+)?)$/;
+
+export function segmentName(chain: number, segment: number): string {
+  return `${pad(chain)}-journal-${pad(segment)}`;
+}
+
+export function packName({ chain, segment }: BaseId, pack: number): string {
+  return `${pad(chain)}-base-${pad(segment)}-pack-${pad(pack)}`;
+}
+
+export function manifestName({ chain, segment }: BaseId): string {
+  return `${pad(chain)}-base-${pad(segment)}-manifest`;
+}
+
+export function compareIds(left: BaseId, right: BaseId): number {
+  return left.chain - right.chain || left.segment - right.segment;
+}
+
+/** Returns the objects from the oldest to the newest. */
+export async function listObjects({ store }: Archive): Promise<readonly ArchivedObject[]> {
+  const objects = (await store.list()).flatMap((name): ArchivedObject[] => {
+    const [, chain, segment, base, kind = "segment"] = NAME.exec(name) ?? [];
+    if (chain === undefined) return [];
+    const id = { chain: Number(chain), segment: Number(segment ?? base) };
+    return [{ ...id, name, kind: kind as ArchivedObject["kind"] }];
+  });
+  return objects.sort(compareIds);
+}
+
+/** Returns 0 if the chain has no segment. */
+export function lastSegmentOf(objects: readonly ArchivedObject[], chain: number): number {
+  return objects.findLast((each) => each.kind === "segment" && each.chain === chain)?.segment ?? 0;
+}
+
+/** Returns the finished bases from the oldest to the newest. */
+export async function readBases(
+  archive: Archive,
+  objects: readonly ArchivedObject[],
+): Promise<readonly FinishedBase[]> {
+  const bases: FinishedBase[] = [];
+  for (const { name, chain, segment } of objects.filter(({ kind }) => kind === "manifest")) {
+    const { header: manifest } = await archive.read(name, MANIFEST);
+    const chainEnd = Math.max(manifest.lastSegment, lastSegmentOf(objects, chain));
+    bases.push({ chain, segment, manifest, chainEnd });
+  }
+  return bases;
+}
+
+/** Returns the names of a base's packs, and of its segments up to the given one. */
+export function namesOf(base: FinishedBase, lastSegment: number): string[] {
+  const { chain, segment, manifest } = base;
+  const length = lastSegment - segment + 1;
+  return [
+    ...Array.from({ length: manifest.packs }, (_, at) => packName(base, at + 1)),
+    ...Array.from({ length }, (_, at) => segmentName(chain, segment + at)),
+  ];
+}
+
+/** Translates a cluster time to the clock of the process that took the backup. */
+export function momentOf({ time, aheadUs }: JournalTime): number {
+  return Math.floor((time - aheadUs) / 1_000);
+}
+
+export function formatMoment(ms: number): string {
+  return new Date(ms).toISOString();
+}
+
+export function formatPeriod({ fromMs, toMs }: RecoverablePeriod): string {
+  return `${formatMoment(fromMs)} to ${formatMoment(toMs)}`;
+}
+
+export async function readPeriods(
+  archive: Archive,
+  bases: readonly FinishedBase[],
+): Promise<readonly RecoverablePeriod[]> {
+  const periods = new Map<number, RecoverablePeriod>();
+  for (const { chain, chainEnd, manifest } of bases) {
+    if (manifest.end === undefined || periods.has(chain)) continue;
+    const [fromMs, last] = [momentOf(manifest.end), await readHeader(archive, chain, chainEnd)];
+    periods.set(chain, { fromMs, toMs: Math.max(fromMs, momentOf(last)) });
+  }
+  return [...periods.values()];
+}
+
+/** Without `atMs`, it finds the newest moment. */
+export async function findRestorePoint(archive: Archive, atMs?: number): Promise<RestorePoint> {
+  const { location } = archive.store;
+  const bases = await readBases(archive, await listObjects(archive));
+  const newest = bases.at(-1);
+  if (newest === undefined) {
+    const problem = `${location}: the backup is unfinished`;
+    throw new BackupError("damaged", problem, "wait for gramme backup, or run it again to resume");
+  }
+  const point = await (atMs === undefined
+    ? lastPoint(archive, newest)
+    : pointAt(archive, bases, atMs));
+  if (point !== undefined) return point;
+  const periods = (await readPeriods(archive, bases)).map(formatPeriod);
+  const hint =
+    periods.length === 0
+      ? "omit --at, because the backup is not consistent"
+      : `choose a moment in a recoverable period: ${periods.join(", ")}`;
+  throw new BackupError("usage", `${location} cannot restore ${formatMoment(atMs!)}`, hint);
+}
+
+export async function readHeader(
+  archive: Archive,
+  chain: number,
+  segment: number,
+): Promise<JournalSegmentHeader> {
+  return (await archive.read(segmentName(chain, segment), SEGMENT_HEADER)).header;
+}
+
+async function lastPoint(archive: Archive, base: FinishedBase): Promise<RestorePoint> {
+  const { end, lastSegment } = base.manifest;
+  if (end === undefined) return { base, lastSegment, time: Infinity, momentMs: undefined };
+  const last = await readHeader(archive, base.chain, base.chainEnd);
+  const momentMs = Math.max(momentOf(end), momentOf(last));
+  return { base, lastSegment: base.chainEnd, time: Math.max(end.time, last.time), momentMs };
+}
+
+async function pointAt(
+  archive: Archive,
+  bases: readonly FinishedBase[],
+  atMs: number,
+): Promise<RestorePoint | undefined> {
+  const base = bases.findLast(({ manifest: { end } }) => end && momentOf(end) <= atMs);
+  if (base === undefined) return undefined;
+  const end = base.manifest.end!;
+  const header = await readHeader(archive, base.chain, await findSegment(archive, base, atMs));
+  if (atMs > Math.max(momentOf(end), momentOf(header))) return undefined;
+  // Moments are rounded down, so a moment includes its whole millisecond.
+  const time = Math.max(end.time, Math.min(header.time, atMs * 1_000 + 999 + header.aheadUs));
+  // A member that was unreachable delivers its entries late, but it keeps them only for the lease.
+  const lastSegment = await findSegment(archive, base, atMs + LEASE_MS);
+  return { base, lastSegment, time, momentMs: atMs };
+}
+
+/**
+ * Returns the first segment after the base that reaches a moment, or else the last one. A damaged
+ * segment counts as reaching it, so that it does not prevent the restore of earlier moments.
+ */
+async function findSegment(archive: Archive, base: FinishedBase, ms: number): Promise<number> {
+  let [low, high] = [base.manifest.lastSegment, base.chainEnd];
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    const reachedMs = await readHeader(archive, base.chain, middle).then(
+      momentOf,
+      (error: unknown) => {
+        if (error instanceof DamagedObjectError) return Infinity;
+        throw error;
+      },
+    );
+    if (reachedMs >= ms) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
+
+function pad(number: number): string {
+  return String(number).padStart(8, "0");
+}

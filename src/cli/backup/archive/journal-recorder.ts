@@ -1,0 +1,200 @@
+/**
+ * Copies the journal into the segments of one chain, in the background.
+ *
+ * A segment is written every second, or less often while nothing changes. It has whole entries and
+ * the cursor after them, so a later process continues exactly where the last segment ends.
+ */
+import {
+  formatCursor,
+  JournalReader,
+  type JournalBatch,
+} from "../../../client/journal/journal-reader.ts";
+import type { RowBackend } from "../../../client/scan/row-backend.ts";
+import { bytesEqual } from "../../../core/base/bytes.ts";
+import { digestOf } from "../../../core/model/causality/record-codec.ts";
+import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
+import { BackupError } from "../storage/backup-error.ts";
+import type { Archive } from "./archive.ts";
+import { bucketsIn } from "./base-scan.ts";
+import { LEASE_MS, readHeader, type JournalSegmentHeader, segmentName } from "./chains.ts";
+import type { ArchivedRow } from "./object-codec.ts";
+
+/** The journal has lost entries, so the chain cannot continue. */
+export class JournalGapError extends BackupError {
+  constructor() {
+    const problem = "the journal has lost entries that the backup had not read yet";
+    super("unavailable", problem, "check gramme status and the speed of the backup's storage");
+  }
+}
+
+export interface RecorderOptions {
+  readonly chain: number;
+  /** The last segment that the chain already has, or 0. */
+  readonly segment: number;
+  /** Called when the members change that keep the journal from advancing. */
+  readonly onWait?: ((members: readonly NodeId[]) => void) | undefined;
+}
+
+interface Request {
+  readonly time: number;
+  readonly patienceMs: number;
+  readonly resolve: (header: JournalSegmentHeader) => void;
+}
+
+const SEGMENT_BYTES: number = 4 * 1024 * 1024;
+const SEGMENT_MS = 1_000;
+const IDLE_SEGMENT_MS = 5_000;
+const OFFSET_SEGMENTS = 4;
+const CONSUMER = "backup";
+
+export class JournalRecorder implements AsyncDisposable {
+  readonly chain: number;
+  /** The last durable segment. */
+  segment: number;
+  /** Once this is true, the nodes are told how far the archive reaches. */
+  isReporting = false;
+  readonly #backend: RowBackend;
+  readonly #archive: Archive;
+  readonly #reader: JournalReader;
+  readonly #options: RecorderOptions;
+  readonly #ended: AbortController = new AbortController();
+  readonly #running: Promise<never>;
+  readonly #requests: Set<Request> = new Set();
+  /** The rows of the next segment, by key and digest. Each replica delivers the same record. */
+  #rows: Map<string, Required<ArchivedRow>> = new Map();
+  #bytes = 0;
+  #writtenAt: number = performance.now();
+  #writtenBuckets = "";
+  /** The highest clock offset that was seen during each of the latest segments. */
+  #offsets: number[] = [-Infinity];
+  #waitsFor = "";
+  #waitsSince = Infinity;
+
+  static async start(
+    backend: RowBackend,
+    archive: Archive,
+    options: RecorderOptions,
+  ): Promise<JournalRecorder> {
+    const { chain, segment } = options;
+    const resumed = segment > 0 && { cursor: (await readHeader(archive, chain, segment)).cursor };
+    const journal = archive.source.bucket ?? ALL_BUCKETS;
+    const reader = await JournalReader.open(backend, { journal, leaseMs: LEASE_MS, ...resumed });
+    try {
+      // The first segment has only a cursor, so that even the shortest backup can be resumed.
+      const header = { time: 0, aheadUs: 0, cursor: formatCursor(reader.start), buckets: [] };
+      if (segment === 0) await archive.write(segmentName(chain, 1), { header, rows: [] });
+    } catch (error) {
+      reader.close();
+      throw error;
+    }
+    return new JournalRecorder(backend, archive, reader, { ...options, segment: segment || 1 });
+  }
+
+  private constructor(
+    backend: RowBackend,
+    archive: Archive,
+    reader: JournalReader,
+    options: RecorderOptions,
+  ) {
+    this.chain = options.chain;
+    this.segment = options.segment;
+    this.#backend = backend;
+    this.#archive = archive;
+    this.#reader = reader;
+    this.#options = options;
+    this.#running = this.#run();
+    this.#running.catch((error: unknown) => this.#ended.abort(error));
+  }
+
+  /** It is aborted with the error that has ended the recording. */
+  get signal(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Returns a cluster time that is after every write so far. */
+  now(): Promise<number> {
+    return this.#reader.now();
+  }
+
+  /**
+   * Writes a segment that reaches `time`, and returns its header. The segment ends earlier if the
+   * journal has waited `patienceMs` for unreachable members.
+   */
+  archiveUntil(time: number, patienceMs: number = Infinity): Promise<JournalSegmentHeader> {
+    const written = new Promise<JournalSegmentHeader>((resolve) => {
+      this.#requests.add({ time, patienceMs, resolve });
+    });
+    return Promise.race([written, this.#running]);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#ended.abort();
+    this.#reader.close();
+    await this.#running.catch(() => {});
+  }
+
+  async #run(): Promise<never> {
+    for (;;) {
+      const batch = await this.#reader.next();
+      this.signal.throwIfAborted();
+      if (batch.hasGap) throw new JournalGapError();
+      this.#add(batch);
+      const now = performance.now();
+      this.#noteWait(batch.waitsFor, now);
+      const answered = [...this.#requests].filter(({ time, patienceMs }) => {
+        return batch.time >= time || now - this.#waitsSince >= patienceMs;
+      });
+      const buckets = bucketsIn(this.#archive, this.#backend.layout());
+      const hasNews = this.#bytes > 0 || JSON.stringify(buckets) !== this.#writtenBuckets;
+      const isDue = now - this.#writtenAt >= (hasNews ? SEGMENT_MS : IDLE_SEGMENT_MS);
+      if (!isDue && this.#bytes < SEGMENT_BYTES && answered.length === 0) continue;
+      const header = {
+        time: batch.time,
+        aheadUs: Math.max(...this.#offsets),
+        cursor: batch.cursor,
+        buckets,
+      };
+      await this.#write(header);
+      for (const request of answered) {
+        this.#requests.delete(request);
+        request.resolve(header);
+      }
+    }
+  }
+
+  #add({ entries, aheadUs }: JournalBatch): void {
+    // A delayed response can only lower the measured offset, so the highest one is the best.
+    this.#offsets[0] = Math.max(this.#offsets[0]!, aheadUs);
+    for (const { time, rows } of entries) {
+      for (const { key, record } of rows) {
+        const { high, low } = digestOf(record);
+        let id = `${high} ${low} ${key}`;
+        // A digest covers only the dots of a record, so the bytes are compared too.
+        while (!bytesEqual(this.#rows.get(id)?.record ?? record, record)) id = `+${id}`;
+        const known = this.#rows.get(id);
+        if (known !== undefined && known.time <= time) continue;
+        this.#rows.set(id, { key, record, time });
+        this.#bytes += key.length + record.length;
+      }
+    }
+  }
+
+  #noteWait(members: readonly NodeId[], now: number): void {
+    this.#waitsSince = members.length === 0 ? Infinity : Math.min(this.#waitsSince, now);
+    if (members.join() !== this.#waitsFor) this.#options.onWait?.(members);
+    this.#waitsFor = members.join();
+  }
+
+  async #write(header: JournalSegmentHeader): Promise<void> {
+    const rows = [...this.#rows.values()];
+    this.#rows = new Map();
+    this.#bytes = 0;
+    this.#offsets = [-Infinity, ...this.#offsets].slice(0, OFFSET_SEGMENTS);
+    this.#writtenAt = performance.now();
+    this.#writtenBuckets = JSON.stringify(header.buckets);
+    await this.#archive.write(segmentName(this.chain, this.segment + 1), { header, rows });
+    this.segment++;
+    if (this.isReporting) this.#reader.report(CONSUMER, header.time);
+  }
+}
