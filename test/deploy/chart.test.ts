@@ -8,7 +8,6 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
-  utimesSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,7 +17,8 @@ import { connect } from "node:tls";
 import { parse, parseAllDocuments } from "yaml";
 import { formatGrant, parseGrant } from "#src/net/auth/grant.ts";
 import { TokenFile } from "#src/net/auth/token-file.ts";
-import { RunningProcess } from "../support/cli.ts";
+import { grammeJson, RunningProcess } from "../support/cli.ts";
+import { LocalCluster } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { helmProgram } from "../support/programs.ts";
 import { gramme, run } from "./command.ts";
@@ -41,12 +41,12 @@ interface Manifest {
   readonly kind: string;
   readonly metadata: {
     readonly name: string;
+    readonly generateName?: string;
     readonly labels: Readonly<Record<string, string>>;
     readonly annotations?: Readonly<Record<string, string>>;
   };
   readonly data: Readonly<Record<string, string>>;
   readonly spec: {
-    readonly activeDeadlineSeconds?: number;
     readonly selector: object;
     readonly template: {
       readonly metadata: Manifest["metadata"];
@@ -271,8 +271,8 @@ test("chart: adds labels and annotations to every object, but to no selector", h
   assert.equal(template.metadata.annotations?.["example.com/team"], "storage");
   assert.deepEqual(selector, find(await render(), "StatefulSet").spec.selector);
   for (const { kind, spec } of manifests) {
-    if (kind === "StatefulSet" || kind === "CronJob" || kind === "Job") continue;
-    assert.doesNotMatch(JSON.stringify(spec ?? {}), /cost-center/, kind);
+    if (kind === "StatefulSet") continue;
+    assert.doesNotMatch(JSON.stringify({ ...spec, template: undefined }), /cost-center/, kind);
   }
 });
 
@@ -377,29 +377,40 @@ for (const [name, values] of Object.entries({
   });
 }
 
-test("chart: the backup job deletes old backups only after a verified one", helm, async (t) => {
-  const manifests = await render(ALL_FEATURES);
-  const mounts = new Mounts(t, manifests);
-  const { spec } = find(manifests, "CronJob", "gramme-backup");
-  const { jobTemplate } = spec as unknown as { readonly jobTemplate: Manifest };
-  const container = jobTemplate.spec.template.spec.containers[0]!;
-  assert.equal(jobTemplate.spec.activeDeadlineSeconds, 21_600);
-  const parent = join(mounts.root, "backups");
-  const command = [...container.command, parent, "2", ...container.args.slice(2)];
-  const old = ["20200101T030000Z", "20200102T030000Z"];
-  const others = ["incomplete-running", "other"];
-  for (const each of [...old, ...others, "incomplete-abandoned"]) {
-    mkdirSync(join(parent, each), { recursive: true });
-    if (each !== "incomplete-running") utimesSync(join(parent, each), 0, 0);
-  }
+test("chart: the restore job restores what the continuous backup has archived", helm, async (t) => {
+  const values =
+    "--set=backup.enabled=true,backup.claimName=backups,backup.encryptionKeySecret=key";
+  const restoreArgs = "--set=restore.enabled=true,restore.args={--exact,--bucket=default}";
+  const manifests = await render(values, restoreArgs);
+  const { root } = new Mounts(t, manifests);
+  mkdirSync(join(root, "backup"));
+  writeFileSync(join(root, "backup/key"), "ab".repeat(32));
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const node = ["--node", cluster.addresses[0]!];
+  const argsOf = ({ spec }: Manifest): string[] => {
+    const { command, args } = spec.template.spec.containers[0]!;
+    const relocate = (arg: string): string => arg.replace(/^\/etc\/gramme|^(?=\/backups)/, root);
+    return [...command.slice(1), ...args.map(relocate), ...node];
+  };
+  const backup = await RunningProcess.start(argsOf(find(manifests, "Deployment", "gramme-backup")));
+  t.after(() => backup.kill("SIGKILL"));
+  await grammeJson(["put", "good", "1", ...node]);
+  assert.equal(await backup.stop(), 0, backup.stderr);
+  await grammeJson(["put", "bad", "1", ...node]);
+  const job = manifests.find(({ metadata }) => metadata.generateName === "gramme-restore-")!;
+  const { present, removed } = await grammeJson(argsOf(job));
+  assert.deepEqual([present, removed], [1, 1]);
+  assert.match(readFileSync(join(root, "backups/gramme/archive.json"), "utf8"), /keyCheck/);
+  await assert.rejects(render(values, restoreArgs, "--is-upgrade"), /would repeat the restore/);
+});
 
-  mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; else exit 6; fi');
-  await mounts.run(container, command, 6);
-  assert.deepEqual(readdirSync(parent).sort(), [...old, ...others]);
-
-  mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; fi');
-  const output = await mounts.run(container, command);
-  assert.deepEqual(readdirSync(parent).sort(), [old[1], output.split("/").at(-1), ...others]);
+test("chart: a backup to S3 takes its credentials from a Secret", helm, async () => {
+  const values = "backup.enabled=true,backup.s3.url=s3://backups/shop,backup.s3.existingSecret=s3";
+  const { spec } = find(await render(`--set=${values}`), "Deployment", "gramme-backup");
+  const { args, envFrom } = spec.template.spec.containers[0]!;
+  assert.deepEqual([args[0], envFrom], ["s3://backups/shop", [{ secretRef: { name: "s3" } }]]);
+  assert.doesNotMatch(JSON.stringify(spec), /persistentVolumeClaim/);
 });
 
 test("chart: includes the alerts and the dashboard", helm, async () => {
@@ -437,7 +448,10 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["extraEnv[0].name=GRAMME_ENGINE", /GRAMME_ENGINE is managed by the chart/],
     ["config.storage.engine=log", /set persistence.engine instead/],
     ["persistence.engine=memory", /engine.* must be one of/],
-    ["backup.enabled=true", /requires backup.claimName/],
+    ["backup.enabled=true", /requires either backup.claimName/],
+    ["restore.enabled=true", /requires either backup.claimName/],
+    ["backup.s3.url=s3://backups", /require each other/],
+    ["backup.retention=7days", /not match pattern/],
   ] as const) {
     // The message of the error starts with the command, which contains the values.
     await assert.rejects(render(`--set=${values}`), (error: Error) => {

@@ -59,7 +59,7 @@ export function testTls(name: string, image: Image): Promise<void> {
     const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
     const claim = { apiVersion: "v1", kind: "PersistentVolumeClaim", spec };
     await namespace.apply(JSON.stringify({ ...claim, metadata: { name: "backups" } }));
-    const backup = "backup.enabled=true,backup.claimName=backups,backup.keep=1";
+    const backup = "backup.enabled=true,backup.claimName=backups";
     await install(namespace, image, `--set=tls.enabled=true,${backup}`);
     await withLoad(namespace, image, true, async (load) => {
       await step("helm test", () => namespace.helm("test", "gramme"));
@@ -68,12 +68,15 @@ export function testTls(name: string, image: Image): Promise<void> {
         await upgrade(namespace, "--set=replicaCount=4");
         await untilSettledWithoutCrash(namespace, 4);
       });
-      await load.scenario("back up twice", async () => {
-        for (const job of ["first", "second"]) {
-          await namespace.kubectl("create", "job", job, "--from=cronjob/gramme-backup");
-          await namespace.kubectl("wait", `job/${job}`, "--for=condition=Complete", "--timeout=5m");
-          assert.match(await namespace.kubectl("logs", `job/${job}`), /stored the backup as/);
-        }
+      await load.scenario("back up, and restore a copy of a bucket", async () => {
+        await namespace.gramme("put", "--bucket=saved", "key", "value");
+        await poll("the backup has the key", async () => {
+          const verify = ["gramme", "verify", "/backups/gramme", "--bucket=saved"];
+          const output = await namespace.kubectl("exec", "deploy/gramme-backup", "--", ...verify);
+          assert.match(output, /^1 key,/m);
+        });
+        await runRestoreJob(namespace, "--bucket=saved,--as=copy");
+        assert.match(await namespace.gramme("get", "--bucket=copy", "key"), /value/);
       });
     });
     await step("reject a start with fewer pods than members", async () => {
@@ -248,6 +251,18 @@ async function install(namespace: Namespace, image: Image, ...args: string[]): P
     "--set=resources.requests.cpu=100m,resources.requests.memory=256Mi,persistence.size=1Gi",
     ...args,
   );
+}
+
+/** Follows docs/how-to/deploy-kubernetes.md. */
+async function runRestoreJob(namespace: Namespace, args: string): Promise<void> {
+  const scope = `--namespace=${namespace.name}`;
+  const values = await run("helm", [scope, "get", "values", "gramme", "--output=yaml"]);
+  const only = "--show-only=templates/restore.yaml";
+  const set = `--set=restore.enabled=true,restore.args={${args}}`;
+  const template = [scope, "template", "gramme", CHART, "--values=-", only, set];
+  const input = await run("helm", template, { input: values });
+  const job = await run("kubectl", [scope, "create", "--filename=-", "--output=name"], { input });
+  await namespace.kubectl("wait", job.trim(), "--for=condition=Complete", "--timeout=5m");
 }
 
 async function upgrade(namespace: Namespace, change: string): Promise<void> {

@@ -149,17 +149,32 @@ monitoring:
   # Labels for these three objects, by which Prometheus selects them.
   labels: {}
 
+# The continuous backup. Its location is either a claim or S3.
 backup:
   enabled: false
-  schedule: "0 3 * * *"
   # An existing PersistentVolumeClaim. The chart does not own it, so backups outlive the release.
   claimName: ""
-  # The number of backups to keep.
-  keep: 7
-  # A job fails after this time, including its retries, so that it cannot block later backups.
-  deadlineSeconds: 21600
+  s3:
+    # s3://BUCKET/PREFIX
+    url: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_REGION and
+    # AWS_ENDPOINT_URL.
+    existingSecret: ""
+  # A Secret whose entry `key` has 64 hexadecimal digits. Without it, backups are not encrypted.
+  encryptionKeySecret: ""
+  # The time between base backups.
+  baseInterval: 1d
+  # How long a moment stays recoverable.
+  retention: 7d
 
-# For the backup, the test and the creation of certificates.
+# A job that restores from the location in `backup`. Set these values only for `helm template`; see
+# docs/how-to/deploy-kubernetes.md.
+restore:
+  enabled: false
+  # The flags of `gramme restore`, such as [--at=2026-03-01T14:30:00Z, --bucket=users, --exact].
+  args: []
+
+# For the backup, the restore, the test and the creation of certificates.
 jobResources:
   requests: { cpu: 100m, memory: 128Mi }
-  limits: { cpu: 1, memory: 512Mi }
+  limits: { cpu: 1, memory: 1Gi }

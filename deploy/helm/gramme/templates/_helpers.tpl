@@ -186,3 +186,47 @@ volumeMounts:
   emptyDir: {}
   {{- end }}
 {{- end -}}
+
+{{- define "gramme.backupLabels" -}}
+{{ include "gramme.releaseLabels" . }}
+app.kubernetes.io/component: backup
+{{- end -}}
+
+{{/*
+The fields of a pod that uses the backup's location. The argument has the chart's context as `root`,
+the `command` of the CLI, and its further `args`.
+*/}}
+{{- define "gramme.archivePod" -}}
+{{- $backup := .root.Values.backup -}}
+{{- $args := prepend .args ($backup.s3.url | default (printf "/backups/%s" (include "gramme.name" .root))) -}}
+{{- if $backup.encryptionKeySecret -}}
+  {{- $args = concat $args (list "--encryption-key-file" "/etc/gramme/backup/key") -}}
+{{- end -}}
+{{ include "gramme.pod" .root }}
+automountServiceAccountToken: false
+containers:
+  - name: {{ .command }}
+    command: [gramme, {{ .command }}]
+    args: {{ toJson $args }}
+    {{- with $backup.s3.existingSecret }}
+    envFrom: [{ secretRef: { name: {{ quote . }} } }]
+    {{- end }}
+    {{- include "gramme.clientContainer" .root | nindent 4 }}
+      - { name: tmp, mountPath: /tmp }
+      {{- if $backup.claimName }}
+      - { name: backups, mountPath: /backups, readOnly: {{ eq .command "restore" }} }
+      {{- end }}
+      {{- if $backup.encryptionKeySecret }}
+      - { name: backup-key, mountPath: /etc/gramme/backup, readOnly: true }
+      {{- end }}
+volumes:
+  {{- include "gramme.clientVolume" .root | nindent 2 }}
+  - { name: tmp, emptyDir: {} }
+  {{- with $backup.claimName }}
+  - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }
+  {{- end }}
+  {{- with $backup.encryptionKeySecret }}
+  - name: backup-key
+    secret: { secretName: {{ quote . }}, defaultMode: 288 } # 0440
+  {{- end }}
+{{- end -}}

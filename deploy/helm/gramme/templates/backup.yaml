@@ -1,39 +1,20 @@
 {{- if .Values.backup.enabled }}
-{{- $name := include "gramme.name" . }}
-apiVersion: batch/v1
-kind: CronJob
+apiVersion: apps/v1
+kind: Deployment
 metadata:
-  name: {{ $name }}-backup
+  name: {{ include "gramme.name" . }}-backup
   {{- include "gramme.metadata" (dict "root" .) | nindent 2 }}
 spec:
-  schedule: {{ .Values.backup.schedule | quote }}
-  concurrencyPolicy: Forbid
-  jobTemplate:
+  # A stopped cluster has nothing to back up.
+  replicas: {{ min 1 (int .Values.replicaCount) }}
+  # An archive has one writer at a time.
+  strategy: { type: Recreate }
+  selector:
+    matchLabels: {{- include "gramme.backupLabels" . | nindent 6 }}
+  template:
+    metadata:
+      {{- include "gramme.metadata" (dict "root" . "component" "backup") | nindent 6 }}
     spec:
-      backoffLimit: 2
-      activeDeadlineSeconds: {{ int .Values.backup.deadlineSeconds }}
-      template:
-        metadata:
-          {{- include "gramme.metadata" (dict "root" . "component" "backup") | nindent 10 }}
-        spec:
-          {{- include "gramme.pod" . | nindent 10 }}
-          automountServiceAccountToken: false
-          restartPolicy: Never
-          containers:
-            - name: backup
-              command:
-                - node
-                - --input-type=module
-                - --eval
-                - | {{- .Files.Get "files/backup.mjs" | trim | nindent 18 }}
-              args:
-                - /backups/{{ $name }}
-                - "{{ int .Values.backup.keep }}"
-                - "{{ int .Values.backup.deadlineSeconds }}"
-              {{- include "gramme.clientContainer" . | nindent 14 }}
-                - { name: backups, mountPath: /backups }
-          volumes:
-            {{- include "gramme.clientVolume" . | nindent 12 }}
-            - name: backups
-              persistentVolumeClaim: { claimName: {{ .Values.backup.claimName | quote }} }
+      {{- $args := list "--follow" "--base-interval" .Values.backup.baseInterval "--retention" .Values.backup.retention }}
+      {{- include "gramme.archivePod" (dict "root" . "command" "backup" "args" $args) | nindent 6 }}
 {{- end }}

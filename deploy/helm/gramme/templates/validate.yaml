@@ -56,8 +56,15 @@
     {{- fail (printf "the variable %s is managed by the chart; remove it from extraEnv" .name) -}}
   {{- end -}}
 {{- end -}}
-{{- if and .Values.backup.enabled (not .Values.backup.claimName) -}}
-  {{- fail "backup.enabled requires backup.claimName, the name of an existing PersistentVolumeClaim" -}}
+{{- $backup := .Values.backup -}}
+{{- if and (or $backup.enabled .Values.restore.enabled) (eq (empty $backup.claimName) (empty $backup.s3.url)) -}}
+  {{- fail "a backup or restore requires either backup.claimName, the name of an existing PersistentVolumeClaim, or backup.s3.url" -}}
+{{- end -}}
+{{- if ne (empty $backup.s3.url) (empty $backup.s3.existingSecret) -}}
+  {{- fail "backup.s3.url and backup.s3.existingSecret require each other" -}}
+{{- end -}}
+{{- if and .Values.restore.enabled .Release.IsUpgrade -}}
+  {{- fail "restore.enabled is only for helm template, because every upgrade would repeat the restore" -}}
 {{- end -}}
 
 {{- /* Rules for upgrades. They compare with the installed configuration, if there is one. */ -}}
