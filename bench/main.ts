@@ -18,6 +18,7 @@ import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from ".
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
+import { benchJournal, formatJournal } from "./journal.ts";
 import { benchLarge } from "./large/steps.ts";
 import { benchLua } from "./lua.ts";
 import { benchMicro, type MicroResult } from "./micro.ts";
@@ -108,6 +109,9 @@ switch (name) {
   case "changes":
     await changes();
     break;
+  case "journal":
+    await journal();
+    break;
   case "large":
     await large(positionals.slice(1));
     break;
@@ -163,7 +167,7 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
-        "updates, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
+        "updates, journal, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -249,6 +253,13 @@ async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
   console.log(formatChanges(result));
   record("changes", [result]);
+}
+
+async function journal(): Promise<void> {
+  const rounds = positive("rounds", values.rounds ?? "5");
+  const result = await benchJournal(rounds, positive("seconds", values.seconds ?? "3"));
+  console.log(formatJournal(result));
+  record("journal", [result]);
 }
 
 async function pauses(): Promise<void> {

@@ -79,7 +79,8 @@ export class JournalService {
     if (this.#waiting.size === 0 || this.#hasNewEntries) return;
     this.#hasNewEntries = true;
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(this.#check, this.#nextScanAt - performance.now()).unref();
+    const waitMs = Math.max(0, this.#nextScanAt - performance.now());
+    this.#timer = setTimeout(this.#check, waitMs).unref();
   }
 
   readonly #check = (): void => {
