@@ -14,7 +14,7 @@ export interface ApplicationRandom {
 
 /** The argument of an operation, of `setup` and of the invariant. */
 export interface ApplicationContext<State> {
-  /** The client's store. It supports everything except scans, watches and `status`. */
+  /** The client's store. It supports everything except scans, feeds and `status`. */
   readonly db: Store;
   /** The name of the client that runs the operation. */
   readonly client: string;

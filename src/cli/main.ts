@@ -96,9 +96,14 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/collection.ts")).defineCollection,
     },
     {
+      name: "changes",
+      summary: "Print the change feed of a bucket, from a cursor or a snapshot",
+      load: async () => (await import("./kv/changes.ts")).defineChanges,
+    },
+    {
       name: "watch",
       summary: "Print the changes in a bucket as they happen",
-      load: async () => (await import("./kv/watch.ts")).defineWatch,
+      load: async () => (await import("./kv/changes.ts")).defineWatch,
     },
     {
       name: "bucket",

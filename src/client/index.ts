@@ -51,9 +51,8 @@ export type {
   Gap,
   PutChange,
 } from "./api/change.ts";
-export type { ChangeBatch, Changes, ChangesOptions } from "./api/changes.ts";
+export type { ChangeBatch, Changes, ChangesOptions, WatchOptions } from "./api/changes.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";
-export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type {
   AtomicBatchCheck,

@@ -108,6 +108,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "batch k v",
     "atomic-batch delete [1]",
     "status",
+    "changes",
     "watch",
     ...["list", "show b", "set b --ttl 1s", "unset b", "count b", "drop b --yes"].map(
       (each) => `bucket ${each}`,

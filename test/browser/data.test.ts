@@ -234,13 +234,15 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   await page.getByLabel("Default TTL").fill("90");
   await page.getByLabel("Key limit").fill("100");
   await page.getByLabel("At the limit").selectOption("lru");
+  await page.getByLabel("Journal retention").fill("2");
   await assertAccessible(page);
   await click(page, "Save settings");
   await click(page, "Evict keys");
   await card(page, "Settings").getByText("Conflict mode: lww · Default TTL (s): 90").waitFor();
   await card(page, "Settings").getByText("0 of 100 keys used").waitFor();
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
-  assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru" });
+  const journal = { retentionMs: 7_200_000 };
+  assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
 });
 
 browserTest(

@@ -270,14 +270,14 @@ test("events", async () => {
   assert.equal(counts.get("request-finished"), 1);
 });
 
-test("watches", async () => {
+test("change feeds", async () => {
   await using db = await open({ memory: true });
   const prices = new Map<unknown, unknown>();
   using watch = await db.watch({ prefix: "price:" });
   await db.put("price:tea", 3);
-  for await (const event of watch) {
-    if (event.type === "gap") prices.clear();
-    else prices.set(event.key, event.value);
+  for await (const change of watch) {
+    if (change.type === "gap") prices.clear();
+    else prices.set(change.key, change.value);
     break;
   }
   assert.deepEqual([...prices], [["price:tea", 3]]);

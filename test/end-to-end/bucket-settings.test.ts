@@ -192,6 +192,9 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   await catalogue.setBucketSettings({ bucket: "carts", settings });
   assert.deepEqual(await (await http("buckets/carts/settings")).json(), { mode: "siblings", w: 3 });
   assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.LINEARIZABLE);
+  const journaled = { bucket: "carts", settings: { journal: { retentionMs: 60_000n } } };
+  const { settings: set } = await catalogue.setBucketSettings(journaled);
+  assert.deepEqual([set?.journal?.retentionMs, set?.journal?.maxBytes], [60_000n, 0n]);
   await catalogue.setBucketSettings({ bucket: "carts" });
   const removed = await catalogue.getBucketSettings({ bucket: "carts" });
   assert.equal(removed.settings?.mode, Mode.UNSPECIFIED);

@@ -89,7 +89,7 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   }
   await carts.put("ada", 2);
   const { value: event } = await watch[Symbol.asyncIterator]().next();
-  assert.deepEqual(event, { type: "change", key: "ada", value: 2 });
+  assert.deepEqual(event?.type === "put" && [event.key, event.value], ["ada", 2]);
   for (const bucket of [carts, locks]) {
     assert.deepEqual(await collect(bucket.keys({ prefix: "a" })), ["ada"]);
     await assert.rejects(collect(bucket.keys()), isForbidden);
@@ -171,8 +171,17 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
 
 test("auth: rate limits and revocation apply to open connections", async () => {
   await using limited = await connect(cluster, { token: slow });
+  await using writer = await connect(cluster, { token: root });
+  using feed = await limited.watch({ prefix: "fed" });
   const reads = Array.from({ length: 20 }, () => limited.get("a", { retries: 0 }));
   await assert.rejects(Promise.all(reads), /limited to 1 requests per second/);
+  // The token has no requests left, but its feed continues.
+  const changes = feed[Symbol.asyncIterator]();
+  for (let count = 0; count < 20; count++) {
+    await writer.put("fed", count);
+    const { value: change } = await changes.next();
+    assert.equal(change?.type === "put" && change.value, count);
+  }
 
   await using db = await connect(cluster, { token: revoked });
   using watch = await db.bucket("quiet").watch();

@@ -145,11 +145,11 @@ test("http: inspecting data", async (t) => {
     await redis.send("DEL log");
   });
 
-  await t.test("a watch continues after a collection changes", async () => {
+  await t.test("a watch reports the members of a collection", async () => {
     using watch = await db.watch({ prefix: "tags" });
     await db.set("tags").add("blue");
     const { value } = await watch[Symbol.asyncIterator]().next();
-    assert.deepEqual(value, { type: "change", key: "tags", value: undefined });
+    assert.deepEqual(value?.type === "collection" && value.members, [{ name: "blue" }]);
   });
 
   await t.test("base64url addresses the key .., and buckets are listed", async () => {

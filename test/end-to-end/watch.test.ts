@@ -1,10 +1,7 @@
-/**
- * Tests watches. A watcher receives an event for every written key, or a gap event if it may have
- * missed some.
- */
+/** Tests watches, which are change feeds of buckets without the setting `journal`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, json, open, type Watch } from "gramme";
+import { type Changes, connect, json, open } from "gramme";
 import { Certificates } from "../support/certificates.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -16,7 +13,7 @@ class Mirror {
   readonly ended: Promise<void>;
   gaps = 0;
 
-  constructor(watch: Watch<unknown>) {
+  constructor(watch: Changes<unknown>) {
     this.ended = this.#follow(watch);
   }
 
@@ -27,7 +24,7 @@ class Mirror {
     );
   }
 
-  async #follow(watch: Watch<unknown>): Promise<void> {
+  async #follow(watch: Changes<unknown>): Promise<void> {
     for await (const event of watch) {
       if (event.type === "gap") this.gaps++;
       else this.values.set(event.key, event.value);
@@ -35,7 +32,7 @@ class Mirror {
   }
 }
 
-test("watch: reports writes through every node, and a gap when a node stops", async (t) => {
+test("watch: reports writes through every node, and continues when a node stops", async (t) => {
   const cluster = await startCluster({ partitions: 16 });
   t.after(() => cluster.close());
   const { stores } = cluster;
@@ -57,26 +54,33 @@ test("watch: reports writes through every node, and a gap when a node stops", as
   await ofLocks.shows("job", "alice");
 
   await stores[2]!.close();
-  await until("a gap event", () => mirror.gaps > 0);
   await client.put("k1", "after");
   await mirror.shows("k1", "after");
+  assert.equal(mirror.gaps, 0);
   await client.close();
   await Promise.all([mirror.ended, ofLocks.ended]);
 });
 
-test("watch: a slow consumer receives a gap, and a signal ends the watch", async () => {
+test("watch: it has every value of a key, and a signal ends it", async () => {
   await using db = await open({ memory: true });
   const stop = new AbortController();
   const watch = await db.watch({ signal: stop.signal });
-  await db.batch(
-    Array.from({ length: 17_000 }, (_, i) => ({ type: "put", key: `${i}`, value: i })),
-  );
-  const mirror = new Mirror(watch);
-  await mirror.shows("16999", 16_999);
-  assert.equal(mirror.gaps, 1);
-  stop.abort();
-  await mirror.ended;
+  for (const status of ["open", "paid", "shipped"]) await db.put("17", status);
+  const values: unknown[] = [];
+  for await (const change of watch) {
+    if (values.push(change.type === "put" && change.value) === 3) stop.abort();
+  }
+  assert.deepEqual(values, ["open", "paid", "shipped"]);
   await assert.rejects(db.watch({ signal: stop.signal }), { code: "ABORTED" });
+});
+
+test("watch: a store has at most 512 open feeds, and one that failed to start is not open", async () => {
+  await using db = await open({ memory: true });
+  await assert.rejects(db.watch({ cursor: "none" }), { code: "INVALID_ARGUMENT" });
+  const watches = await Promise.all(Array.from({ length: 512 }, () => db.watch()));
+  await assert.rejects(db.watch(), /512 change feeds are open/);
+  watches[0]!.close();
+  await db.watch();
 });
 
 test("watch: members that use TLS can watch and list each other's keys", async (t) => {

@@ -366,9 +366,9 @@ const BULK_REQUESTS = Object.values({
       return { key, record: values.isAdmin ? recordFor(values, target, key) : valueFor(values) };
     }),
   }),
-  "change-feed-request": (values) => {
+  "pubsub-request": (values) => {
     const [id, from] = [values.unsigned(), values.unsigned()];
-    return { kind: "change-feed-request", id, from, prefix: values.text("") };
+    return { kind: "pubsub-request", id, from };
   },
   "journal-request": (values) => ({
     kind: "journal-request",

@@ -1,6 +1,6 @@
 /** The settings of a bucket, and a form that changes them for all clients. */
 import { useState } from "preact/hooks";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings, JournalSettings } from "#src/core/model/ring/catalogue.ts";
 import { useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
@@ -11,8 +11,9 @@ import { ErrorState } from "../../components/states.tsx";
 import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings } from "./requests.ts";
 
-type Name = Exclude<keyof BucketSettings, "journal">;
-type Change = Partial<Record<Name, string | number | boolean | null>>;
+type Name = keyof BucketSettings;
+type Value = string | number | boolean | JournalSettings | null;
+type Change = Partial<Record<Name, Value>>;
 
 interface SettingField {
   readonly name: Name;
@@ -36,6 +37,7 @@ const FIELDS: readonly SettingField[] = [
   { name: "maxBytes", label: "Size limit (MiB)", unit: 2 ** 20 },
   { name: "maxKeys", label: "Key limit" },
   { name: "policy", label: "At the limit", choices: ["reject", "lru"] },
+  { name: "journal", label: "Journal retention (h)", unit: 3_600_000 },
 ];
 
 interface SettingsProps {
@@ -75,7 +77,7 @@ function SettingsForm(props: SettingsProps & { readonly onClose: () => void }) {
   const change: Change = {};
   for (const field of FIELDS) {
     const text = texts[field.name];
-    if (text !== undefined) change[field.name] = valueOf(text, field);
+    if (text !== undefined) change[field.name] = valueOf(text, field, settings);
   }
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
@@ -156,12 +158,18 @@ function SettingInput({ field: { label, choices }, text, onInput }: SettingInput
 }
 
 function textOf(settings: BucketSettings, { name, unit = 1 }: SettingField): string {
-  const value = settings[name] ?? "";
+  const value = (name === "journal" ? settings.journal?.retentionMs : settings[name]) ?? "";
   return typeof value === "number" ? String(value / unit) : String(value);
 }
 
-function valueOf(text: string, { name, unit = 1 }: SettingField): string | number | boolean | null {
+function valueOf(
+  text: string,
+  { name, unit = 1 }: SettingField,
+  { journal }: BucketSettings,
+): Value {
   if (text === "") return null;
   if (name === "sharded") return text === "true";
-  return Number.isNaN(Number(text)) ? text : Math.round(Number(text) * unit);
+  const number = Math.round(Number(text) * unit);
+  if (name === "journal") return { ...journal, retentionMs: number };
+  return Number.isNaN(number) ? text : number;
 }

@@ -42,7 +42,6 @@ function createBucket(
     updates,
     ownersOf,
     pages: undefined,
-    changeFeed: undefined,
   };
   return { bucket: new Bucket(scope, "texts", text, options), backend };
 }

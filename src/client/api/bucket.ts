@@ -74,11 +74,10 @@ import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toUserKey } from "../request/user-key.ts";
-import type { ChangeFeedSource } from "./change-feed.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import { Changes, type ChangesOptions, type ChangesSource } from "./changes.ts";
+import { Changes, type ChangesOptions, type ChangesSource, type WatchOptions } from "./changes.ts";
 import { readParts, snapshotOf } from "./snapshot.ts";
-import { Watch, type WatchOptions } from "./watch.ts";
+import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
 import type { TransactionOptions } from "../request/call-options.ts";
@@ -150,6 +149,11 @@ const CHANGES_OPTIONS: ReadonlySet<string> = new Set<keyof ChangesOptions>([
   "prefix",
   "signal",
 ]);
+const WATCH_OPTIONS: ReadonlySet<string> = new Set<keyof WatchOptions>([
+  "cursor",
+  "prefix",
+  "signal",
+]);
 const DROP_OPTIONS: ReadonlySet<string> = new Set<keyof DropOptions>(["signal", "timeoutMs"]);
 
 /** The state shared by all buckets of a store. */
@@ -157,9 +161,8 @@ export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
   /** Undefined in an overlay or a simulation, which cannot list its keys. */
   readonly pages: ScanPages | undefined;
-  readonly changeFeed: ChangeFeedSource | undefined;
   /** Absent in an overlay or a simulation, which has no journals. */
-  readonly journals?: Pick<ChangesSource<unknown>, "rows" | "open"> | undefined;
+  readonly journals?: Pick<ChangesSource<unknown>, "rows" | "feeds"> | undefined;
   /** Absent in an overlay or a simulation, which cannot change bucket settings. */
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */
@@ -700,14 +703,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   changes(options: ChangesOptions = {}): Changes<V> {
     checkNames("changes", options, CHANGES_OPTIONS);
-    const { cursor = "", snapshot = false, prefix, signal } = options;
-    if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
-    if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
-    checkScanOptions({ prefix, signal });
     return this.#changes(options, 0);
   }
 
   #changes(options: ChangesOptions, leaseMs: number): Changes<V> {
+    const { cursor = "", snapshot = false, prefix } = options;
+    if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
+    if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
+    checkScanOptions({ prefix, signal: options.signal });
     const { journals, isClosed } = this.#scope;
     toFullKey(this.name, "any");
     if (isClosed) throw closed();
@@ -737,24 +740,23 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Subscribes to changes in the bucket. The watch reports every key that is written after the
-   * promise resolves, through any node or gateway.
+   * Returns a change feed that has every write that begins after the promise resolves. The bucket
+   * needs no setting: its journal is on while the feed is read, with a retention of a minute.
    *
    * @example
    * ```ts
    * using watch = await prices.watch({ prefix: "tea:" });
-   * for await (const event of watch) {
-   *   if (event.type === "gap") cache.clear();
-   *   else cache.set(event.key, event.value);
+   * for await (const change of watch) {
+   *   if (change.type === "gap") cache.clear();
+   *   else cache.set(change.key, change.value);
    * }
    * ```
    */
-  async watch({ prefix, ...getOptions }: WatchOptions = {}): Promise<Watch<V>> {
-    const { changeFeed } = this.#scope;
-    checkOptions("get", getOptions);
-    checkScanOptions({ prefix });
-    if (changeFeed === undefined) throw scanUnsupported();
-    return Watch.start(changeFeed, this, { prefix, ...getOptions });
+  async watch(options: WatchOptions = {}): Promise<Changes<V>> {
+    checkNames("watch", options, WATCH_OPTIONS);
+    const feed = this.#changes(options, WATCH_LEASE_MS);
+    await feed.start();
+    return feed;
   }
 
   /**
@@ -910,7 +912,7 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 }
 
 function scanUnsupported(): GrammeError {
-  const hint = "Use a store from open() or connect() for scans and watches";
+  const hint = "Use a store from open() or connect() for scans and change feeds";
   const problem = "a Kademlia overlay store or a simulated store cannot list or watch keys";
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

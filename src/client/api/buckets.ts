@@ -18,7 +18,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { toFullKey } from "../request/user-key.ts";
-import { ChangeFeedClient } from "./change-feed.ts";
+import { OpenFeeds } from "./open-feeds.ts";
 
 export const BUCKET_DEFAULT = "default";
 
@@ -50,7 +50,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   readonly #scope: OpenStoreScope;
   #closing: Promise<void> | undefined = undefined;
 
-  /** Scans, watches and changes of settings are unavailable without `rows`. */
+  /** Scans, change feeds and changes of settings are unavailable without `rows`. */
   constructor(
     backend: RequestBackend,
     ownersOf: (key: Key) => readonly string[],
@@ -99,8 +99,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#scope.isClosed = true;
-    this.#scope.changeFeed?.close();
-    for (const feed of this.#scope.journals?.open ?? []) feed.close();
+    this.#scope.journals?.feeds.close();
     this.#closing ??= this.#scope.backend.close();
     return this.#closing;
   }
@@ -122,8 +121,7 @@ export class OpenStoreScope implements StoreScope {
   readonly retryBudget: RatioBudget = retryBudget();
   readonly updates: KeyQueue;
   readonly pages: KeyPages | undefined;
-  readonly changeFeed: ChangeFeedClient | undefined;
-  readonly journals: StoreScope["journals"];
+  readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
   readonly catalogue: CatalogueClient | undefined;
   readonly admin: AdminBackend | undefined;
   isClosed = false;
@@ -142,8 +140,7 @@ export class OpenStoreScope implements StoreScope {
     this.ownersOf = ownersOf;
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
-    this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
-    this.journals = rows && { rows, open: new Set() };
+    this.journals = rows && { rows, feeds: new OpenFeeds() };
     this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
     this.admin = rows;
   }

@@ -1,5 +1,5 @@
 /**
- * Implements `Bucket.changes` on top of the journals.
+ * Implements `Bucket.changes` and `Bucket.watch` on top of the journals.
  *
  *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ codec ─▶ consumer
  *
@@ -17,6 +17,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { type PlainKey, toFullKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { type Change, toChange, type ValueDecoding } from "./change.ts";
+import type { FeedRegistry, OpenFeed } from "./open-feeds.ts";
 
 /** Options for {@link Bucket.changes}. */
 export interface ChangesOptions {
@@ -29,6 +30,9 @@ export interface ChangesOptions {
   /** Ends the feed. */
   readonly signal?: AbortSignal | undefined;
 }
+
+/** Options for {@link Bucket.watch}. */
+export type WatchOptions = Pick<ChangesOptions, "cursor" | "prefix" | "signal">;
 
 /** Changes that were read together. A transaction is never split between two batches. */
 export interface ChangeBatch<V> {
@@ -48,7 +52,7 @@ export interface ChangesSource<V> {
   /** See `JournalReaderOptions`. */
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */
-  readonly open: Set<{ close(): void }>;
+  readonly feeds: FeedRegistry;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
   /** Replaces the values in a change with those that its collection has now. */
@@ -56,7 +60,7 @@ export interface ChangesSource<V> {
 }
 
 const SNAPSHOT_MARK = "s.";
-const SNAPSHOT_BATCH = 256;
+const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
 const RETRY_MS = 250;
 
 /** An async iterator over the changes of a bucket. Get one from {@link Bucket.changes}. */
@@ -64,6 +68,8 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   readonly #source: ChangesSource<V>;
   readonly #options: ChangesOptions;
   readonly #stop: AbortController = new AbortController();
+  readonly #entry: OpenFeed;
+  #error: GrammeError | undefined = undefined;
   #reader: Promise<JournalReader> | undefined = undefined;
   #isRead = false;
 
@@ -71,6 +77,14 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   constructor(source: ChangesSource<V>, options: ChangesOptions) {
     this.#source = source;
     this.#options = options;
+    const { prefix = "" } = options;
+    this.#entry = {
+      prefix: prefix.length === 0 ? `${source.bucket}/` : toFullKey(source.bucket, prefix),
+      end: (error) => {
+        this.#error = error;
+        this.close();
+      },
+    };
   }
 
   /**
@@ -78,7 +92,11 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
    * this resolves. Without this call, the start is the first step of the iteration.
    */
   async start(): Promise<string> {
-    const cursor = formatCursor((await (this.#reader ??= this.#open())).start);
+    this.#reader ??= this.#open().catch((error: unknown) => {
+      this.#release();
+      throw this.#error ?? error;
+    });
+    const cursor = formatCursor((await this.#reader).start);
     return this.#needsSnapshot ? SNAPSHOT_MARK + cursor : cursor;
   }
 
@@ -103,12 +121,14 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     } finally {
       this.close();
     }
+    if (this.#error !== undefined) throw this.#error;
   }
 
   /** Yields changes until the feed ends. Leaving the loop closes the feed. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Change<V>, void> {
     for await (const { changes } of this.batches()) {
       for (const change of changes) {
+        if (this.#error !== undefined) throw this.#error;
         if (this.#stop.signal.aborted) return;
         yield change;
       }
@@ -117,8 +137,7 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
 
   /** Ends the feed and any loop over it. So do its signal, a `break`, and closing the store. */
   readonly close = (): void => {
-    this.#options.signal?.removeEventListener("abort", this.close);
-    this.#source.open.delete(this);
+    this.#release();
     this.#stop.abort();
   };
 
@@ -132,17 +151,22 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     return cursor === undefined ? snapshot : cursor.startsWith(SNAPSHOT_MARK);
   }
 
+  #release(): void {
+    this.#options.signal?.removeEventListener("abort", this.close);
+    this.#source.feeds.delete(this.#entry);
+  }
+
   async #open(): Promise<JournalReader> {
-    const { bucket, rows, leaseMs, open } = this.#source;
+    const { bucket, rows, leaseMs, feeds } = this.#source;
     const { cursor, prefix = "", signal } = this.#options;
     this.#assertJournaled();
-    open.add(this);
+    feeds.add(this.#entry);
     signal?.addEventListener("abort", this.close);
     if (signal?.aborted === true) this.close();
     return JournalReader.open(rows, {
       journal: bucket,
       leaseMs,
-      prefix: prefix.length === 0 ? "" : toFullKey(bucket, prefix),
+      prefix: prefix.length === 0 ? "" : this.#entry.prefix,
       cursor: this.#needsSnapshot ? cursor?.slice(SNAPSHOT_MARK.length) : cursor,
       signal: this.#stop.signal,
     });
@@ -160,14 +184,20 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     const { rules } = this.#source;
     const context = { endsWrite: true, isSnapshot: true, isExpiry: false, cursor: () => cursor };
     let changes: Change<V>[] = [];
+    let bytes = 0;
     for await (const some of this.#source.contents({
       ...this.#options,
       signal: this.#stop.signal,
     })) {
-      for (const change of some) changes.push(toChange(change, context, rules));
-      if (changes.length < SNAPSHOT_BATCH && some.every(({ kind }) => kind === "value")) continue;
+      for (const change of some) {
+        changes.push(toChange(change, context, rules));
+        if (change.kind !== "value") bytes = Infinity;
+        else for (const { value } of change.siblings) bytes += value.length;
+      }
+      if (changes.length < SNAPSHOT_BATCH.changes && bytes < SNAPSHOT_BATCH.bytes) continue;
       yield { changes, cursor, waitsFor: [] };
       changes = [];
+      bytes = 0;
     }
     yield { changes, cursor: cursor.slice(SNAPSHOT_MARK.length), waitsFor: [] };
   }

@@ -19,7 +19,7 @@ export interface StoreRows extends RowBackend, AdminBackend {
 /** The backend of a store. */
 export interface StoreAccess {
   readonly backend: Backend;
-  /** Undefined in a simulation, which has no scans or watches. */
+  /** Undefined in a simulation, which has no scans or feeds. */
   readonly rows: StoreRows | undefined;
   /** Returns the status of the embedded node, or of all reachable nodes for a remote client. */
   status(): Promise<readonly NodeStatus[]>;

@@ -1,5 +1,5 @@
 /**
- * Gives an embedded node access to the rows of all members, for scans and watches. It reads local
+ * Gives an embedded node access to the rows of all members, for scans and feeds. It reads local
  * rows directly and queries other members as a client. It opens separate connections on first use,
  * so that key listings do not delay replication traffic.
  */

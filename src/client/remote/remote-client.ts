@@ -151,7 +151,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     return this.#pool.region;
   }
 
-  /** Sends a bulk request to one node. Scans, watches, backups and restores use it. */
+  /** Sends a bulk request to one node. Scans, feeds, backups and restores use it. */
   async copy(
     node: NodeId,
     request: BulkRequestBody,

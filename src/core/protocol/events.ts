@@ -99,8 +99,6 @@ export type ReplicationEvent =
       readonly key: Key;
       readonly program: Uint8Array;
     }
-  /** An atomic batch or a transaction has finished, and has or may have changed these keys. */
-  | { readonly kind: "batch-written"; readonly keys: readonly Key[] }
   | RequestFinished;
 
 export interface RequestFinished {

@@ -7,11 +7,11 @@
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
 import {
-  type ChangeFeedRequest,
-  type ChangeFeedResponse,
-  CHANGE_FEED_REQUEST,
-  CHANGE_FEED_RESPONSE,
-} from "./change-feed-codec.ts";
+  type PubSubRequest,
+  type PubSubResponse,
+  PUBSUB_REQUEST,
+  PUBSUB_RESPONSE,
+} from "./pubsub-codec.ts";
 import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import {
   JOURNAL_REQUEST,
@@ -169,12 +169,12 @@ export type BulkRequest =
   | BulkMergeRequest
   | BulkVersionsRequest
   | JournalRequest
-  | ChangeFeedRequest;
+  | PubSubRequest;
 export type BulkResponse =
   | BulkRowsResponse
   | BulkMergeResponse
   | JournalResponse
-  | ChangeFeedResponse
+  | PubSubResponse
   | BulkRejected;
 
 /** A request without its id. */
@@ -185,7 +185,7 @@ export type BulkRequestBody =
   | Omit<BulkMergeRequest, "id">
   | Omit<BulkVersionsRequest, "id">
   | Omit<JournalRequest, "id">
-  | Omit<ChangeFeedRequest, "id">;
+  | Omit<PubSubRequest, "id">;
 
 export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
@@ -228,7 +228,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     fields: { id: u64, keys: restList(key, VERSION_KEYS_MAX) },
   },
   "journal-request": JOURNAL_REQUEST,
-  "change-feed-request": CHANGE_FEED_REQUEST,
+  "pubsub-request": PUBSUB_REQUEST,
 });
 
 const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
@@ -246,7 +246,7 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
     fields: { id: u64, results: list(inRange(varint, 0, MERGE_RECORDS_MAX), oneOf(MERGE_RESULTS)) },
   },
   "journal-response": JOURNAL_RESPONSE,
-  "change-feed-response": CHANGE_FEED_RESPONSE,
+  "pubsub-response": PUBSUB_RESPONSE,
   "bulk-rejected": {
     code: FRAME_KIND.bulkRejected,
     fields: { id: u64, reason: oneOf(BULK_REJECTIONS), epoch: varint },

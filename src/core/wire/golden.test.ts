@@ -472,15 +472,14 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       entries: BYTES,
     },
   ],
-  ["news-ask", { kind: "change-feed-request", id: 1, from: 300, prefix: "a/" }],
+  ["pubsub-request", { kind: "pubsub-request", id: 1, from: 300 }],
   [
-    "news-told",
+    "pubsub-response",
     {
-      kind: "change-feed-response",
+      kind: "pubsub-response",
       id: 1,
       epoch: 2,
       next: 301,
-      hasGap: true,
       items: [{ topic: "#c", body: Uint8Array.of(7) }],
     },
   ],

@@ -13,6 +13,7 @@ import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   AuthorizedBackend,
+  AuthorizedRows,
   AuthorizedScanPages,
   assertAdmin,
   assertReadable,
@@ -131,11 +132,14 @@ function guardFor(access: TokenAccess): ScopeGuard {
         return scope.catalogue!.change(...args);
       },
     },
-    // A watch reads each key before reporting it, so a revoked token ends the watch at that read.
-    changeFeed: scope.changeFeed && {
-      listen: (prefix, listener) => {
-        assertReadable(access, prefix);
-        return scope.changeFeed!.listen(prefix, listener, access.tokenName);
+    journals: scope.journals && {
+      rows: new AuthorizedRows(scope.journals.rows, access),
+      feeds: {
+        add: (feed) => {
+          assertReadable(access, feed.prefix);
+          scope.journals!.feeds.add(feed, access.tokenName);
+        },
+        delete: (feed) => scope.journals!.feeds.delete(feed),
       },
     },
   });

@@ -7,12 +7,16 @@ import type { ScanPages } from "../../client/api/scan.ts";
 import type { RequestBackend, OutcomeCallback } from "../../client/request/backend.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
+import { checkBulkPermission } from "../../server/admin/bulk-permissions.ts";
 
 /** The id of a rejected request. The wrapped backend never uses it. */
 const REJECTED_ID = -1;
@@ -67,6 +71,33 @@ export class AuthorizedScanPages implements ScanPages {
 
   cursorAt(key: Key): number {
     return this.#pages.cursorAt(key);
+  }
+}
+
+/**
+ * Checks the requests of a change feed, which do not count toward the rate limit. A feed makes some
+ * every second, so it ends soon after its token is revoked.
+ */
+export class AuthorizedRows implements RowBackend {
+  readonly #rows: RowBackend;
+  readonly #access: TokenAccess;
+
+  constructor(rows: RowBackend, access: TokenAccess) {
+    this.#rows = rows;
+    this.#access = access;
+  }
+
+  layout(): Layout {
+    return this.#rows.layout();
+  }
+
+  async copy(
+    node: NodeId,
+    request: BulkRequestBody,
+    timeoutMs: number,
+  ): ReturnType<RowBackend["copy"]> {
+    throwRejection(checkBulkPermission(this.#access, request));
+    return this.#rows.copy(node, request, timeoutMs);
   }
 }
 

@@ -23,7 +23,7 @@ import { KeyPages } from "../../client/scan/key-pages.ts";
 import { ClusterMonitor } from "./cluster-monitor.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { Readiness } from "./readiness.ts";
-import { ChangeFeedClient } from "../../client/api/change-feed.ts";
+import { OpenFeeds } from "../../client/api/open-feeds.ts";
 import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
 import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
@@ -81,15 +81,15 @@ export class GatewayBackend {
     this.#rows = new MemberRows(node);
     this.#pages = new KeyPages(this.#rows);
     const ownersOf: StoreScope["ownersOf"] = (key) => host.layout().ownersOf(key);
-    const changeFeed = new ChangeFeedClient(this.#rows);
-    this.readiness.leaving.addEventListener("abort", () => changeFeed.close());
+    const feeds = new OpenFeeds();
+    this.readiness.leaving.addEventListener("abort", () => feeds.close());
     this.#scope = createScope({
       backend: host,
       ownersOf,
       pages: this.#pages,
       catalogue: new CatalogueClient(this.#rows),
       admin: this.#rows,
-      changeFeed,
+      journals: { rows: this.#rows, feeds },
     });
     this.readiness.serve(host, node.readiness);
   }
@@ -97,12 +97,7 @@ export class GatewayBackend {
   serveOverlay(overlay: OverlayHost): void {
     this.#overlay = overlay;
     const ownersOf: StoreScope["ownersOf"] = (key) => overlay.closestTo(key);
-    this.#scope = createScope({
-      backend: overlay,
-      ownersOf,
-      pages: undefined,
-      changeFeed: undefined,
-    });
+    this.#scope = createScope({ backend: overlay, ownersOf, pages: undefined });
     this.readiness.serveOverlay(overlay);
   }
 
@@ -178,7 +173,7 @@ export class GatewayBackend {
 }
 
 function createScope(
-  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "changeFeed" | "catalogue" | "admin">,
+  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "journals" | "catalogue" | "admin">,
 ): StoreScope {
   return { ...parts, retryBudget: retryBudget(), updates: new KeyQueue(), isClosed: false };
 }

@@ -7,6 +7,7 @@ import {
   type BucketSettings,
   type BucketSettingsChange,
   type DeclaredLevel,
+  type JournalSettings,
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
@@ -16,6 +17,7 @@ import {
   type BucketSettings as SettingsMessage,
   type BucketSettingsSchema,
   type Catalogue,
+  type JournalSettings as JournalMessage,
   LimitPolicy,
 } from "./generated/gramme/v1/catalogue_pb.ts";
 import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
@@ -68,7 +70,7 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
 }
 
 function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
-  const { mode, sharded, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy } = settings;
+  const { mode, sharded, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
   return {
     mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
     ...(sharded !== undefined && { sharded }),
@@ -78,6 +80,12 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
     maxBytes: BigInt(maxBytes),
     maxKeys: BigInt(maxKeys),
     policy: policy === undefined ? LimitPolicy.UNSPECIFIED : POLICIES[policy],
+    ...(journal !== undefined && {
+      journal: {
+        retentionMs: BigInt(journal.retentionMs),
+        maxBytes: BigInt(journal.maxBytes ?? 0),
+      },
+    }),
   };
 }
 
@@ -87,7 +95,7 @@ function toReplicaCount(level: DeclaredLevel): MessageInitShape<typeof ReplicaCo
 }
 
 function toReplacement(message: SettingsMessage): BucketSettingsChange {
-  const { r, w, ttlMs, maxBytes, maxKeys } = message;
+  const { r, w, ttlMs, maxBytes, maxKeys, journal } = message;
   return {
     mode: toMode(message) ?? null,
     sharded: message.sharded ?? null,
@@ -97,7 +105,12 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
     maxBytes: Number(maxBytes) || null,
     maxKeys: Number(maxKeys) || null,
     policy: toPolicy(message.policy) ?? null,
+    journal: journal === undefined ? null : toJournal(journal),
   };
+}
+
+function toJournal({ retentionMs, maxBytes }: JournalMessage): JournalSettings {
+  return { retentionMs: Number(retentionMs), ...(maxBytes > 0n && { maxBytes: Number(maxBytes) }) };
 }
 
 function toPolicy(policy: LimitPolicy): BucketSettings["policy"] {

@@ -395,25 +395,6 @@ test("grpc: Replica returns local rows, and Admin reports status and plans layou
   }
 });
 
-test("grpc: a watch reports writes made after its first message", async () => {
-  const kv = createClient(KV, grpc);
-  const stop = new AbortController();
-  const location = { bucket: "watched", key: text("a") };
-  const events = kv.watch({ bucket: "watched" }, { signal: stop.signal })[Symbol.asyncIterator]();
-  const next = async (): Promise<unknown> => {
-    const summaries = await events.next();
-    return summaries.done === true
-      ? []
-      : [summaries.value.key.length, summaries.value.value?.length];
-  };
-  assert.deepEqual(await next(), [0, undefined]);
-  await kv.put({ ...location, value: text("") });
-  assert.deepEqual(await next(), [1, 0]);
-  await kv.delete(location);
-  assert.deepEqual(await next(), [1, undefined]);
-  stop.abort();
-});
-
 test("grpc: Replica imports and exports records", async () => {
   const [kv, replica] = [createClient(KV, grpc), createClient(Replica, grpc)];
   const location = { bucket: "raw", key: text("{raw}a") };

@@ -8,6 +8,8 @@ import type {
 } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
+import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
+import type { WatchOptions } from "../../client/api/changes.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
@@ -19,12 +21,16 @@ import {
   type GrpcCallContext,
   contextOption,
   toCallOptions,
+  toMode,
   ttlOption,
 } from "./request-options.ts";
+import { guardOf } from "./call-auth.ts";
+import { type FeedMessage, feedMessages } from "./feed-messages.ts";
 import { toFailure } from "./error-status.ts";
 import type {
   BatchItem as ProtoBatchItem,
   BatchResultSchema,
+  ChangesRequest,
   Check,
   DeleteRequest,
   GetRequest,
@@ -33,7 +39,6 @@ import type {
   RangeRequest,
   ScanRequest,
   WatchRequest,
-  WatchResponseSchema,
 } from "./generated/gramme/v1/kv_pb.ts";
 import { keyFields, type ProtoKey, keyFrom, tupleFrom } from "./keys.ts";
 import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
@@ -154,20 +159,26 @@ export class KvService {
     yield* pagesOf(range);
   }
 
-  async *watch(
-    request: WatchRequest,
-    scope: GrpcCallContext,
-  ): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
-    const { prefix, options } = request;
-    // The call's deadline ends the watch through the signal. It does not apply to each read.
-    const callOptions = toCallOptions(options, { ...scope, timeoutMs: () => undefined });
-    const watch = await bucketFor(this.#backend, request, scope).watch({ prefix, ...callOptions });
-    yield {};
-    for await (const event of watch) {
-      if (event.type === "gap") yield { isGap: true };
-      else yield toEntry(event.value ? { key: event.key, value: event.value } : event.key);
-    }
+  async *changes(request: ChangesRequest, scope: GrpcCallContext): AsyncGenerator<FeedMessage> {
+    const options = { ...feedOptions(request, scope), snapshot: request.snapshot };
+    yield* feedMessages(this.#feedBucket(request, scope).changes(options));
   }
+
+  async *watch(request: WatchRequest, scope: GrpcCallContext): AsyncGenerator<FeedMessage> {
+    yield* feedMessages(await this.#feedBucket(request, scope).watch(feedOptions(request, scope)));
+  }
+
+  #feedBucket(request: ChangesRequest | WatchRequest, scope: GrpcCallContext): Bucket<Uint8Array> {
+    return this.#backend.bucket(request.bucket || BUCKET_DEFAULT, toMode(request), guardOf(scope));
+  }
+}
+
+/** The call's deadline ends the feed through the signal. */
+function feedOptions(
+  { prefix, cursor }: ChangesRequest | WatchRequest,
+  { signal }: GrpcCallContext,
+): WatchOptions {
+  return { prefix, cursor: cursor || undefined, signal };
 }
 
 type ScanItem =

@@ -261,20 +261,6 @@ test("http: a scan returns one line per key and ends with a cursor", async () =>
   assert.equal((await request("/v1/kv/list", { method: "HEAD" })).status, 200);
 });
 
-test("http: a watch streams server-sent events", async () => {
-  const response = await request("/v1/watch/watched?prefix=a");
-  assert.equal(response.headers.get("content-type"), "text/event-stream");
-  const events = response.body!.pipeThrough(new TextDecoderStream()).getReader();
-  assert.equal((await events.read()).value, "event: ready\ndata: {}\n\n");
-  for (const key of ["b", "a"]) {
-    await request(`/v1/kv/watched/${key}`, { method: "PUT", body: "1" });
-  }
-  assert.equal((await events.read()).value, `event: change\ndata: {"key":"a","value":"1"}\n\n`);
-  await request("/v1/kv/watched/a", { method: "DELETE" });
-  assert.match((await events.read()).value!, /"value":null/);
-  await events.cancel();
-});
-
 test("http: pipelined responses release their buffers when the client disconnects", async () => {
   const path = "/v1/kv/held/a";
   await request(path, { method: "PUT", body: "x".repeat(900) });

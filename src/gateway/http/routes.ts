@@ -3,6 +3,7 @@ import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTES } from "./batch-route.ts";
 import { BUCKET_CONTENTS_ROUTES } from "./bucket-contents-routes.ts";
 import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
+import { CHANGES_ROUTES } from "./changes-routes.ts";
 import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
 import { INSPECT_ROUTES } from "./inspect-routes.ts";
@@ -13,7 +14,6 @@ import { RANGE_ROUTE } from "./range-route.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
 import { ADMIN_ROUTES } from "./admin-routes.ts";
-import { WATCH_ROUTE } from "./watch-route.ts";
 
 export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
@@ -23,7 +23,7 @@ export const ROUTES: readonly Route[] = [
   ...INSPECT_ROUTES,
   ...BUCKET_CONTENTS_ROUTES,
   ...BUCKET_SETTINGS_ROUTES,
-  WATCH_ROUTE,
+  ...CHANGES_ROUTES,
   ...BATCH_ROUTES,
   ...NODE_ROUTES,
   ...ADMIN_ROUTES,

@@ -10,7 +10,6 @@ import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
-import { ChangeFeedClient } from "../../client/api/change-feed.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -70,7 +69,6 @@ export class RespServer implements RespServerState {
   /** The bound address, with the actual port. */
   address = "";
   readonly #node: RunningNode;
-  readonly #changeFeed: ChangeFeedClient;
   readonly #limits: CommandLimits;
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
@@ -120,9 +118,8 @@ export class RespServer implements RespServerState {
       () => limits.clientConnectionsMax,
       (socket) => socket.destroy(),
     );
-    this.#changeFeed = new ChangeFeedClient(this.members);
     const reports = new SubscriberReports(this.members, node.host.id);
-    this.channels = new PubSub(node, this.#changeFeed, reports, databases, (session, pushes) => {
+    this.channels = new PubSub(node, this.members, reports, databases, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
     this.blocked = new BlockedClients(node.host);
@@ -167,9 +164,8 @@ export class RespServer implements RespServerState {
    */
   async close(): Promise<void> {
     this.#tlsAcceptor?.close();
-    this.#changeFeed.close();
     this.blocked.close();
-    this.channels.reports.close();
+    this.channels.close();
     for (const connection of this.#connections.values()) connection.drain();
     await closeWithin(this.#server, this.#node.settings.limits.drainMs, () => {
       for (const connection of this.#connections.values()) connection.destroy("the node is closed");

@@ -1,5 +1,5 @@
 /**
- * A limited number of slots, such as connections or watches, that one token cannot monopolize.
+ * A limited number of slots, such as connections or feeds, that one token cannot monopolize.
  *
  * Any owner may take every free slot. When none is free, the owner with the most slots loses its
  * oldest one to an owner with at least two fewer. Under contention, the shares thus become equal.

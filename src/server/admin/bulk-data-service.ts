@@ -1,11 +1,11 @@
 /**
- * Serves backups, restores, scans and the change feed on a node.
+ * Serves backups, restores, scans, journals and pub/sub messages on a node.
  *
  *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     journal-request, versions-request ─▶ journal-service.ts
- *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
+ *     pubsub-request ─▶ pubsub-buffer.ts ─▶ pubsub-response
  *
  * Reads are the background job `scans`, so client requests continue however much bulk work is
  * queued. An acknowledged write of a linearizable bucket may still be in the partition's commit
@@ -67,7 +67,7 @@ import {
 import { clientFields } from "../../net/auth/access-events.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { Host } from "../runtime/host.ts";
-import { ChangeFeed } from "./change-feed.ts";
+import { PubSubBuffer } from "./pubsub-buffer.ts";
 import { JournalService } from "./journal-service.ts";
 import { ScanCursorCodec } from "./scan-cursor.ts";
 
@@ -79,7 +79,7 @@ export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
  * call back into the host.
  */
 export interface BulkRequester {
-  /** Requesters with the same token have one share of the queue and the change feed. */
+  /** Requesters with the same token have one share of the queue and of the long polls. */
   readonly tokenName?: string | undefined;
   /** The remote client, whose requests for raw rows are recorded in the audit log. */
   readonly client?: RequestClient;
@@ -134,7 +134,7 @@ interface PendingMergeRecord {
 }
 
 export class BulkDataService {
-  readonly changeFeed: ChangeFeed;
+  readonly pubSubBuffer: PubSubBuffer;
   readonly #host: Host;
   readonly #journals: JournalService;
   readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
@@ -148,7 +148,7 @@ export class BulkDataService {
   constructor(host: Host) {
     this.#host = host;
     this.#journals = new JournalService(host);
-    this.changeFeed = new ChangeFeed(host);
+    this.pubSubBuffer = new PubSubBuffer(host);
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
@@ -164,14 +164,14 @@ export class BulkDataService {
     if (
       client !== undefined &&
       request.kind !== "keys-request" &&
-      request.kind !== "change-feed-request"
+      request.kind !== "pubsub-request"
     ) {
       const action = request.kind === "merge-request" ? "write" : "read";
       this.#host.emit({ kind: "rows-requested", ...clientFields(client), action });
     }
     if (request.kind === "merge-request") return this.#merge(request, requester);
-    if (request.kind === "change-feed-request") {
-      return this.changeFeed.poll(request, requester.tokenName ?? requester, (response) =>
+    if (request.kind === "pubsub-request") {
+      return this.pubSubBuffer.poll(request, requester.tokenName ?? requester, (response) =>
         requester.respond(response ?? this.#rejection(request, "busy")),
       );
     }

@@ -3,7 +3,7 @@ import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
-import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 
@@ -11,13 +11,17 @@ import type { TokenAccess } from "../../net/auth/token-access.ts";
  * Returns undefined if the token allows the request. Raw rows bypass quorums and cover all buckets,
  * so they need `admin` in addition to access to all keys.
  */
-export function checkBulkPermission(access: TokenAccess, request: BulkRequest): Failed | undefined {
+export function checkBulkPermission(
+  access: TokenAccess,
+  request: BulkRequestBody,
+): Failed | undefined {
   const check = (permission: Permission, prefix = ""): Failed | undefined =>
     access.checkPermission(permission, prefix, request.kind);
   switch (request.kind) {
     case "keys-request":
-    case "change-feed-request":
       return check("read", request.prefix);
+    case "pubsub-request":
+      return check("read");
     case "journal-request":
       if (request.journal === ALL_BUCKETS || request.leaseMs > WATCH_LEASE_MS) {
         return check("admin") ?? check("read");

@@ -20,7 +20,7 @@ import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
-import type { ChangeFeed } from "../admin/change-feed.ts";
+import type { PubSubBuffer } from "../admin/pubsub-buffer.ts";
 import { requirePeerAuthentication } from "../config/access-settings.ts";
 import { rejectInsecureListen } from "../config/exposure.ts";
 import {
@@ -60,7 +60,7 @@ export interface RunningNode {
   /** Serves scans, backups and restores. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   readonly admin: AdminHandlers;
-  readonly changeFeed: ChangeFeed;
+  readonly pubSubBuffer: PubSubBuffer;
   readonly settings: ResolvedSettings;
   /** State shared by the node's sockets and those of its gateways. */
   readonly socketEnv: SocketEnv;
@@ -359,7 +359,7 @@ async function serve(
     address,
     handleBulkRequest: (request, requester) => transport.handleBulkRequest(request, requester),
     admin: transport.admin,
-    changeFeed: transport.changeFeed,
+    pubSubBuffer: transport.pubSubBuffer,
     settings,
     socketEnv,
     lookup: transport.memberLookup,

@@ -4,7 +4,7 @@ import { ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type BulkRequest, encodeBulk } from "../../core/wire/bulk-codec.ts";
-import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
+import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import { encodeRouting } from "../../core/wire/routing-codec.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
@@ -78,35 +78,32 @@ test("client connection: the mutation results for a slow reader are bounded too"
   assert.match(respond(Buffer.from("small")), /small/);
 });
 
-test("client connection: only a poll that continues a response skips the rate limit", () => {
+test("client connection: only the start of a feed counts toward the rate limit", () => {
   let allowance = 1;
+  let isRevoked = false;
   const access = {
     tokenName: "shop",
-    checkPermission: () => undefined,
+    checkPermission: () => (isRevoked ? failed("FORBIDDEN", "revoked") : undefined),
     checkRate: () => (allowance-- > 0 ? undefined : failed("OVERLOADED", "rate limit")),
   };
   const served: BulkRequester[] = [];
   const handleBulkRequest = (_: BulkRequest, requester: BulkRequester): void =>
     void served.push(requester);
   const connection = connect({ access }, { handleBulkRequest });
-  const isServed = (from: number): boolean => {
+  const isServed = (after: number): boolean => {
     const writer = new ByteWriter(new Uint8Array(64));
-    encodeBulk(writer, { kind: "change-feed-request", id: 1, from, prefix: "a" });
+    const query = { journal: "a", author: "", after, bytesMax: 1, prefix: "", leaseMs: 0 } as const;
+    const rest = { id: 1, consumer: "", consumerTime: 0, waits: true };
+    encodeBulk(writer, { kind: "journal-request", ...query, ...rest });
     const before = served.length;
     assert.ok(connection.onFrame(writer.bytes[4]!, writer.bytes, 5, writer.length));
     return served.length > before;
   };
-  assert.ok(isServed(FROM_NOW));
-  assert.equal(served[0]!.tokenName, "shop");
-  served[0]!.respond({
-    kind: "change-feed-response",
-    id: 1,
-    epoch: 1,
-    next: 7,
-    hasGap: false,
-    items: [],
-  });
-  assert.deepEqual([FROM_NOW, 99, 7, 7].map(isServed), [false, false, true, false]);
+  assert.deepEqual([FROM_NOW, FROM_NOW, 7, 7].map(isServed), [true, false, true, true]);
+  assert.equal(served[1]!.tokenName, "shop");
+  isRevoked = true;
+  served[1]!.respond({ kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 });
+  assert.match(Buffer.from(connection.frames.writer.bytes).toString("latin1"), /revoked/);
 });
 
 test("client connection: a relay request counts toward the rate limit", () => {

@@ -23,6 +23,7 @@ import {
   type OperationKind,
   withEnvelope,
 } from "../../core/protocol/requests.ts";
+import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import {
   type AdminFrame,
   decodeAdmin,
@@ -58,7 +59,6 @@ import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
 import { ClientRelay } from "./client-relay.ts";
-import { WatchPositions } from "./watch-positions.ts";
 
 const SLOW_RETRY_MS = 100;
 /** A relayed connection can request another relay, so relays get only a share of the slots. */
@@ -98,7 +98,6 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   readonly #delegate: ClientConnectionDelegate;
   readonly #queued: QueuedRequest[] = [];
   readonly #account: BufferAccount;
-  readonly #watchPositions: WatchPositions;
   #inFlightCount = 0;
   /** The size of the values of open and queued requests, and of the rows that open ones load. */
   #valueBytes = 0;
@@ -120,7 +119,6 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.client = { protocol: "native", address: frames.remote, token: this.tokenName };
     this.#delegate = delegate;
     this.#account = delegate.buffers.open((reason) => frames.destroy(reason));
-    this.#watchPositions = new WatchPositions(delegate.limits.clientInFlightMax);
     frames.handler = this;
     frames.closeWhenIdle(delegate.limits.clientIdleMs);
   }
@@ -365,14 +363,12 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const denial = access && checkBulkPermission(access, request);
     if (denial !== undefined) return this.#forbid("bulk", request.id, denial);
     this.#inFlightCount++;
-    // As on the gateways, only the start of a watch counts toward the rate limit.
-    const isWatched = access !== undefined && request.kind === "change-feed-request";
-    if (this.#isPaused) return this.respond(this.#busy(request.id));
-    const isContinued = isWatched && this.#watchPositions.take(request.from);
-    if (!isContinued && access?.checkRate() !== undefined) {
+    if (this.#isPaused || (!continuesFeed(request) && access?.checkRate() !== undefined)) {
       return this.respond(this.#busy(request.id));
     }
-    this.#delegate.handleBulkRequest(request, isWatched ? this.#rechecking(access, request) : this);
+    const isRechecked = access !== undefined && isLongPoll(request);
+    const requester = isRechecked ? this.#rechecking(access, request) : this;
+    this.#delegate.handleBulkRequest(request, requester);
   }
 
   /** A long poll can outlast its token, so its response is checked again. */
@@ -380,7 +376,6 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     return {
       tokenName: access.tokenName,
       respond: (response) => {
-        if (response.kind === "change-feed-response") this.#watchPositions.add(response.next);
         const denial = checkBulkPermission(access, request);
         if (denial === undefined) return this.respond(response);
         this.#inFlightCount--;
@@ -438,6 +433,16 @@ export function createRelaySlots(limits: ServerLimits): FairSlots<ClientConnecti
     (connection) =>
       connection.frames.destroy("the limit of relays is reached, and this token has the most"),
   );
+}
+
+/** As on the gateways, only the start of a change feed counts toward the rate limit. */
+function continuesFeed(request: BulkRequest): boolean {
+  if (request.kind === "journal-request") return request.after !== FROM_NOW;
+  return request.kind === "versions-request";
+}
+
+function isLongPoll(request: BulkRequest): boolean {
+  return request.kind === "journal-request" ? request.waits : request.kind === "pubsub-request";
 }
 
 function slowReaderOutcome(): Outcome {

@@ -40,7 +40,7 @@ import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
 import type { DialTarget } from "../../net/tcp/security.ts";
 import { createAdminHandlers } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
-import type { ChangeFeed } from "../admin/change-feed.ts";
+import type { PubSubBuffer } from "../admin/pubsub-buffer.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Transport, Requester } from "../runtime/host.ts";
@@ -165,8 +165,8 @@ export class TcpTransport
     return this.#clients.size;
   }
 
-  get changeFeed(): ChangeFeed {
-    return this.#bulkData.changeFeed;
+  get pubSubBuffer(): PubSubBuffer {
+    return this.#bulkData.pubSubBuffer;
   }
 
   // Transport

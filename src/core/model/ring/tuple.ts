@@ -98,7 +98,7 @@ export function isValidKey(text: string): text is Key {
 }
 
 /**
- * Returns the text with which the prefix of a grant or a watch is compared. For a tuple key, it is
+ * Returns the text with which the prefix of a grant or a feed is compared. For a tuple key, it is
  * the bucket and the first part. Text that is not an ordered key is returned unchanged.
  */
 export function prefixSubject(text: string): string {

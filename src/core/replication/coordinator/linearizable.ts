@@ -306,9 +306,6 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (fate === "dropped") return this.#startOver(now);
     const { admitted } = this;
     this.#hasCommitted = true;
-    if (commit.keys !== undefined) {
-      this.env.effects.emit({ kind: "batch-written", keys: commit.keys });
-    }
     // The log makes the commit visible to every later request, as if all replicas had stored it.
     const acks = { admitted, failed: 0, hasConflict: false };
     const result = commit.onQuorum({ ...receipt, stored: -1 }, acks)!;

@@ -204,10 +204,8 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   #end(now: Instant, outcome: Outcome): Outcome {
-    const { plan, sent, hasCommitted } = this.#progress;
+    const { plan, hasCommitted } = this.#progress;
     plan.end?.(now, outcome);
-    const keys = sent?.commit.keys;
-    if (keys !== undefined) this.env.effects.emit({ kind: "batch-written", keys });
     if (outcome.kind !== "failed") return outcome;
     if (outcome.code === "OVERLOADED" && plan.isIsolated === true) {
       // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.

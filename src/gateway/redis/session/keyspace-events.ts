@@ -11,8 +11,8 @@ import { scoreOf } from "../../../core/model/crdt/score.ts";
 import type { Catalogue } from "../../../core/model/ring/catalogue.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
-import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
-import { keyEventItem } from "../../../server/admin/change-feed.ts";
+import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
+import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 import { parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { DoubleReply, EncodedList, ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
@@ -220,11 +220,11 @@ export const EVENT_RULES: ReadonlyMap<string, Rule> = new Map(
 /** Publishes the events of one connection or program. Its concurrent writes have different keys. */
 export class KeyspaceEvents {
   readonly #catalogue: () => Catalogue;
-  readonly #publish: (item: ChangeFeedItem) => void;
+  readonly #publish: (item: PubSubMessage) => void;
   /** The keys of the running commands that take several requests. */
   readonly #running: Map<Key, Written> = new Map();
 
-  constructor(catalogue: () => Catalogue, publish: (item: ChangeFeedItem) => void) {
+  constructor(catalogue: () => Catalogue, publish: (item: PubSubMessage) => void) {
     this.#catalogue = catalogue;
     this.#publish = publish;
   }

@@ -14,7 +14,7 @@ import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import { abortsProgram } from "../../../core/protocol/transaction.ts";
-import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
+import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
@@ -147,7 +147,7 @@ class ProgramSession implements TransactionSession, Keyspace {
   readonly #slot: number | undefined;
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
-  readonly #messages: ChangeFeedItem[] = [];
+  readonly #messages: PubSubMessage[] = [];
   #publishedBytes = 0;
   #steps = 0;
   readonly #events: KeyspaceEvents = new KeyspaceEvents(

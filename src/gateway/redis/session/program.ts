@@ -5,7 +5,7 @@
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
+import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
@@ -46,7 +46,7 @@ export interface ProgramResult {
   /** One reply for each command, or null if a watched key has changed. */
   readonly replies: readonly RespReply[] | null;
   /** The messages and keyspace events that the gateway publishes after the commit. */
-  readonly messages: readonly ChangeFeedItem[];
+  readonly messages: readonly PubSubMessage[];
   readonly writtenKeys: readonly Key[];
 }
 
@@ -141,7 +141,7 @@ export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
   return { status, results };
 }
 
-function readMessages(reader: ByteReader): ChangeFeedItem[] {
+function readMessages(reader: ByteReader): PubSubMessage[] {
   const topics: string[] = [];
   return readList(reader, () => {
     const [at, body] = [reader.varint(), new Uint8Array(reader.blob())];

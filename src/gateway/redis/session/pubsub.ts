@@ -1,19 +1,20 @@
 /**
  * Tracks the subscriptions of this server's connections and delivers published messages to them.
  *
- *     PUBLISH on any node ─▶ its change feed ─▶ each server with subscribers ─▶ matching sessions
+ *     PUBLISH on any node ─▶ its buffer ─▶ each server with subscribers ─▶ matching sessions
  *
  * As in Redis, a message is delivered at most once, and only to current subscribers. Messages
  * published through the same node arrive in order.
  */
-import type { ChangeFeedSource } from "../../../client/api/change-feed.ts";
+import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/ring/key.ts";
-import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
-import { type ChangeFeed, KEY_EVENT_TOPICS } from "../../../server/admin/change-feed.ts";
+import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
+import { type PubSubBuffer, KEY_EVENT_TOPICS } from "../../../server/admin/pubsub-buffer.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import type { SubscriberCounts } from "../../../server/runtime/subscriber-counts.ts";
 import { Glob } from "./glob.ts";
+import { PubSubPoller } from "./pubsub-poller.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { PushReply } from "../resp/reply.ts";
 import { redisNameOf } from "./redis-key.ts";
@@ -42,8 +43,6 @@ type Push = (session: Subscriber, pushes: PushReply) => void;
 
 /** For authorization, a channel is treated as a key in this bucket. */
 export const CHANNELS = "channels/";
-/** The prefix of pub/sub topics in the change feed. No full key starts with it. */
-const TOPICS = "#";
 const SHARD_TOPICS = "#s";
 const PLAIN_TOPICS = "#c";
 
@@ -58,7 +57,7 @@ export function channelName(arg: Uint8Array): string {
   );
 }
 
-export function messageItem(kind: "" | "s", channel: string, message: Uint8Array): ChangeFeedItem {
+export function messageItem(kind: "" | "s", channel: string, message: Uint8Array): PubSubMessage {
   const topic = (kind === "s" ? SHARD_TOPICS : PLAIN_TOPICS) + channel;
   // Copy the message, because the argument is a view that retains the whole received chunk.
   return { topic, body: new Uint8Array(message) };
@@ -82,8 +81,8 @@ export function countReceivers(
 export class PubSub {
   readonly reports: SubscriberReports;
   readonly #host: Pick<Host, "layout">;
-  readonly #feed: ChangeFeed;
-  readonly #feedSource: ChangeFeedSource;
+  readonly #buffer: PubSubBuffer;
+  readonly #poller: PubSubPoller;
   readonly #push: Push;
   readonly #databases: readonly string[];
   readonly #byKind: Record<ChannelKind, Map<string, Subscription>> = {
@@ -94,8 +93,8 @@ export class PubSub {
   #listening: Promise<unknown> | undefined = undefined;
 
   constructor(
-    node: { readonly host: Pick<Host, "layout">; readonly changeFeed: ChangeFeed },
-    feedSource: ChangeFeedSource,
+    node: { readonly host: Pick<Host, "layout">; readonly pubSubBuffer: PubSubBuffer },
+    members: RowBackend,
     reports: SubscriberReports,
     databases: readonly string[],
     push: Push,
@@ -103,8 +102,8 @@ export class PubSub {
     this.#databases = databases;
     this.reports = reports;
     this.#host = node.host;
-    this.#feed = node.changeFeed;
-    this.#feedSource = feedSource;
+    this.#buffer = node.pubSubBuffer;
+    this.#poller = new PubSubPoller(members, (item) => this.#onItem(item));
     this.#push = push;
   }
 
@@ -113,12 +112,17 @@ export class PubSub {
    * subscriber.
    */
   listen(): Promise<unknown> {
-    this.#listening ??= this.#feedSource.listen(TOPICS, { onItem: (item) => this.#onItem(item) });
+    this.#listening ??= this.#poller.start();
     return this.#listening;
   }
 
-  publish(item: ChangeFeedItem): void {
-    this.#feed.publish(item);
+  publish(item: PubSubMessage): void {
+    this.#buffer.publish(item);
+  }
+
+  close(): void {
+    this.#poller.close();
+    this.reports.close();
   }
 
   add(session: Subscriber, kind: ChannelKind, name: string): void {
@@ -152,7 +156,7 @@ export class PubSub {
     return this.#byKind.p.size;
   }
 
-  #onItem({ topic, body }: ChangeFeedItem): void {
+  #onItem({ topic, body }: PubSubMessage): void {
     const name = topic.slice(PLAIN_TOPICS.length);
     if (topic.startsWith(KEY_EVENT_TOPICS)) this.#deliverEvent(name as Key, body);
     else this.#deliver(topic.startsWith(SHARD_TOPICS) ? "s" : "", name, body);

@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/catalogue.proto.
  */
 export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
-  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEi9gEKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeRIUCgdzaGFyZGVkGAggASgISACIAQFCCgoIX3NoYXJkZWQiHAoaTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QirgEKG0xpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZRJECgdidWNrZXRzGAEgAygLMjMuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZS5CdWNrZXRzRW50cnkaSQoMQnVja2V0c0VudHJ5EgsKA2tleRgBIAEoCRIoCgV2YWx1ZRgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5nczoCOAEiKgoYR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSJIChlHZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIlcKGFNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiSAoZU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZRIrCghzZXR0aW5ncxgBIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyJ1ChBDb3VudEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSHQoEbW9kZRgDIAEoDjIPLmdyYW1tZS52MS5Nb2RlEiIKAXIYBCABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50IiIKEUNvdW50S2V5c1Jlc3BvbnNlEg0KBWNvdW50GAEgASgEIiMKEURyb3BCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSIlChJEcm9wQnVja2V0UmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoBCpaCgtMaW1pdFBvbGljeRIcChhMSU1JVF9QT0xJQ1lfVU5TUEVDSUZJRUQQABIXChNMSU1JVF9QT0xJQ1lfUkVKRUNUEAESFAoQTElNSVRfUE9MSUNZX0xSVRACMt0DCglDYXRhbG9ndWUSaQoTTGlzdERlY2xhcmVkQnVja2V0cxIlLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdBomLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVzcG9uc2UiA5ACARJjChFHZXRCdWNrZXRTZXR0aW5ncxIjLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QaJC5ncmFtbWUudjEuR2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZSIDkAIBEmMKEVNldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5TZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgISSwoJQ291bnRLZXlzEhsuZ3JhbW1lLnYxLkNvdW50S2V5c1JlcXVlc3QaHC5ncmFtbWUudjEuQ291bnRLZXlzUmVzcG9uc2UiA5ACARJOCgpEcm9wQnVja2V0EhwuZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXNwb25zZSIDkAICYgZwcm90bzM", [file_gramme_v1_call]);
+  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEiowIKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeRIUCgdzaGFyZGVkGAggASgISACIAQESKwoHam91cm5hbBgJIAEoCzIaLmdyYW1tZS52MS5Kb3VybmFsU2V0dGluZ3NCCgoIX3NoYXJkZWQiOgoPSm91cm5hbFNldHRpbmdzEhQKDHJldGVudGlvbl9tcxgBIAEoBBIRCgltYXhfYnl0ZXMYAiABKAQiHAoaTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QirgEKG0xpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZRJECgdidWNrZXRzGAEgAygLMjMuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZS5CdWNrZXRzRW50cnkaSQoMQnVja2V0c0VudHJ5EgsKA2tleRgBIAEoCRIoCgV2YWx1ZRgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5nczoCOAEiKgoYR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSJIChlHZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIlcKGFNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiSAoZU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZRIrCghzZXR0aW5ncxgBIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyJ1ChBDb3VudEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSHQoEbW9kZRgDIAEoDjIPLmdyYW1tZS52MS5Nb2RlEiIKAXIYBCABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50IiIKEUNvdW50S2V5c1Jlc3BvbnNlEg0KBWNvdW50GAEgASgEIiMKEURyb3BCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSIlChJEcm9wQnVja2V0UmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoBCpaCgtMaW1pdFBvbGljeRIcChhMSU1JVF9QT0xJQ1lfVU5TUEVDSUZJRUQQABIXChNMSU1JVF9QT0xJQ1lfUkVKRUNUEAESFAoQTElNSVRfUE9MSUNZX0xSVRACMt0DCglDYXRhbG9ndWUSaQoTTGlzdERlY2xhcmVkQnVja2V0cxIlLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdBomLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVzcG9uc2UiA5ACARJjChFHZXRCdWNrZXRTZXR0aW5ncxIjLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QaJC5ncmFtbWUudjEuR2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZSIDkAIBEmMKEVNldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5TZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgISSwoJQ291bnRLZXlzEhsuZ3JhbW1lLnYxLkNvdW50S2V5c1JlcXVlc3QaHC5ncmFtbWUudjEuQ291bnRLZXlzUmVzcG9uc2UiA5ACARJOCgpEcm9wQnVja2V0EhwuZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXNwb25zZSIDkAICYgZwcm90bzM", [file_gramme_v1_call]);
 
 /**
  * A field that is unset or 0 is not declared.
@@ -72,6 +72,13 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
    * @generated from field: optional bool sharded = 8;
    */
   sharded?: boolean | undefined;
+
+  /**
+   * Keeps a journal of the bucket's changes, for KV.Changes.
+   *
+   * @generated from field: gramme.v1.JournalSettings journal = 9;
+   */
+  journal?: JournalSettings | undefined;
 };
 
 /**
@@ -80,6 +87,32 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
  */
 export const BucketSettingsSchema: GenMessage<BucketSettings> = /*@__PURE__*/
   messageDesc(file_gramme_v1_catalogue, 0);
+
+/**
+ * @generated from message gramme.v1.JournalSettings
+ */
+export type JournalSettings = Message<"gramme.v1.JournalSettings"> & {
+  /**
+   * How long a change is kept. It is required.
+   *
+   * @generated from field: uint64 retention_ms = 1;
+   */
+  retentionMs: bigint;
+
+  /**
+   * The limit on the size of the journal on each member, or 0 for 256 MiB.
+   *
+   * @generated from field: uint64 max_bytes = 2;
+   */
+  maxBytes: bigint;
+};
+
+/**
+ * Describes the message gramme.v1.JournalSettings.
+ * Use `create(JournalSettingsSchema)` to create a new message.
+ */
+export const JournalSettingsSchema: GenMessage<JournalSettings> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 1);
 
 /**
  * @generated from message gramme.v1.ListDeclaredBucketsRequest
@@ -92,7 +125,7 @@ export type ListDeclaredBucketsRequest = Message<"gramme.v1.ListDeclaredBucketsR
  * Use `create(ListDeclaredBucketsRequestSchema)` to create a new message.
  */
 export const ListDeclaredBucketsRequestSchema: GenMessage<ListDeclaredBucketsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 1);
+  messageDesc(file_gramme_v1_catalogue, 2);
 
 /**
  * @generated from message gramme.v1.ListDeclaredBucketsResponse
@@ -111,7 +144,7 @@ export type ListDeclaredBucketsResponse = Message<"gramme.v1.ListDeclaredBuckets
  * Use `create(ListDeclaredBucketsResponseSchema)` to create a new message.
  */
 export const ListDeclaredBucketsResponseSchema: GenMessage<ListDeclaredBucketsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 2);
+  messageDesc(file_gramme_v1_catalogue, 3);
 
 /**
  * @generated from message gramme.v1.GetBucketSettingsRequest
@@ -130,7 +163,7 @@ export type GetBucketSettingsRequest = Message<"gramme.v1.GetBucketSettingsReque
  * Use `create(GetBucketSettingsRequestSchema)` to create a new message.
  */
 export const GetBucketSettingsRequestSchema: GenMessage<GetBucketSettingsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 3);
+  messageDesc(file_gramme_v1_catalogue, 4);
 
 /**
  * @generated from message gramme.v1.GetBucketSettingsResponse
@@ -147,7 +180,7 @@ export type GetBucketSettingsResponse = Message<"gramme.v1.GetBucketSettingsResp
  * Use `create(GetBucketSettingsResponseSchema)` to create a new message.
  */
 export const GetBucketSettingsResponseSchema: GenMessage<GetBucketSettingsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 4);
+  messageDesc(file_gramme_v1_catalogue, 5);
 
 /**
  * @generated from message gramme.v1.SetBucketSettingsRequest
@@ -171,7 +204,7 @@ export type SetBucketSettingsRequest = Message<"gramme.v1.SetBucketSettingsReque
  * Use `create(SetBucketSettingsRequestSchema)` to create a new message.
  */
 export const SetBucketSettingsRequestSchema: GenMessage<SetBucketSettingsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 5);
+  messageDesc(file_gramme_v1_catalogue, 6);
 
 /**
  * @generated from message gramme.v1.SetBucketSettingsResponse
@@ -188,7 +221,7 @@ export type SetBucketSettingsResponse = Message<"gramme.v1.SetBucketSettingsResp
  * Use `create(SetBucketSettingsResponseSchema)` to create a new message.
  */
 export const SetBucketSettingsResponseSchema: GenMessage<SetBucketSettingsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 6);
+  messageDesc(file_gramme_v1_catalogue, 7);
 
 /**
  * @generated from message gramme.v1.CountKeysRequest
@@ -226,7 +259,7 @@ export type CountKeysRequest = Message<"gramme.v1.CountKeysRequest"> & {
  * Use `create(CountKeysRequestSchema)` to create a new message.
  */
 export const CountKeysRequestSchema: GenMessage<CountKeysRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 7);
+  messageDesc(file_gramme_v1_catalogue, 8);
 
 /**
  * @generated from message gramme.v1.CountKeysResponse
@@ -243,7 +276,7 @@ export type CountKeysResponse = Message<"gramme.v1.CountKeysResponse"> & {
  * Use `create(CountKeysResponseSchema)` to create a new message.
  */
 export const CountKeysResponseSchema: GenMessage<CountKeysResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 8);
+  messageDesc(file_gramme_v1_catalogue, 9);
 
 /**
  * @generated from message gramme.v1.DropBucketRequest
@@ -262,7 +295,7 @@ export type DropBucketRequest = Message<"gramme.v1.DropBucketRequest"> & {
  * Use `create(DropBucketRequestSchema)` to create a new message.
  */
 export const DropBucketRequestSchema: GenMessage<DropBucketRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 9);
+  messageDesc(file_gramme_v1_catalogue, 10);
 
 /**
  * @generated from message gramme.v1.DropBucketResponse
@@ -281,7 +314,7 @@ export type DropBucketResponse = Message<"gramme.v1.DropBucketResponse"> & {
  * Use `create(DropBucketResponseSchema)` to create a new message.
  */
 export const DropBucketResponseSchema: GenMessage<DropBucketResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 10);
+  messageDesc(file_gramme_v1_catalogue, 11);
 
 /**
  * What happens to a write when a bucket is at its size limit.

@@ -4,17 +4,17 @@
 // @generated from file gramme/v1/kv.proto (package gramme.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Failure, Receipt, RequestOptions } from "./call_pb.ts";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Failure, Mode, Receipt, RequestOptions } from "./call_pb.ts";
 import { file_gramme_v1_call } from "./call_pb.ts";
-import type { Message } from "@bufbuild/protobuf";
+import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiewoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSDwoHdmVyc2lvbhgFIAEoCSLjAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAggAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSFwoKaWZfdmVyc2lvbhgJIAEoCUgAiAEBQg0KC19pZl92ZXJzaW9uImsKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSDwoHdmVyc2lvbhgEIAEoCSK0AQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgFIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhcKCmlmX3ZlcnNpb24YBiABKAlIAIgBAUINCgtfaWZfdmVyc2lvbiIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIqEBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASDQoDYWRkGAYgASgBSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IrgBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIABIkCgNhZGQYBCABKAsyFS5ncmFtbWUudjEuQmF0Y2hBZGRlZEgAQggKBnJlc3VsdCIMCgpCYXRjaEFkZGVkIqcBChJBdG9taWNCYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiMKBWl0ZW1zGAIgAygLMhQuZ3JhbW1lLnYxLkJhdGNoSXRlbRIOCgZ0dGxfbXMYAyABKAQSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIgCgZjaGVja3MYBSADKAsyEC5ncmFtbWUudjEuQ2hlY2simgEKBUNoZWNrEgsKA2tleRgBIAEoDBIhCgV0dXBsZRgCIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhQKCmlmX3ZlcnNpb24YAyABKAlIABITCglpZl9hYnNlbnQYBCABKAhIABIpCghpZl9yYW5nZRgFIAEoCzIVLmdyYW1tZS52MS5SYW5nZUNoZWNrSABCCwoJY29uZGl0aW9uIoYBCgpSYW5nZUNoZWNrEiIKBnByZWZpeBgBIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EiEKBXN0YXJ0GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSHwoDZW5kGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEAoIdmVyc2lvbnMYBCADKAkiPgoTQXRvbWljQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0Io8BCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlcKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIhCgV0dXBsZRgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3ZlcnNpb24YBCABKAki+AEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIQCgh2ZXJzaW9ucxgJIAEoCCJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIloKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMibQoNV2F0Y2hSZXNwb25zZRIOCgZpc19nYXAYASABKAgSCwoDa2V5GAIgASgMEhIKBXZhbHVlGAMgASgMSACIAQESIQoFdHVwbGUYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydEIICgZfdmFsdWUy9QMKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USTAoLQXRvbWljQmF0Y2gSHS5ncmFtbWUudjEuQXRvbWljQmF0Y2hSZXF1ZXN0Gh4uZ3JhbW1lLnYxLkF0b21pY0JhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVSYW5nZRIXLmdyYW1tZS52MS5SYW5nZVJlcXVlc3QaGC5ncmFtbWUudjEuUmFuZ2VSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiewoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSDwoHdmVyc2lvbhgFIAEoCSLjAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAggAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSFwoKaWZfdmVyc2lvbhgJIAEoCUgAiAEBQg0KC19pZl92ZXJzaW9uImsKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSDwoHdmVyc2lvbhgEIAEoCSK0AQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgFIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhcKCmlmX3ZlcnNpb24YBiABKAlIAIgBAUINCgtfaWZfdmVyc2lvbiIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIqEBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASDQoDYWRkGAYgASgBSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IrgBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIABIkCgNhZGQYBCABKAsyFS5ncmFtbWUudjEuQmF0Y2hBZGRlZEgAQggKBnJlc3VsdCIMCgpCYXRjaEFkZGVkIqcBChJBdG9taWNCYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiMKBWl0ZW1zGAIgAygLMhQuZ3JhbW1lLnYxLkJhdGNoSXRlbRIOCgZ0dGxfbXMYAyABKAQSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIgCgZjaGVja3MYBSADKAsyEC5ncmFtbWUudjEuQ2hlY2simgEKBUNoZWNrEgsKA2tleRgBIAEoDBIhCgV0dXBsZRgCIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhQKCmlmX3ZlcnNpb24YAyABKAlIABITCglpZl9hYnNlbnQYBCABKAhIABIpCghpZl9yYW5nZRgFIAEoCzIVLmdyYW1tZS52MS5SYW5nZUNoZWNrSABCCwoJY29uZGl0aW9uIoYBCgpSYW5nZUNoZWNrEiIKBnByZWZpeBgBIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EiEKBXN0YXJ0GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSHwoDZW5kGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEAoIdmVyc2lvbnMYBCADKAkiPgoTQXRvbWljQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0Io8BCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlcKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIhCgV0dXBsZRgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3ZlcnNpb24YBCABKAki+AEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIQCgh2ZXJzaW9ucxgJIAEoCCJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJInEKDkNoYW5nZXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSHQoEbW9kZRgDIAEoDjIPLmdyYW1tZS52MS5Nb2RlEg4KBmN1cnNvchgEIAEoCRIQCghzbmFwc2hvdBgFIAEoCCJYCg9DaGFuZ2VzUmVzcG9uc2USIgoHY2hhbmdlcxgBIAMoCzIRLmdyYW1tZS52MS5DaGFuZ2USDgoGY3Vyc29yGAIgASgJEhEKCXdhaXRzX2ZvchgDIAMoCSJdCgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIdCgRtb2RlGAMgASgOMg8uZ3JhbW1lLnYxLk1vZGUSDgoGY3Vyc29yGAQgASgJIlYKDVdhdGNoUmVzcG9uc2USIgoHY2hhbmdlcxgBIAMoCzIRLmdyYW1tZS52MS5DaGFuZ2USDgoGY3Vyc29yGAIgASgJEhEKCXdhaXRzX2ZvchgDIAMoCSKwAgoGQ2hhbmdlEiMKBHR5cGUYASABKA4yFS5ncmFtbWUudjEuQ2hhbmdlVHlwZRIOCgZjdXJzb3IYAiABKAkSCgoCaWQYAyABKAkSCwoDa2V5GAQgASgMEiEKBXR1cGxlGAUgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEgoKZW5kc193cml0ZRgGIAEoCBITCgtpc19zbmFwc2hvdBgHIAEoCBIOCgZ2YWx1ZXMYCCADKAwSGgoNZXhwaXJlc19hdF9tcxgJIAEoBEgAiAEBEhIKCmNvbGxlY3Rpb24YCiABKAkSKQoHbWVtYmVycxgLIAMoCzIYLmdyYW1tZS52MS5DaGFuZ2VkTWVtYmVyEg8KB3JlbW92ZWQYDCADKAxCEAoOX2V4cGlyZXNfYXRfbXMiOwoNQ2hhbmdlZE1lbWJlchIMCgRuYW1lGAEgASgMEg0KBXZhbHVlGAIgASgMEg0KBXNjb3JlGAMgASgBKp8BCgpDaGFuZ2VUeXBlEhsKF0NIQU5HRV9UWVBFX1VOU1BFQ0lGSUVEEAASEwoPQ0hBTkdFX1RZUEVfUFVUEAESFgoSQ0hBTkdFX1RZUEVfREVMRVRFEAISFgoSQ0hBTkdFX1RZUEVfRVhQSVJFEAMSGgoWQ0hBTkdFX1RZUEVfQ09MTEVDVElPThAEEhMKD0NIQU5HRV9UWVBFX0dBUBAFMrkECgJLVhI5CgNHZXQSFS5ncmFtbWUudjEuR2V0UmVxdWVzdBoWLmdyYW1tZS52MS5HZXRSZXNwb25zZSIDkAIBEjQKA1B1dBIVLmdyYW1tZS52MS5QdXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlEj0KBkRlbGV0ZRIYLmdyYW1tZS52MS5EZWxldGVSZXF1ZXN0GhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlEjoKBUJhdGNoEhcuZ3JhbW1lLnYxLkJhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5CYXRjaFJlc3BvbnNlEkwKC0F0b21pY0JhdGNoEh0uZ3JhbW1lLnYxLkF0b21pY0JhdGNoUmVxdWVzdBoeLmdyYW1tZS52MS5BdG9taWNCYXRjaFJlc3BvbnNlEjkKBFNjYW4SFi5ncmFtbWUudjEuU2NhblJlcXVlc3QaFy5ncmFtbWUudjEuU2NhblJlc3BvbnNlMAESPAoFUmFuZ2USFy5ncmFtbWUudjEuUmFuZ2VSZXF1ZXN0GhguZ3JhbW1lLnYxLlJhbmdlUmVzcG9uc2UwARJCCgdDaGFuZ2VzEhkuZ3JhbW1lLnYxLkNoYW5nZXNSZXF1ZXN0GhouZ3JhbW1lLnYxLkNoYW5nZXNSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
 
 /**
  * A part of a tuple key. The first part selects the replicas. Keys with the same first part are
@@ -851,6 +851,84 @@ export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 21);
 
 /**
+ * @generated from message gramme.v1.ChangesRequest
+ */
+export type ChangesRequest = Message<"gramme.v1.ChangesRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Selects only keys with this prefix, and tuple keys whose first part has it.
+   *
+   * @generated from field: bytes prefix = 2;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * @generated from field: gramme.v1.Mode mode = 3;
+   */
+  mode: Mode;
+
+  /**
+   * Resumes after the change or message that had this cursor. Empty to start from now.
+   *
+   * @generated from field: string cursor = 4;
+   */
+  cursor: string;
+
+  /**
+   * Without a cursor, begins with a change for every key.
+   *
+   * @generated from field: bool snapshot = 5;
+   */
+  snapshot: boolean;
+};
+
+/**
+ * Describes the message gramme.v1.ChangesRequest.
+ * Use `create(ChangesRequestSchema)` to create a new message.
+ */
+export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 22);
+
+/**
+ * A message arrives about once per second even if nothing changes.
+ *
+ * @generated from message gramme.v1.ChangesResponse
+ */
+export type ChangesResponse = Message<"gramme.v1.ChangesResponse"> & {
+  /**
+   * @generated from field: repeated gramme.v1.Change changes = 1;
+   */
+  changes: Change[];
+
+  /**
+   * Resumes the feed after this message.
+   *
+   * @generated from field: string cursor = 2;
+   */
+  cursor: string;
+
+  /**
+   * The unreachable members for which the feed waits.
+   *
+   * @generated from field: repeated string waits_for = 3;
+   */
+  waitsFor: string[];
+};
+
+/**
+ * Describes the message gramme.v1.ChangesResponse.
+ * Use `create(ChangesResponseSchema)` to create a new message.
+ */
+export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 23);
+
+/**
+ * The fields are those of ChangesRequest.
+ *
  * @generated from message gramme.v1.WatchRequest
  */
 export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
@@ -860,18 +938,19 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
   bucket: string;
 
   /**
-   * Selects only keys with this prefix.
-   *
    * @generated from field: bytes prefix = 2;
    */
   prefix: Uint8Array;
 
   /**
-   * Applies to each read.
-   *
-   * @generated from field: gramme.v1.RequestOptions options = 3;
+   * @generated from field: gramme.v1.Mode mode = 3;
    */
-  options?: RequestOptions | undefined;
+  mode: Mode;
+
+  /**
+   * @generated from field: string cursor = 4;
+   */
+  cursor: string;
 };
 
 /**
@@ -879,37 +958,28 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 22);
+  messageDesc(file_gramme_v1_kv, 24);
 
 /**
+ * The fields are those of ChangesResponse.
+ *
  * @generated from message gramme.v1.WatchResponse
  */
 export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
   /**
-   * Changes may have been missed. Read the keys that you depend on again.
-   *
-   * @generated from field: bool is_gap = 1;
+   * @generated from field: repeated gramme.v1.Change changes = 1;
    */
-  isGap: boolean;
+  changes: Change[];
 
   /**
-   * @generated from field: bytes key = 2;
+   * @generated from field: string cursor = 2;
    */
-  key: Uint8Array;
+  cursor: string;
 
   /**
-   * The current value. Unset if the key was deleted.
-   *
-   * @generated from field: optional bytes value = 3;
+   * @generated from field: repeated string waits_for = 3;
    */
-  value?: Uint8Array | undefined;
-
-  /**
-   * Set instead of key for a tuple key.
-   *
-   * @generated from field: repeated gramme.v1.KeyPart tuple = 4;
-   */
-  tuple: KeyPart[];
+  waitsFor: string[];
 };
 
 /**
@@ -917,7 +987,182 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 23);
+  messageDesc(file_gramme_v1_kv, 25);
+
+/**
+ * @generated from message gramme.v1.Change
+ */
+export type Change = Message<"gramme.v1.Change"> & {
+  /**
+   * @generated from field: gramme.v1.ChangeType type = 1;
+   */
+  type: ChangeType;
+
+  /**
+   * Resumes the feed after this change, or before it if ends_write is false.
+   *
+   * @generated from field: string cursor = 2;
+   */
+  cursor: string;
+
+  /**
+   * Identifies the write of this key. A change that is delivered again has the same ID.
+   *
+   * @generated from field: string id = 3;
+   */
+  id: string;
+
+  /**
+   * @generated from field: bytes key = 4;
+   */
+  key: Uint8Array;
+
+  /**
+   * Set instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 5;
+   */
+  tuple: KeyPart[];
+
+  /**
+   * False if the next change belongs to the same transaction.
+   *
+   * @generated from field: bool ends_write = 6;
+   */
+  endsWrite: boolean;
+
+  /**
+   * @generated from field: bool is_snapshot = 7;
+   */
+  isSnapshot: boolean;
+
+  /**
+   * The value of a put. Multiple values are siblings, newest first.
+   *
+   * @generated from field: repeated bytes values = 8;
+   */
+  values: Uint8Array[];
+
+  /**
+   * Unix milliseconds, or 0 if the key does not expire. Unset if the change does not say.
+   *
+   * @generated from field: optional uint64 expires_at_ms = 9;
+   */
+  expiresAtMs?: bigint | undefined;
+
+  /**
+   * The type of a collection: set, map, sorted-set, list or stream.
+   *
+   * @generated from field: string collection = 10;
+   */
+  collection: string;
+
+  /**
+   * The members that were added or changed.
+   *
+   * @generated from field: repeated gramme.v1.ChangedMember members = 11;
+   */
+  members: ChangedMember[];
+
+  /**
+   * The names of the members that were removed.
+   *
+   * @generated from field: repeated bytes removed = 12;
+   */
+  removed: Uint8Array[];
+};
+
+/**
+ * Describes the message gramme.v1.Change.
+ * Use `create(ChangeSchema)` to create a new message.
+ */
+export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 26);
+
+/**
+ * @generated from message gramme.v1.ChangedMember
+ */
+export type ChangedMember = Message<"gramme.v1.ChangedMember"> & {
+  /**
+   * A member or field. For a list it is the element's position, which sorts in the list's order.
+   *
+   * @generated from field: bytes name = 1;
+   */
+  name: Uint8Array;
+
+  /**
+   * The value of a field or a list element, or the stored form of a part of a stream.
+   *
+   * @generated from field: bytes value = 2;
+   */
+  value: Uint8Array;
+
+  /**
+   * The score in a sorted set.
+   *
+   * @generated from field: double score = 3;
+   */
+  score: number;
+};
+
+/**
+ * Describes the message gramme.v1.ChangedMember.
+ * Use `create(ChangedMemberSchema)` to create a new message.
+ */
+export const ChangedMemberSchema: GenMessage<ChangedMember> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 27);
+
+/**
+ * @generated from enum gramme.v1.ChangeType
+ */
+export const ChangeType = {
+  /**
+   * @generated from enum value: CHANGE_TYPE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The key has a new value. A counter has its total.
+   *
+   * @generated from enum value: CHANGE_TYPE_PUT = 1;
+   */
+  PUT: 1,
+
+  /**
+   * @generated from enum value: CHANGE_TYPE_DELETE = 2;
+   */
+  DELETE: 2,
+
+  /**
+   * @generated from enum value: CHANGE_TYPE_EXPIRE = 3;
+   */
+  EXPIRE: 3,
+
+  /**
+   * Members of a set, map, sorted set, list or stream have changed.
+   *
+   * @generated from enum value: CHANGE_TYPE_COLLECTION = 4;
+   */
+  COLLECTION: 4,
+
+  /**
+   * Changes were lost. Only the cursor is set. Clear your copy, and start again with a snapshot.
+   *
+   * @generated from enum value: CHANGE_TYPE_GAP = 5;
+   */
+  GAP: 5,
+} as const;
+
+/**
+ * @generated from enum gramme.v1.ChangeType
+ */
+export type ChangeType = (typeof ChangeType)[keyof typeof ChangeType] | UnknownEnum;
+
+/**
+ * Describes the enum gramme.v1.ChangeType.
+ */
+export const ChangeTypeSchema: GenEnum<ChangeType> = /*@__PURE__*/
+  enumDesc(file_gramme_v1_kv, 0);
 
 /**
  * A bucket name has 1 to 64 characters from A-Z a-z 0-9 . _ - and an empty name means "default".
@@ -997,8 +1242,18 @@ export const KV: GenService<{
     output: typeof RangeResponseSchema;
   },
   /**
-   * Streams changed keys with their current values. The first message is empty. After it, a missed
-   * change is always reported as a gap. The stream ends when the node stops.
+   * Streams the changes of a bucket that has a journal. The first message has no changes, and its
+   * cursor is the start of the feed. The stream ends when the node stops: resume it on another.
+   *
+   * @generated from rpc gramme.v1.KV.Changes
+   */
+  changes: {
+    methodKind: "server_streaming";
+    input: typeof ChangesRequestSchema;
+    output: typeof ChangesResponseSchema;
+  },
+  /**
+   * Like Changes, for any bucket. Its journal is on while it is read, with a retention of a minute.
    *
    * @generated from rpc gramme.v1.KV.Watch
    */

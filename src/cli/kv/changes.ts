@@ -1,0 +1,94 @@
+/**
+ * `gramme changes` and `gramme watch`: print a change feed, one change per line.
+ *
+ *     put<TAB>user:1<TAB>alice    the type, the key, and the value or the changed members
+ *     {"type":"put",…}            with --json, which also has the cursor
+ */
+import type { Command } from "commander";
+import type { Bucket } from "../../client/api/bucket.ts";
+import type { Change } from "../../client/api/change.ts";
+import type { Changes } from "../../client/api/changes.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
+import { changeDocument } from "../../gateway/http/change-document.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shared/flags.ts";
+import { printStderr } from "../shared/output.ts";
+import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { bucketFlag, modeFlag } from "./request-flags.ts";
+import { bucketOf, lineOf, write } from "./scan.ts";
+
+interface FeedFlags extends ClusterFlags {
+  readonly bucket: string;
+  readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
+  readonly prefix?: string;
+  readonly count?: number;
+  readonly cursor?: string;
+  readonly snapshot?: true;
+}
+
+type Feed = Changes<Uint8Array>;
+
+export function defineChanges(command: Command): void {
+  feedFlags(command)
+    .option("--cursor <cursor>", "resume after the change that had this cursor")
+    .option("--snapshot", "without --cursor, begin with a change for every key");
+  addExamples(command, [
+    ["gramme bucket set orders --journal 1d", "the bucket needs a journal"],
+    ["gramme changes -b orders --snapshot --json", "print all keys, and then their changes"],
+    ["gramme changes -b orders --cursor CURSOR", "resume"],
+  ]);
+  command.action((flags: FeedFlags) => {
+    const { prefix, cursor, snapshot } = flags;
+    return follow(flags, async (bucket) => bucket.changes({ prefix, cursor, snapshot }));
+  });
+}
+
+export function defineWatch(command: Command): void {
+  addExamples(feedFlags(command), [
+    ["gramme watch", "print all changes until Ctrl-C"],
+    ["gramme watch -b carts -p user: --json", ""],
+    ["gramme watch -p job:7 --count 1", "wait for one change"],
+  ]);
+  command.action((flags: FeedFlags) => {
+    return follow(flags, (bucket) => bucket.watch({ prefix: flags.prefix }));
+  });
+}
+
+function feedFlags(command: Command): Command {
+  return modeFlag(bucketFlag(clusterFlags(command)), [
+    "overwrite",
+    "siblings",
+    "lww",
+    "linearizable",
+  ])
+    .option("-p, --prefix <text>", "print only the changes of keys with this prefix")
+    .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
+}
+
+async function follow(
+  flags: FeedFlags,
+  open: (bucket: Bucket<Uint8Array>) => Promise<Feed>,
+): Promise<void> {
+  await withCluster(flags, async (client) => {
+    const feed = await open(bucketOf(client, flags));
+    const cursor = await feed.start();
+    void waitForStopSignal().then(feed.close);
+    printStderr(`following ${flags.bucket}/${flags.prefix ?? ""}* from cursor ${cursor}`);
+    let count = 0;
+    for await (const change of feed) {
+      await write(flags.json ? `${JSON.stringify(changeDocument(change))}\n` : textOf(change));
+      if (change.type === "gap") printStderr("warning: changes were lost; read the keys again");
+      else if (++count === flags.count) feed.close();
+    }
+  });
+}
+
+function textOf(change: Change<Uint8Array>): string | Uint8Array {
+  if (change.type === "gap") return "gap\n";
+  let value = change.value;
+  if (change.type === "collection") {
+    const { members, removed } = changeDocument(change);
+    value = utf8Encode(JSON.stringify({ members, removed }));
+  }
+  return Buffer.concat([utf8Encode(`${change.type}\t`), lineOf(change.key, value)]);
+}

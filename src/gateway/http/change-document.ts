@@ -1,0 +1,39 @@
+/** The JSON form of a change, which server-sent events and `gramme changes --json` share. */
+import type { Change, ChangedMember } from "../../client/api/change.ts";
+import { keyFields, textOrBytes } from "./response.ts";
+
+/** The fields depend on `type`. Those that are undefined do not appear in JSON. */
+export interface ChangeDocument {
+  readonly cursor: string;
+  readonly [field: string]: unknown;
+}
+
+export function changeDocument(change: Change<Uint8Array>): ChangeDocument {
+  if (change.type === "gap") return { ...change };
+  const { type, id, key, endsWrite, isSnapshot, cursor } = change;
+  return { type, ...keyFields(key), ...contentsOf(change), id, endsWrite, isSnapshot, cursor };
+}
+
+function contentsOf(change: Change<Uint8Array>): object {
+  if (change.type === "put") {
+    const { value, siblings, expiresAt } = change;
+    return { value: textOrBytes(value), siblings: siblings?.map(textOrBytes), expiresAt };
+  }
+  if (change.type !== "collection") return {};
+  const { collection, members, removed, expiresAt } = change;
+  return {
+    collection,
+    members: members.map(memberDocument),
+    removed: removed.map(textOrBytes),
+    expiresAt,
+  };
+}
+
+function memberDocument({ name, bytes, value = bytes, score }: ChangedMember<Uint8Array>): object {
+  return {
+    name: textOrBytes(name),
+    value: value && textOrBytes(value),
+    // JSON has no infinite numbers.
+    score: score === undefined || Number.isFinite(score) ? score : String(score),
+  };
+}

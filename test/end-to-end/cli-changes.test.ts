@@ -1,0 +1,48 @@
+/** Tests `gramme changes` and `gramme watch`. */
+import assert from "node:assert/strict";
+import { after, before, test, type TestContext } from "node:test";
+import { Dev, RunningProcess } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
+
+let dev: Dev;
+before(async () => void (dev = await Dev.start(["--memory"], 1)));
+after(() => dev.stop());
+
+async function follow(t: TestContext, args: string): Promise<RunningProcess> {
+  const running = RunningProcess.watch([...args.split(" "), ...dev.nodeFlags]);
+  t.after(() => running.kill("SIGKILL"));
+  await eventually("the feed starts", async () => assert.match(running.stderr, /^following /));
+  return running;
+}
+
+test("watch: prints the writes and deletes that match, and ends at --count or Ctrl-C", async (t) => {
+  const text = await follow(t, "watch --bucket carts --prefix a --count 2");
+  const json = await follow(t, "watch --mode linearizable --json");
+  await dev.run(["put", "-b", "carts", "bob", "pen"]);
+  await dev.run(["put", "-b", "carts", "ada", "book"]);
+  await dev.run(["delete", "-b", "carts", "ada"]);
+  assert.equal(await text.ended(), 0);
+  await eventually("both are printed", async () => {
+    assert.equal(text.stdout, "put\tada\tbook\ndelete\tada\n");
+  });
+
+  await dev.run(["compare-and-set", "job", "ada"]);
+  const line = /^{"type":"put","key":"job","value":"ada","id":"\w{16}","endsWrite":true,/;
+  await eventually("the change is printed", async () => assert.match(json.stdout, line));
+  assert.equal(await json.stop("SIGINT"), 0);
+});
+
+test("changes: begins with a snapshot, and resumes from a cursor", async (t) => {
+  const missing = await dev.run(["changes", "--bucket", "orders"]);
+  assert.match(missing.stderr, /bucket orders keeps no journal/);
+  await dev.run(["bucket", "set", "orders", "--journal", "1h"]);
+  await dev.run(["batch", "-b", "orders", "o1", "open", "other", "1"]);
+  const first = await follow(t, "changes -b orders --prefix o1 --snapshot --json --count 2");
+  await eventually("the snapshot", async () => assert.match(first.stdout, /"isSnapshot":true/));
+  for (const status of ["paid", "shipped"]) await dev.run(["put", "-b", "orders", "o1", status]);
+  assert.equal(await first.ended(), 0);
+  await eventually("the change", async () => assert.match(first.stdout, /"open".*\n.*"paid".*\n$/));
+  const { cursor } = JSON.parse(first.stdout.split("\n")[1]!) as { cursor: string };
+  const resumed = ["changes", "-b", "orders", "--mode", "overwrite", "--count", "1"];
+  assert.equal((await dev.run([...resumed, "--cursor", cursor])).stdout, "put\to1\tshipped\n");
+});
