@@ -85,6 +85,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "changes: ",
     ["changes --bucket --mode --prefix --count --json --cursor --snapshot"],
   ],
+  ["test/end-to-end/cli-changes", "consumer: ", ["changes --consumer --remove-consumer"]],
   ["test/end-to-end/unsharded", "unsharded: every interface", ["bucket set --sharded"]],
   [
     "test/end-to-end/bucket-settings",

@@ -223,3 +223,46 @@ test("changes: a missing journal and a foreign cursor are refused", async () => 
   await db.configure({ journal: null });
   await assert.rejects(ended, /keeps no journal/);
 });
+
+test("consumer: it commits only finished changes, and a standby continues from there", async (t) => {
+  const cluster = await startCluster({ partitions: 16 });
+  t.after(() => cluster.close());
+  await using db = await connect(cluster.addresses);
+  const orders = db.bucket<number>("orders");
+  await orders.configure(JOURNAL);
+  await orders.put("a", 0);
+  const options = { consumer: "indexer", snapshot: true };
+  const failing = async (): Promise<void> => {
+    for await (const change of orders.changes(options)) {
+      if (change.type !== "put") continue;
+      if (change.isSnapshot) for (const value of [1, 2, 3]) await orders.put("a", value);
+      if (change.value === 2) throw new Error("the body has failed");
+    }
+  };
+  await assert.rejects(failing(), /the body has failed/);
+
+  await using other = await connect(cluster.addresses);
+  const [first, second]: [string[], string[]] = [[], []];
+  const collect = async (feed: Changes<unknown>, lines: string[]): Promise<void> => {
+    for await (const change of feed) lines.push(lineOf(change));
+  };
+  const owner = collect(other.bucket("orders").changes(options), first);
+  await until("the redelivery", () => first.length === 2);
+  const feed = orders.changes(options);
+  const standby = collect(feed, second);
+  await assert.rejects(orders.removeConsumer("indexer"), { code: "CONFLICT" });
+  await assert.rejects(orders.changes({ ...options, prefix: "a" }).start(), /another prefix/);
+  await orders.put("a", 4);
+  await until("the last change of the owner", () => first.length === 3);
+  await Promise.all([other.close(), owner]);
+  await orders.put("a", 5);
+  await until("the takeover", () => second.length > 0);
+  assert.deepEqual([first, second], [["put a 2", "put a 3", "put a 4"], ["put a 5"]]);
+
+  feed.close();
+  await standby;
+  assert.equal(await orders.removeConsumer("indexer"), true);
+  assert.equal(await orders.removeConsumer("indexer"), false);
+  assert.throws(() => orders.changes({ consumer: "a/b" }), { code: "INVALID_ARGUMENT" });
+  assert.throws(() => orders.changes({ consumer: "a", cursor: "b" }), /its own cursor/);
+});

@@ -46,3 +46,21 @@ test("changes: begins with a snapshot, and resumes from a cursor", async (t) => 
   const resumed = ["changes", "-b", "orders", "--mode", "overwrite", "--count", "1"];
   assert.equal((await dev.run([...resumed, "--cursor", cursor])).stdout, "put\to1\tshipped\n");
 });
+
+test("consumer: a standby takes over from a killed process, and the name can be removed", async (t) => {
+  await dev.run(["bucket", "set", "jobs", "--journal", "1h"]);
+  const owner = await follow(t, "changes -b jobs --consumer worker");
+  await dev.run(["put", "-b", "jobs", "a", "1"]);
+  await eventually("the owner delivers", async () => assert.equal(owner.stdout, "put\ta\t1\n"));
+  const standby = await follow(t, "changes -b jobs --consumer worker");
+  await owner.stop("SIGKILL");
+  await dev.run(["put", "-b", "jobs", "a", "2"]);
+  await eventually("the takeover", async () => assert.match(standby.stdout, /\t2\n$/), 60_000);
+  assert.equal(await standby.stop("SIGINT"), 0);
+
+  await dev.run(["put", "-b", "jobs", "a", "3"]);
+  const next = await dev.run(["changes", "-b", "jobs", "--consumer", "worker", "--count", "1"]);
+  assert.equal(next.stdout, "put\ta\t3\n");
+  const removal = await dev.json(["changes", "-b", "jobs", "--remove-consumer", "worker"]);
+  assert.deepEqual(removal, { existed: true });
+});

@@ -20,6 +20,7 @@ const GRANTS = {
   root: ["read *", "write *", "admin"],
   narrow: ["read orders/a*"],
   revoked: ["read orders/*"],
+  worker: ["read jobs/*", "read _consumers/jobs/worker*", "write _consumers/jobs/worker*"],
 };
 type Caller = keyof typeof GRANTS;
 
@@ -196,4 +197,33 @@ test("grpc: a watch reports the writes made after its first message", async (t) 
   }
   const changes = await take(watch, 3);
   assert.equal(changes.map(({ key }) => Buffer.from(key).toString()).join(""), "abc");
+});
+
+test("consumer: a client commits its cursor over HTTP, and another continues over gRPC", async (t) => {
+  await keepJournal("jobs");
+  assert.equal((await send("changes/jobs?consumer=other", as("worker"))).status, 403);
+  const first = new EventStream(await send("changes/jobs?consumer=worker", as("worker")));
+  const { lease } = (await first.next("lease")).data;
+  for (const key of "ab") await put(`jobs/${key}`, "1");
+  const [processed] = [await first.next("change"), await first.next("change")];
+  assert.equal(processed.id, undefined);
+  const body = JSON.stringify({ lease, cursor: processed.data["cursor"] });
+  const commit = { method: "PUT", body, ...as("worker", { "content-type": "application/json" }) };
+  assert.equal((await send("changes/jobs/consumers/worker", commit)).status, 204);
+  await first[Symbol.asyncDispose]();
+
+  const stop = new AbortController();
+  t.after(() => stop.abort());
+  const name = { bucket: "jobs", consumer: "worker" };
+  for await (const message of kv.changes(name, { ...as("worker"), signal: stop.signal })) {
+    if (message.changes.length === 0) continue;
+    assert.equal(Buffer.from(message.changes[0]!.key).toString(), "b");
+    await kv.commitCursor({ ...name, lease: message.lease, cursor: message.cursor }, as("worker"));
+    assert.equal((await send("changes/jobs/consumers/worker", commit)).status, 412);
+    break;
+  }
+  stop.abort();
+  assert.equal((await kv.removeConsumer(name, as("worker"))).existed, true);
+  const again = await send("changes/jobs/consumers/worker", { method: "DELETE", ...as("worker") });
+  assert.deepEqual(await again.json(), { existed: false });
 });

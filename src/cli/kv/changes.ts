@@ -4,7 +4,7 @@
  *     put<TAB>user:1<TAB>alice    the type, the key, and the value or the changed members
  *     {"type":"put",…}            with --json, which also has the cursor
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
@@ -24,6 +24,8 @@ interface FeedFlags extends ClusterFlags {
   readonly count?: number;
   readonly cursor?: string;
   readonly snapshot?: true;
+  readonly consumer?: string;
+  readonly removeConsumer?: string;
 }
 
 type Feed = Changes<Uint8Array>;
@@ -31,15 +33,31 @@ type Feed = Changes<Uint8Array>;
 export function defineChanges(command: Command): void {
   feedFlags(command)
     .option("--cursor <cursor>", "resume after the change that had this cursor")
-    .option("--snapshot", "without --cursor, begin with a change for every key");
+    .option("--snapshot", "without --cursor, begin with a change for every key")
+    .option(
+      "--consumer <name>",
+      "keep the cursor in the cluster, and wait while another process has it",
+    )
+    .addOption(
+      new Option("--remove-consumer <name>", "remove a named consumer, and exit").conflicts([
+        "mode",
+        "prefix",
+        "count",
+        "cursor",
+        "snapshot",
+        "consumer",
+      ]),
+    );
   addExamples(command, [
     ["gramme bucket set orders --journal 1d", "the bucket needs a journal"],
     ["gramme changes -b orders --snapshot --json", "print all keys, and then their changes"],
     ["gramme changes -b orders --cursor CURSOR", "resume"],
+    ["gramme changes -b orders --consumer indexer", "resume where this name has stopped"],
   ]);
   command.action((flags: FeedFlags) => {
-    const { prefix, cursor, snapshot } = flags;
-    return follow(flags, async (bucket) => bucket.changes({ prefix, cursor, snapshot }));
+    const { prefix, cursor, snapshot, consumer, removeConsumer: removed } = flags;
+    if (removed !== undefined) return removeConsumer(flags, removed);
+    return follow(flags, async (bucket) => bucket.changes({ prefix, cursor, snapshot, consumer }));
   });
 }
 
@@ -63,6 +81,16 @@ function feedFlags(command: Command): Command {
   ])
     .option("-p, --prefix <text>", "print only the changes of keys with this prefix")
     .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
+}
+
+async function removeConsumer(flags: FeedFlags, name: string): Promise<void> {
+  const existed = await withCluster(flags, (client) =>
+    bucketOf(client, flags).removeConsumer(name),
+  );
+  const text = existed
+    ? `removed consumer ${name}`
+    : `bucket ${flags.bucket} has no consumer ${name}`;
+  await write(`${flags.json ? JSON.stringify({ existed }) : text}\n`);
 }
 
 async function follow(

@@ -75,9 +75,17 @@ import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toUserKey } from "../request/user-key.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import { Changes, type ChangesOptions, type ChangesSource, type WatchOptions } from "./changes.ts";
+import {
+  Changes,
+  type ChangesOptions,
+  type ChangesSource,
+  timeOfCursor,
+  type WatchOptions,
+} from "./changes.ts";
 import { readParts, snapshotOf } from "./snapshot.ts";
-import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
+import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
+import { json } from "../request/json-codec.ts";
+import { CONSUMERS_BUCKET, WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
 import type { TransactionOptions } from "../request/call-options.ts";
@@ -146,6 +154,8 @@ const COUNT_OPTIONS: ReadonlySet<string> = new Set<keyof CountOptions>(["prefix"
 const CHANGES_OPTIONS: ReadonlySet<string> = new Set<keyof ChangesOptions>([
   "cursor",
   "snapshot",
+  "consumer",
+  "autoCommit",
   "prefix",
   "signal",
 ]);
@@ -703,7 +713,52 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   changes(options: ChangesOptions = {}): Changes<V> {
     checkNames("changes", options, CHANGES_OPTIONS);
+    const { cursor, consumer, autoCommit } = options;
+    if (autoCommit !== undefined && (typeof autoCommit !== "boolean" || consumer === undefined)) {
+      throw invalidOption("autoCommit", "a boolean, together with consumer", autoCommit);
+    }
+    if (cursor !== undefined && consumer !== undefined) {
+      throw new GrammeError("INVALID_ARGUMENT", "a named consumer has its own cursor", {
+        hint: "Pass either cursor or consumer",
+      });
+    }
     return this.#changes(options, 0);
+  }
+
+  /**
+   * Stores the cursor of a named consumer whose feed has `autoCommit: false`. `lease` is that of
+   * the batch with the cursor. It fails with `CONFLICT` if another feed has taken over since.
+   */
+  async commitCursor(consumer: string, lease: string, cursor: string): Promise<void> {
+    if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
+    timeOfCursor(cursor, this.name);
+    return this.#consumer(consumer).commit(lease, cursor);
+  }
+
+  /**
+   * Removes the cursor and the lag of a named consumer, and returns whether it existed. It fails
+   * with `CONFLICT` while the consumer is running.
+   */
+  async removeConsumer(consumer: string): Promise<boolean> {
+    return this.#consumer(consumer).remove();
+  }
+
+  #journals(): NonNullable<StoreScope["journals"]> {
+    const { journals, isClosed } = this.#scope;
+    toFullKey(this.name, "any");
+    if (isClosed) throw closed();
+    if (journals === undefined) throw scanUnsupported();
+    return journals;
+  }
+
+  #consumer(name: string): NamedConsumer {
+    const { rows } = this.#journals();
+    // A store that is closing still commits the cursors of its consumers.
+    const scope = { ...this.#scope, isClosed: false };
+    const states = new Bucket(scope, CONSUMERS_BUCKET, json<ConsumerState>(), {
+      mode: "linearizable",
+    });
+    return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.name, name);
   }
 
   #changes(options: ChangesOptions, leaseMs: number): Changes<V> {
@@ -711,10 +766,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
     checkScanOptions({ prefix, signal: options.signal });
-    const { journals, isClosed } = this.#scope;
-    toFullKey(this.name, "any");
-    if (isClosed) throw closed();
-    if (journals === undefined) throw scanUnsupported();
+    const journals = this.#journals();
+    const consumer = options.consumer === undefined ? undefined : this.#consumer(options.consumer);
     const rules = { codec: this.#codec, merge: this.#merge, isLww: this.mode === "lww" };
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
@@ -724,8 +777,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const r = this.mode === "linearizable" ? undefined : "quorum";
       return readParts(change, handle, { signal, r });
     };
-    const source = { ...journals, bucket: this.name, rules, leaseMs, contents, readParts: read };
-    return new Changes(source, options);
+    const source = { ...journals, bucket: this.name, rules, leaseMs, consumer, contents };
+    return new Changes({ ...source, readParts: read }, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {

@@ -99,8 +99,9 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#scope.isClosed = true;
-    this.#scope.journals?.feeds.close();
-    this.#closing ??= this.#scope.backend.close();
+    const { journals, backend } = this.#scope;
+    // Named consumers commit their cursors first.
+    this.#closing ??= journals?.feeds.close().then(() => backend.close()) ?? backend.close();
     return this.#closing;
   }
 

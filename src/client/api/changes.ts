@@ -11,12 +11,18 @@ import { changesToRead, type FeedWrite, filterWrites } from "../../core/feed/fee
 import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { formatCursor, type JournalBatch, JournalReader } from "../journal/journal-reader.ts";
+import {
+  formatCursor,
+  type JournalBatch,
+  JournalReader,
+  parseCursor,
+} from "../journal/journal-reader.ts";
 import { readVersions } from "../journal/stored-versions.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { type PlainKey, toFullKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { type Change, toChange, type ValueDecoding } from "./change.ts";
+import type { Lease, NamedConsumer } from "./named-consumer.ts";
 import type { FeedRegistry, OpenFeed } from "./open-feeds.ts";
 
 /** Options for {@link Bucket.changes}. */
@@ -27,6 +33,16 @@ export interface ChangesOptions {
   readonly snapshot?: boolean | undefined;
   /** Selects the keys that start with this prefix, and tuple keys whose first part does. */
   readonly prefix?: PlainKey | undefined;
+  /**
+   * Keeps the cursor in the cluster under this name. Of all feeds with the name, one delivers, and
+   * the others wait to take over. `snapshot` applies only when the name is new.
+   */
+  readonly consumer?: string | undefined;
+  /**
+   * By default, a consumer's cursor advances past each change whose loop body has finished. With
+   * false, call {@link Bucket.commitCursor} at least every 30 seconds instead.
+   */
+  readonly autoCommit?: boolean | undefined;
   /** Ends the feed. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -42,6 +58,8 @@ export interface ChangeBatch<V> {
   readonly cursor: string;
   /** The unreachable members for which the feed waits, because only they may have some writes. */
   readonly waitsFor: readonly string[];
+  /** Identifies the lease of a named consumer. The batches of a standby have none. */
+  readonly lease?: string;
 }
 
 /** What a feed needs of its bucket and its store. */
@@ -53,6 +71,7 @@ export interface ChangesSource<V> {
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */
   readonly feeds: FeedRegistry;
+  readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
   /** Replaces the values in a change with those that its collection has now. */
@@ -63,6 +82,15 @@ const SNAPSHOT_MARK = "s.";
 const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
 const RETRY_MS = 250;
 
+/** Returns the cluster time of a cursor. Throws unless it belongs to a feed of this bucket. */
+export function timeOfCursor(cursor: string, bucket: string): number {
+  return parseCursor(withoutMark(cursor), bucket).time;
+}
+
+function withoutMark(cursor: string): string {
+  return cursor.startsWith(SNAPSHOT_MARK) ? cursor.slice(SNAPSHOT_MARK.length) : cursor;
+}
+
 /** An async iterator over the changes of a bucket. Get one from {@link Bucket.changes}. */
 export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   readonly #source: ChangesSource<V>;
@@ -70,7 +98,8 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   readonly #stop: AbortController = new AbortController();
   readonly #entry: OpenFeed;
   #error: GrammeError | undefined = undefined;
-  #reader: Promise<JournalReader> | undefined = undefined;
+  #start: Promise<string> | undefined = undefined;
+  #lease: Lease | undefined = undefined;
   #isRead = false;
 
   /** Used by {@link Bucket.changes}. Call that method instead. */
@@ -80,24 +109,25 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     const { prefix = "" } = options;
     this.#entry = {
       prefix: prefix.length === 0 ? `${source.bucket}/` : toFullKey(source.bucket, prefix),
-      end: (error) => {
+      end: async (error) => {
         this.#error = error;
         this.close();
+        await this.#lease?.release();
       },
     };
   }
 
   /**
    * Fixes the start of the feed, and returns its cursor. The feed has every write that begins after
-   * this resolves. Without this call, the start is the first step of the iteration.
+   * this resolves. Without this call, the start is the first step of the iteration. A named
+   * consumer that exists returns its committed cursor, and takes the lease only in the loop.
    */
-  async start(): Promise<string> {
-    this.#reader ??= this.#open().catch((error: unknown) => {
-      this.#release();
+  start(): Promise<string> {
+    this.#start ??= this.#begin().catch((error: unknown) => {
+      this.#unregister();
       throw this.#error ?? error;
     });
-    const cursor = formatCursor((await this.#reader).start);
-    return this.#needsSnapshot ? SNAPSHOT_MARK + cursor : cursor;
+    return this.#start;
   }
 
   /** Yields the changes in batches, at least one per second. Leaving the loop closes the feed. */
@@ -109,13 +139,8 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     this.#isRead = true;
     try {
       const cursor = await this.start();
-      const reader = await this.#reader!;
-      if (this.#needsSnapshot) yield* this.#snapshot(cursor);
-      const filter = new ChangeFilter(reader.start.horizon);
-      for (;;) {
-        this.#assertJournaled();
-        yield* this.#filter(reader, await reader.next(), filter);
-      }
+      const { consumer } = this.#source;
+      yield* consumer === undefined ? this.#follow(cursor) : this.#consume(consumer);
     } catch (error) {
       if (!this.#stop.signal.aborted) throw error;
     } finally {
@@ -127,17 +152,24 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   /** Yields changes until the feed ends. Leaving the loop closes the feed. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Change<V>, void> {
     for await (const { changes } of this.batches()) {
+      const lease = this.#lease;
+      let isBetweenWrites = true;
       for (const change of changes) {
+        const isLost = isBetweenWrites && lease?.isValid === false && !(await lease.confirm());
         if (this.#error !== undefined) throw this.#error;
         if (this.#stop.signal.aborted) return;
+        if (isLost) break;
         yield change;
+        lease?.markDone(change);
+        isBetweenWrites = change.type === "gap" || change.endsWrite;
       }
     }
   }
 
   /** Ends the feed and any loop over it. So do its signal, a `break`, and closing the store. */
   readonly close = (): void => {
-    this.#release();
+    // The loop releases a lease once its body has finished. Until then, the store must know of it.
+    if (this.#lease === undefined) this.#unregister();
     this.#stop.abort();
   };
 
@@ -146,30 +178,82 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     this.close();
   }
 
-  get #needsSnapshot(): boolean {
-    const { cursor, snapshot = false } = this.#options;
-    return cursor === undefined ? snapshot : cursor.startsWith(SNAPSHOT_MARK);
-  }
-
-  #release(): void {
+  #unregister(): void {
     this.#options.signal?.removeEventListener("abort", this.close);
     this.#source.feeds.delete(this.#entry);
   }
 
-  async #open(): Promise<JournalReader> {
-    const { bucket, rows, leaseMs, feeds } = this.#source;
-    const { cursor, prefix = "", signal } = this.#options;
+  async #begin(): Promise<string> {
+    const { feeds, consumer } = this.#source;
+    const { cursor, snapshot = false, signal } = this.#options;
     this.#assertJournaled();
     feeds.add(this.#entry);
     signal?.addEventListener("abort", this.close);
     if (signal?.aborted === true) this.close();
+    const firstCursor = async (): Promise<string> => {
+      const reader = await this.#open(cursor);
+      reader.close();
+      return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
+    };
+    return consumer?.register(this.#entry.prefix, firstCursor) ?? firstCursor();
+  }
+
+  #open(cursor: string | undefined): Promise<JournalReader> {
+    const { bucket, rows, leaseMs } = this.#source;
+    const { prefix = "" } = this.#options;
     return JournalReader.open(rows, {
       journal: bucket,
       leaseMs,
       prefix: prefix.length === 0 ? "" : this.#entry.prefix,
-      cursor: this.#needsSnapshot ? cursor?.slice(SNAPSHOT_MARK.length) : cursor,
+      cursor: cursor && withoutMark(cursor),
       signal: this.#stop.signal,
     });
+  }
+
+  async *#follow(
+    cursor: string,
+    onOpened?: (reader: JournalReader) => void,
+  ): AsyncGenerator<ChangeBatch<V>, void> {
+    const reader = await this.#open(cursor);
+    try {
+      onOpened?.(reader);
+      if (cursor.startsWith(SNAPSHOT_MARK)) yield* this.#snapshot(cursor);
+      const filter = new ChangeFilter(reader.start.horizon);
+      for (;;) {
+        this.#assertJournaled();
+        yield* this.#filter(reader, await reader.next(), filter);
+      }
+    } finally {
+      reader.close();
+    }
+  }
+
+  /** Alternates between waiting for the lease and delivering under it. */
+  async *#consume(consumer: NamedConsumer): AsyncGenerator<ChangeBatch<V>, void> {
+    for (const { autoCommit = true } = this.#options; ;) {
+      const attempts = consumer.acquire(this.#stop.signal, autoCommit);
+      let attempt = await attempts.next();
+      for (; attempt.done !== true; attempt = await attempts.next()) {
+        yield { changes: [], cursor: attempt.value, waitsFor: [] };
+      }
+      const lease = (this.#lease = attempt.value);
+      const reportLag = (reader: JournalReader): void => {
+        lease.onRenewed = (cursor) => {
+          reader.report(consumer.name, timeOfCursor(cursor, this.#source.bucket));
+        };
+        lease.onRenewed(lease.cursor);
+      };
+      try {
+        for await (const batch of this.#follow(lease.cursor, reportLag)) {
+          if (!(await lease.confirm())) break;
+          yield { ...batch, lease: lease.id };
+          lease.markDone(batch);
+        }
+      } finally {
+        await lease.release();
+        this.#lease = undefined;
+      }
+    }
   }
 
   #assertJournaled(): void {
@@ -199,7 +283,7 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
       changes = [];
       bytes = 0;
     }
-    yield { changes, cursor: cursor.slice(SNAPSHOT_MARK.length), waitsFor: [] };
+    yield { changes, cursor: withoutMark(cursor), waitsFor: [] };
   }
 
   async *#filter(

@@ -6,8 +6,8 @@ import { GrammeError } from "../request/gramme-error.ts";
 export interface OpenFeed {
   /** The text with which the selected keys start. It includes the bucket. */
   readonly prefix: string;
-  /** Ends the feed. With an error, its loop throws. */
-  end(error?: GrammeError): void;
+  /** Ends the feed. With an error, its loop throws. It resolves once its lease is released. */
+  end(error?: GrammeError): Promise<void>;
 }
 
 export interface FeedRegistry {
@@ -20,8 +20,10 @@ export interface FeedRegistry {
 const FEEDS_MAX = 512;
 
 export class OpenFeeds implements FeedRegistry {
-  readonly #feeds: FairSlots<OpenFeed> = new FairSlots(FEEDS_MAX, (evicted) =>
-    evicted.end(tooManyFeeds("this one was closed because its token holds the most")),
+  readonly #feeds: FairSlots<OpenFeed> = new FairSlots(
+    FEEDS_MAX,
+    (evicted) =>
+      void evicted.end(tooManyFeeds("this one was closed because its token holds the most")),
   );
   #isClosed = false;
 
@@ -35,9 +37,9 @@ export class OpenFeeds implements FeedRegistry {
     this.#feeds.delete(feed);
   }
 
-  close(): void {
+  async close(): Promise<void> {
     this.#isClosed = true;
-    for (const feed of this.#feeds) feed.end();
+    await Promise.all([...this.#feeds].map((feed) => feed.end()));
   }
 }
 

@@ -49,7 +49,12 @@ export class Store extends Buckets {
    * sockets and the embedded node, if any. Calling it again is safe.
    */
   override async close(): Promise<void> {
-    await Promise.all([super.close(), this.#access.rows?.close()]);
+    // For a remote store, `rows` is also the backend, with which consumers commit their cursors.
+    try {
+      await super.close();
+    } finally {
+      await this.#access.rows?.close();
+    }
   }
 
   /** Returns the settings of all declared buckets by name, without a request. */

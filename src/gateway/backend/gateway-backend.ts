@@ -82,7 +82,7 @@ export class GatewayBackend {
     this.#pages = new KeyPages(this.#rows);
     const ownersOf: StoreScope["ownersOf"] = (key) => host.layout().ownersOf(key);
     const feeds = new OpenFeeds();
-    this.readiness.leaving.addEventListener("abort", () => feeds.close());
+    this.readiness.leaving.addEventListener("abort", () => void feeds.close());
     this.#scope = createScope({
       backend: host,
       ownersOf,

@@ -13,6 +13,7 @@ export interface FeedMessage {
   readonly changes?: ChangeMessage[];
   readonly cursor: string;
   readonly waitsFor?: string[];
+  readonly lease?: string;
 }
 
 const TYPES = {
@@ -29,11 +30,12 @@ const OVERHEAD_BYTES = { change: 48, member: 16 };
 export async function* feedMessages(feed: Changes<Uint8Array>): AsyncGenerator<FeedMessage> {
   yield { cursor: await feed.start() };
   for await (const batch of feed.batches()) {
+    const { lease = "" } = batch;
     let changes: ChangeMessage[] = [];
     let bytes = 0;
     for (const change of batch.changes) {
       if (bytes >= MESSAGE_BYTES) {
-        yield { changes, cursor: changes.at(-1)!.cursor };
+        yield { changes, cursor: changes.at(-1)!.cursor, lease };
         changes = [];
         bytes = 0;
       }
@@ -41,7 +43,7 @@ export async function* feedMessages(feed: Changes<Uint8Array>): AsyncGenerator<F
       changes.push(message);
       bytes += bytesOf(message);
     }
-    yield { changes, cursor: batch.cursor, waitsFor: [...batch.waitsFor] };
+    yield { changes, cursor: batch.cursor, waitsFor: [...batch.waitsFor], lease };
   }
 }
 

@@ -160,9 +160,23 @@ export class KvService {
   }
 
   async *changes(request: ChangesRequest, scope: GrpcCallContext): AsyncGenerator<FeedMessage> {
-    const options = { ...feedOptions(request, scope), snapshot: request.snapshot };
+    const { snapshot, consumer } = request;
+    // A message that was sent may not have been processed, so only the client can commit.
+    const named = consumer === "" ? {} : { consumer, autoCommit: false };
+    const options = { ...feedOptions(request, scope), snapshot, ...named };
     yield* feedMessages(this.#feedBucket(request, scope).changes(options));
   }
+
+  readonly commitCursor: ServiceImpl<typeof KV>["commitCursor"] = async (request, scope) => {
+    const { consumer, lease, cursor } = request;
+    await bucketFor(this.#backend, request, scope).commitCursor(consumer, lease, cursor);
+    return {};
+  };
+
+  readonly removeConsumer: ServiceImpl<typeof KV>["removeConsumer"] = async (request, scope) => {
+    const from = bucketFor(this.#backend, request, scope);
+    return { existed: await from.removeConsumer(request.consumer) };
+  };
 
   async *watch(request: WatchRequest, scope: GrpcCallContext): AsyncGenerator<FeedMessage> {
     yield* feedMessages(await this.#feedBucket(request, scope).watch(feedOptions(request, scope)));

@@ -3,12 +3,7 @@ import type { Change, ChangedMember } from "../../client/api/change.ts";
 import { keyFields, textOrBytes } from "./response.ts";
 
 /** The fields depend on `type`. Those that are undefined do not appear in JSON. */
-export interface ChangeDocument {
-  readonly cursor: string;
-  readonly [field: string]: unknown;
-}
-
-export function changeDocument(change: Change<Uint8Array>): ChangeDocument {
+export function changeDocument(change: Change<Uint8Array>): Readonly<Record<string, unknown>> {
   if (change.type === "gap") return { ...change };
   const { type, id, key, endsWrite, isSnapshot, cursor } = change;
   return { type, ...keyFields(key), ...contentsOf(change), id, endsWrite, isSnapshot, cursor };

@@ -5,16 +5,23 @@
  *     event: ready       data: {"cursor":"…"}                  the start of the feed is fixed
  *     event: change      data: {"type":"put","key":"ada",…}    see change-document.ts
  *     event: heartbeat   data: {"cursor":"…","waitsFor":[]}    nothing has changed for a second
+ *     event: lease       data: {"lease":"…"}                   a named consumer has taken over
  *     event: failure     data: {"error":{…}}                   the stream ends
+ *
+ * A change that was sent may not have been processed, so a named consumer commits its own cursors.
+ * Its events have no `id`, because it resumes from the committed cursor.
  */
+import * as v from "valibot";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { Changes, WatchOptions } from "../../client/api/changes.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { bytesToBinary } from "../../core/base/utf8.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";
 import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
+import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, MODE, PREFIX, query } from "./request-options.ts";
-import type { HttpResponse } from "./response.ts";
+import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const EVENTS = "text/event-stream";
@@ -34,8 +41,20 @@ const PARAMETERS: readonly RouteParameter[] = [
   },
 ];
 const RESPONSES = {
-  200: { type: EVENTS, description: "Server-sent events: ready, change, heartbeat, failure" },
+  200: {
+    type: EVENTS,
+    description: "Server-sent events: ready, change, heartbeat, lease, failure",
+  },
 };
+
+const CONSUMER_PATH = "/v1/changes/{bucket}/consumers/{consumer}";
+const CONSUMER: RouteParameter = {
+  name: "consumer",
+  in: "path",
+  valueType: "text",
+  description: "The name of the consumer",
+};
+const COMMIT = v.strictObject({ lease: v.string(), cursor: v.string() });
 
 export const CHANGES_ROUTES: readonly Route[] = [
   {
@@ -47,11 +66,50 @@ export const CHANGES_ROUTES: readonly Route[] = [
     parameters: [
       ...PARAMETERS,
       query("snapshot", "flag", "Without a cursor, begins with a change for every key"),
+      query("consumer", "text", "Resumes from the cursor that was committed under this name"),
     ],
     responses: RESPONSES,
     handle: (request, ctx) => {
       const snapshot = request.query["snapshot"] === true;
-      return respond(bucketOf(request, ctx).changes({ ...optionsOf(request), snapshot }));
+      const consumer = request.query["consumer"] as string | undefined;
+      const named = consumer === undefined ? {} : { consumer, autoCommit: false };
+      const feed = bucketOf(request, ctx).changes({ ...optionsOf(request), snapshot, ...named });
+      return respond(feed, consumer === undefined);
+    },
+  },
+  {
+    method: "PUT",
+    path: CONSUMER_PATH,
+    auth: "token",
+    name: "commitCursor",
+    description: "Stores the cursor of a named consumer",
+    parameters: [BUCKET, CONSUMER],
+    requestBody: {
+      type: JSON_TYPE,
+      description: "The lease of the stream, and the cursor of the last processed event",
+      schema: bodySchemaOf(COMMIT),
+    },
+    responses: { 204: "The cursor is stored", 412: "Another stream has taken over" },
+    handle: async (request, ctx) => {
+      const { lease, cursor } = await readJsonBody(request, COMMIT);
+      await bucketOf(request, ctx).commitCursor(consumerParam(request), lease, cursor);
+      return { status: 204 };
+    },
+  },
+  {
+    method: "DELETE",
+    path: CONSUMER_PATH,
+    auth: "token",
+    name: "removeConsumer",
+    description: "Removes a named consumer",
+    parameters: [BUCKET, CONSUMER],
+    responses: {
+      200: { type: JSON_TYPE, description: "Whether it `existed`", schema: { type: "object" } },
+      412: "The consumer is running",
+    },
+    handle: async (request, ctx) => {
+      const existed = await bucketOf(request, ctx).removeConsumer(consumerParam(request));
+      return jsonResponse({ existed });
     },
   },
   {
@@ -70,6 +128,10 @@ function bucketOf(request: RouteRequest, ctx: RouteContext): Bucket<Uint8Array> 
   return ctx.bucket(bucketParam(request), request.query["mode"] as WireMode | undefined);
 }
 
+function consumerParam({ pathParams }: RouteRequest): string {
+  return bytesToBinary(pathParams["consumer"]!);
+}
+
 function optionsOf(request: RouteRequest): WatchOptions {
   const { cursor, prefix } = request.query as Partial<Record<string, string>>;
   const signal = request.closeSignal();
@@ -77,22 +139,33 @@ function optionsOf(request: RouteRequest): WatchOptions {
 }
 
 /** Starts the feed before responding, so that an early failure gets an error status. */
-async function respond(feed: Changes<Uint8Array>): Promise<HttpResponse> {
-  return { status: 200, type: EVENTS, chunks: events(feed, await feed.start()) };
+async function respond(feed: Changes<Uint8Array>, hasIds = true): Promise<HttpResponse> {
+  return { status: 200, type: EVENTS, chunks: events(feed, await feed.start(), hasIds) };
 }
 
-async function* events(feed: Changes<Uint8Array>, start: string): AsyncGenerator<string, void> {
-  yield eventOf("ready", { cursor: start }, start);
+async function* events(
+  feed: Changes<Uint8Array>,
+  start: string,
+  hasIds: boolean,
+): AsyncGenerator<string, void> {
+  const eventOf = (name: string, document: Readonly<Record<string, unknown>>): string => {
+    const { cursor } = document;
+    const id = hasIds && typeof cursor === "string" ? `id: ${cursor}\n` : "";
+    return `event: ${name}\n${id}data: ${JSON.stringify(document)}\n\n`;
+  };
+  yield eventOf("ready", { cursor: start });
+  let announced: string | null = null;
   try {
-    for await (const { changes, cursor, waitsFor } of feed.batches()) {
-      let chunk = changes.length === 0 ? eventOf("heartbeat", { cursor, waitsFor }, cursor) : "";
+    for await (const { changes, cursor, waitsFor, lease = null } of feed.batches()) {
+      let chunk = lease === announced ? "" : eventOf("lease", { lease });
+      announced = lease;
+      if (changes.length === 0) chunk += eventOf("heartbeat", { cursor, waitsFor });
       for (const change of changes) {
         if (chunk.length >= CHUNK_LENGTH) {
           yield chunk;
           chunk = "";
         }
-        const document = changeDocument(change);
-        chunk += eventOf("change", document, document.cursor);
+        chunk += eventOf("change", changeDocument(change));
       }
       yield chunk;
     }
@@ -100,9 +173,4 @@ async function* events(feed: Changes<Uint8Array>, start: string): AsyncGenerator
     if (!GrammeError.is(error)) throw error;
     yield eventOf("failure", { error: errorDocument(error) });
   }
-}
-
-function eventOf(name: string, document: object, id?: string): string {
-  const idLine = id === undefined ? "" : `id: ${id}\n`;
-  return `event: ${name}\n${idLine}data: ${JSON.stringify(document)}\n\n`;
 }

@@ -1,7 +1,12 @@
 /** The grants that each bulk request needs. */
 import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
+import {
+  CONSUMERS_BUCKET,
+  FROM_NOW,
+  type JournalQuery,
+  WATCH_LEASE_MS,
+} from "../../core/replication/journal/reads.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
@@ -26,6 +31,11 @@ export function checkBulkPermission(
       if (request.journal === ALL_BUCKETS || request.leaseMs > WATCH_LEASE_MS) {
         return check("admin") ?? check("read");
       }
+      if (request.consumer !== "") {
+        const denial = check("write", `${CONSUMERS_BUCKET}/${request.journal}/${request.consumer}`);
+        // The removal of a consumer reads nothing.
+        if (denial !== undefined || isReportOnly(request)) return denial;
+      }
       return check("read", request.prefix || `${request.journal}/`);
     case "versions-request":
       return request.keys.map((key) => check("read", plainKeyOf(key))).find(Boolean);
@@ -36,4 +46,8 @@ export function checkBulkPermission(
     case "merge-request":
       return check("admin") ?? check("write");
   }
+}
+
+function isReportOnly({ after, leaseMs }: JournalQuery): boolean {
+  return after === FROM_NOW && leaseMs === 0;
 }

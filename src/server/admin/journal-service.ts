@@ -101,7 +101,8 @@ export class JournalService {
   #tryRespond(waiting: Waiting, isDue: boolean): boolean {
     const { request, respond, after } = waiting;
     const bytesMax = request.prefix === "" ? 1 : SLICE_BYTES_MAX;
-    const result = this.#host.readJournal({ ...request, after, bytesMax });
+    // A late report of the consumer would undo a newer one, or the consumer's removal.
+    const result = this.#host.readJournal({ ...request, after, bytesMax, consumer: "" });
     if (result !== undefined && result.entries.length === 0 && !result.hasMore && !isDue) {
       waiting.after = result.upTo;
       return false;

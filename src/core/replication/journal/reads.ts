@@ -8,6 +8,9 @@ export const FROM_NOW = 0;
 /** The lease of a watch. A longer one needs the `admin` grant. */
 export const WATCH_LEASE_MS = 60_000;
 
+/** The linearizable bucket that has the key "bucket/name" for each named consumer. */
+export const CONSUMERS_BUCKET = "_consumers";
+
 export interface JournalQuery {
   readonly journal: string;
   /** Selects the journal that the member has inherited from this one. It is empty for its own. */

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiewoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSDwoHdmVyc2lvbhgFIAEoCSLjAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAggAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSFwoKaWZfdmVyc2lvbhgJIAEoCUgAiAEBQg0KC19pZl92ZXJzaW9uImsKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSDwoHdmVyc2lvbhgEIAEoCSK0AQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgFIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhcKCmlmX3ZlcnNpb24YBiABKAlIAIgBAUINCgtfaWZfdmVyc2lvbiIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIqEBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASDQoDYWRkGAYgASgBSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IrgBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIABIkCgNhZGQYBCABKAsyFS5ncmFtbWUudjEuQmF0Y2hBZGRlZEgAQggKBnJlc3VsdCIMCgpCYXRjaEFkZGVkIqcBChJBdG9taWNCYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiMKBWl0ZW1zGAIgAygLMhQuZ3JhbW1lLnYxLkJhdGNoSXRlbRIOCgZ0dGxfbXMYAyABKAQSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIgCgZjaGVja3MYBSADKAsyEC5ncmFtbWUudjEuQ2hlY2simgEKBUNoZWNrEgsKA2tleRgBIAEoDBIhCgV0dXBsZRgCIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhQKCmlmX3ZlcnNpb24YAyABKAlIABITCglpZl9hYnNlbnQYBCABKAhIABIpCghpZl9yYW5nZRgFIAEoCzIVLmdyYW1tZS52MS5SYW5nZUNoZWNrSABCCwoJY29uZGl0aW9uIoYBCgpSYW5nZUNoZWNrEiIKBnByZWZpeBgBIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EiEKBXN0YXJ0GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSHwoDZW5kGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEAoIdmVyc2lvbnMYBCADKAkiPgoTQXRvbWljQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0Io8BCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlcKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIhCgV0dXBsZRgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3ZlcnNpb24YBCABKAki+AEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIQCgh2ZXJzaW9ucxgJIAEoCCJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJInEKDkNoYW5nZXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSHQoEbW9kZRgDIAEoDjIPLmdyYW1tZS52MS5Nb2RlEg4KBmN1cnNvchgEIAEoCRIQCghzbmFwc2hvdBgFIAEoCCJYCg9DaGFuZ2VzUmVzcG9uc2USIgoHY2hhbmdlcxgBIAMoCzIRLmdyYW1tZS52MS5DaGFuZ2USDgoGY3Vyc29yGAIgASgJEhEKCXdhaXRzX2ZvchgDIAMoCSJdCgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIdCgRtb2RlGAMgASgOMg8uZ3JhbW1lLnYxLk1vZGUSDgoGY3Vyc29yGAQgASgJIlYKDVdhdGNoUmVzcG9uc2USIgoHY2hhbmdlcxgBIAMoCzIRLmdyYW1tZS52MS5DaGFuZ2USDgoGY3Vyc29yGAIgASgJEhEKCXdhaXRzX2ZvchgDIAMoCSKwAgoGQ2hhbmdlEiMKBHR5cGUYASABKA4yFS5ncmFtbWUudjEuQ2hhbmdlVHlwZRIOCgZjdXJzb3IYAiABKAkSCgoCaWQYAyABKAkSCwoDa2V5GAQgASgMEiEKBXR1cGxlGAUgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEgoKZW5kc193cml0ZRgGIAEoCBITCgtpc19zbmFwc2hvdBgHIAEoCBIOCgZ2YWx1ZXMYCCADKAwSGgoNZXhwaXJlc19hdF9tcxgJIAEoBEgAiAEBEhIKCmNvbGxlY3Rpb24YCiABKAkSKQoHbWVtYmVycxgLIAMoCzIYLmdyYW1tZS52MS5DaGFuZ2VkTWVtYmVyEg8KB3JlbW92ZWQYDCADKAxCEAoOX2V4cGlyZXNfYXRfbXMiOwoNQ2hhbmdlZE1lbWJlchIMCgRuYW1lGAEgASgMEg0KBXZhbHVlGAIgASgMEg0KBXNjb3JlGAMgASgBKp8BCgpDaGFuZ2VUeXBlEhsKF0NIQU5HRV9UWVBFX1VOU1BFQ0lGSUVEEAASEwoPQ0hBTkdFX1RZUEVfUFVUEAESFgoSQ0hBTkdFX1RZUEVfREVMRVRFEAISFgoSQ0hBTkdFX1RZUEVfRVhQSVJFEAMSGgoWQ0hBTkdFX1RZUEVfQ09MTEVDVElPThAEEhMKD0NIQU5HRV9UWVBFX0dBUBAFMrkECgJLVhI5CgNHZXQSFS5ncmFtbWUudjEuR2V0UmVxdWVzdBoWLmdyYW1tZS52MS5HZXRSZXNwb25zZSIDkAIBEjQKA1B1dBIVLmdyYW1tZS52MS5QdXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlEj0KBkRlbGV0ZRIYLmdyYW1tZS52MS5EZWxldGVSZXF1ZXN0GhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlEjoKBUJhdGNoEhcuZ3JhbW1lLnYxLkJhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5CYXRjaFJlc3BvbnNlEkwKC0F0b21pY0JhdGNoEh0uZ3JhbW1lLnYxLkF0b21pY0JhdGNoUmVxdWVzdBoeLmdyYW1tZS52MS5BdG9taWNCYXRjaFJlc3BvbnNlEjkKBFNjYW4SFi5ncmFtbWUudjEuU2NhblJlcXVlc3QaFy5ncmFtbWUudjEuU2NhblJlc3BvbnNlMAESPAoFUmFuZ2USFy5ncmFtbWUudjEuUmFuZ2VSZXF1ZXN0GhguZ3JhbW1lLnYxLlJhbmdlUmVzcG9uc2UwARJCCgdDaGFuZ2VzEhkuZ3JhbW1lLnYxLkNoYW5nZXNSZXF1ZXN0GhouZ3JhbW1lLnYxLkNoYW5nZXNSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiewoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSDwoHdmVyc2lvbhgFIAEoCSLjAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAggAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSFwoKaWZfdmVyc2lvbhgJIAEoCUgAiAEBQg0KC19pZl92ZXJzaW9uImsKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSDwoHdmVyc2lvbhgEIAEoCSK0AQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgFIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhcKCmlmX3ZlcnNpb24YBiABKAlIAIgBAUINCgtfaWZfdmVyc2lvbiIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIqEBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASDQoDYWRkGAYgASgBSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IrgBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIABIkCgNhZGQYBCABKAsyFS5ncmFtbWUudjEuQmF0Y2hBZGRlZEgAQggKBnJlc3VsdCIMCgpCYXRjaEFkZGVkIqcBChJBdG9taWNCYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiMKBWl0ZW1zGAIgAygLMhQuZ3JhbW1lLnYxLkJhdGNoSXRlbRIOCgZ0dGxfbXMYAyABKAQSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIgCgZjaGVja3MYBSADKAsyEC5ncmFtbWUudjEuQ2hlY2simgEKBUNoZWNrEgsKA2tleRgBIAEoDBIhCgV0dXBsZRgCIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EhQKCmlmX3ZlcnNpb24YAyABKAlIABITCglpZl9hYnNlbnQYBCABKAhIABIpCghpZl9yYW5nZRgFIAEoCzIVLmdyYW1tZS52MS5SYW5nZUNoZWNrSABCCwoJY29uZGl0aW9uIoYBCgpSYW5nZUNoZWNrEiIKBnByZWZpeBgBIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0EiEKBXN0YXJ0GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSHwoDZW5kGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSEAoIdmVyc2lvbnMYBCADKAkiPgoTQXRvbWljQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0Io8BCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlcKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIhCgV0dXBsZRgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3ZlcnNpb24YBCABKAki+AEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIQCgh2ZXJzaW9ucxgJIAEoCCJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIoMBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEh0KBG1vZGUYAyABKA4yDy5ncmFtbWUudjEuTW9kZRIOCgZjdXJzb3IYBCABKAkSEAoIc25hcHNob3QYBSABKAgSEAoIY29uc3VtZXIYBiABKAkiZwoPQ2hhbmdlc1Jlc3BvbnNlEiIKB2NoYW5nZXMYASADKAsyES5ncmFtbWUudjEuQ2hhbmdlEg4KBmN1cnNvchgCIAEoCRIRCgl3YWl0c19mb3IYAyADKAkSDQoFbGVhc2UYBCABKAkiVgoTQ29tbWl0Q3Vyc29yUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIY29uc3VtZXIYAiABKAkSDQoFbGVhc2UYAyABKAkSDgoGY3Vyc29yGAQgASgJIhYKFENvbW1pdEN1cnNvclJlc3BvbnNlIjkKFVJlbW92ZUNvbnN1bWVyUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIY29uc3VtZXIYAiABKAkiKQoWUmVtb3ZlQ29uc3VtZXJSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIl0KDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEh0KBG1vZGUYAyABKA4yDy5ncmFtbWUudjEuTW9kZRIOCgZjdXJzb3IYBCABKAkiVgoNV2F0Y2hSZXNwb25zZRIiCgdjaGFuZ2VzGAEgAygLMhEuZ3JhbW1lLnYxLkNoYW5nZRIOCgZjdXJzb3IYAiABKAkSEQoJd2FpdHNfZm9yGAMgAygJIrACCgZDaGFuZ2USIwoEdHlwZRgBIAEoDjIVLmdyYW1tZS52MS5DaGFuZ2VUeXBlEg4KBmN1cnNvchgCIAEoCRIKCgJpZBgDIAEoCRILCgNrZXkYBCABKAwSIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydBISCgplbmRzX3dyaXRlGAYgASgIEhMKC2lzX3NuYXBzaG90GAcgASgIEg4KBnZhbHVlcxgIIAMoDBIaCg1leHBpcmVzX2F0X21zGAkgASgESACIAQESEgoKY29sbGVjdGlvbhgKIAEoCRIpCgdtZW1iZXJzGAsgAygLMhguZ3JhbW1lLnYxLkNoYW5nZWRNZW1iZXISDwoHcmVtb3ZlZBgMIAMoDEIQCg5fZXhwaXJlc19hdF9tcyI7Cg1DaGFuZ2VkTWVtYmVyEgwKBG5hbWUYASABKAwSDQoFdmFsdWUYAiABKAwSDQoFc2NvcmUYAyABKAEqnwEKCkNoYW5nZVR5cGUSGwoXQ0hBTkdFX1RZUEVfVU5TUEVDSUZJRUQQABITCg9DSEFOR0VfVFlQRV9QVVQQARIWChJDSEFOR0VfVFlQRV9ERUxFVEUQAhIWChJDSEFOR0VfVFlQRV9FWFBJUkUQAxIaChZDSEFOR0VfVFlQRV9DT0xMRUNUSU9OEAQSEwoPQ0hBTkdFX1RZUEVfR0FQEAUy4QUKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USTAoLQXRvbWljQmF0Y2gSHS5ncmFtbWUudjEuQXRvbWljQmF0Y2hSZXF1ZXN0Gh4uZ3JhbW1lLnYxLkF0b21pY0JhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVSYW5nZRIXLmdyYW1tZS52MS5SYW5nZVJlcXVlc3QaGC5ncmFtbWUudjEuUmFuZ2VSZXNwb25zZTABEkIKB0NoYW5nZXMSGS5ncmFtbWUudjEuQ2hhbmdlc1JlcXVlc3QaGi5ncmFtbWUudjEuQ2hhbmdlc1Jlc3BvbnNlMAESTwoMQ29tbWl0Q3Vyc29yEh4uZ3JhbW1lLnYxLkNvbW1pdEN1cnNvclJlcXVlc3QaHy5ncmFtbWUudjEuQ29tbWl0Q3Vyc29yUmVzcG9uc2USVQoOUmVtb3ZlQ29uc3VtZXISIC5ncmFtbWUudjEuUmVtb3ZlQ29uc3VtZXJSZXF1ZXN0GiEuZ3JhbW1lLnYxLlJlbW92ZUNvbnN1bWVyUmVzcG9uc2USPAoFV2F0Y2gSFy5ncmFtbWUudjEuV2F0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLldhdGNoUmVzcG9uc2UwAWIGcHJvdG8z", [file_gramme_v1_call]);
 
 /**
  * A part of a tuple key. The first part selects the replicas. Keys with the same first part are
@@ -884,6 +884,14 @@ export type ChangesRequest = Message<"gramme.v1.ChangesRequest"> & {
    * @generated from field: bool snapshot = 5;
    */
   snapshot: boolean;
+
+  /**
+   * Resumes from the cursor that was committed under this name. Of all streams with the name, one
+   * has the lease and receives changes. Its client must call CommitCursor at least every 30 seconds.
+   *
+   * @generated from field: string consumer = 6;
+   */
+  consumer: string;
 };
 
 /**
@@ -917,6 +925,13 @@ export type ChangesResponse = Message<"gramme.v1.ChangesResponse"> & {
    * @generated from field: repeated string waits_for = 3;
    */
   waitsFor: string[];
+
+  /**
+   * Set while the stream has the lease of a named consumer.
+   *
+   * @generated from field: string lease = 4;
+   */
+  lease: string;
 };
 
 /**
@@ -925,6 +940,92 @@ export type ChangesResponse = Message<"gramme.v1.ChangesResponse"> & {
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 23);
+
+/**
+ * @generated from message gramme.v1.CommitCursorRequest
+ */
+export type CommitCursorRequest = Message<"gramme.v1.CommitCursorRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+
+  /**
+   * The lease and the cursor of the last message that was processed.
+   *
+   * @generated from field: string lease = 3;
+   */
+  lease: string;
+
+  /**
+   * @generated from field: string cursor = 4;
+   */
+  cursor: string;
+};
+
+/**
+ * Describes the message gramme.v1.CommitCursorRequest.
+ * Use `create(CommitCursorRequestSchema)` to create a new message.
+ */
+export const CommitCursorRequestSchema: GenMessage<CommitCursorRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 24);
+
+/**
+ * @generated from message gramme.v1.CommitCursorResponse
+ */
+export type CommitCursorResponse = Message<"gramme.v1.CommitCursorResponse"> & {
+};
+
+/**
+ * Describes the message gramme.v1.CommitCursorResponse.
+ * Use `create(CommitCursorResponseSchema)` to create a new message.
+ */
+export const CommitCursorResponseSchema: GenMessage<CommitCursorResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 25);
+
+/**
+ * @generated from message gramme.v1.RemoveConsumerRequest
+ */
+export type RemoveConsumerRequest = Message<"gramme.v1.RemoveConsumerRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+};
+
+/**
+ * Describes the message gramme.v1.RemoveConsumerRequest.
+ * Use `create(RemoveConsumerRequestSchema)` to create a new message.
+ */
+export const RemoveConsumerRequestSchema: GenMessage<RemoveConsumerRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 26);
+
+/**
+ * @generated from message gramme.v1.RemoveConsumerResponse
+ */
+export type RemoveConsumerResponse = Message<"gramme.v1.RemoveConsumerResponse"> & {
+  /**
+   * @generated from field: bool existed = 1;
+   */
+  existed: boolean;
+};
+
+/**
+ * Describes the message gramme.v1.RemoveConsumerResponse.
+ * Use `create(RemoveConsumerResponseSchema)` to create a new message.
+ */
+export const RemoveConsumerResponseSchema: GenMessage<RemoveConsumerResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 27);
 
 /**
  * The fields are those of ChangesRequest.
@@ -958,7 +1059,7 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 24);
+  messageDesc(file_gramme_v1_kv, 28);
 
 /**
  * The fields are those of ChangesResponse.
@@ -987,7 +1088,7 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 25);
+  messageDesc(file_gramme_v1_kv, 29);
 
 /**
  * @generated from message gramme.v1.Change
@@ -1077,7 +1178,7 @@ export type Change = Message<"gramme.v1.Change"> & {
  * Use `create(ChangeSchema)` to create a new message.
  */
 export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 26);
+  messageDesc(file_gramme_v1_kv, 30);
 
 /**
  * @generated from message gramme.v1.ChangedMember
@@ -1110,7 +1211,7 @@ export type ChangedMember = Message<"gramme.v1.ChangedMember"> & {
  * Use `create(ChangedMemberSchema)` to create a new message.
  */
 export const ChangedMemberSchema: GenMessage<ChangedMember> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 27);
+  messageDesc(file_gramme_v1_kv, 31);
 
 /**
  * @generated from enum gramme.v1.ChangeType
@@ -1251,6 +1352,26 @@ export const KV: GenService<{
     methodKind: "server_streaming";
     input: typeof ChangesRequestSchema;
     output: typeof ChangesResponseSchema;
+  },
+  /**
+   * Stores the cursor of a named consumer. It fails with ABORTED if another stream has taken over.
+   *
+   * @generated from rpc gramme.v1.KV.CommitCursor
+   */
+  commitCursor: {
+    methodKind: "unary";
+    input: typeof CommitCursorRequestSchema;
+    output: typeof CommitCursorResponseSchema;
+  },
+  /**
+   * Removes a named consumer. It fails with ABORTED while the consumer is running.
+   *
+   * @generated from rpc gramme.v1.KV.RemoveConsumer
+   */
+  removeConsumer: {
+    methodKind: "unary";
+    input: typeof RemoveConsumerRequestSchema;
+    output: typeof RemoveConsumerResponseSchema;
   },
   /**
    * Like Changes, for any bucket. Its journal is on while it is read, with a retention of a minute.

@@ -1,0 +1,337 @@
+/**
+ * A named consumer of a change feed. Its cursor and its lease are one key of a linearizable bucket,
+ * which only conditional writes change.
+ *
+ *     standby ── the lease is released, or has not changed for 10 s ──▶ owner ◀─┐ renews, commits
+ *        ▲                                                                │ └───┘ every second
+ *        └──────────────────── another process has the lease ◀────────────┘
+ *
+ * No wall clock is involved. A standby counts from the first response that showed a renewal, and
+ * the owner from before it sent that renewal, so the owner stops delivering first.
+ */
+import { checkNodeName } from "../../core/model/ring/node-id.ts";
+import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import type { ClientClock } from "../request/clock.ts";
+import { invalidOption } from "../request/call-options.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import type { RowBackend } from "../scan/row-backend.ts";
+import type { SingleKeyOps, Versioned } from "./single-key.ts";
+
+export interface ConsumerState {
+  /** The prefix of the feed, with the bucket. The cursor is valid only for it. */
+  readonly prefix: string;
+  readonly cursor: string;
+  /** The ID of the latest lease. It stays after a release, so that a last commit still works. */
+  readonly lease: string;
+  readonly isHeld: boolean;
+  /** Grows with every write. */
+  readonly renewals: number;
+}
+
+export interface ConsumerDeps {
+  /** The bucket `CONSUMERS_BUCKET`. */
+  readonly states: Pick<SingleKeyOps<ConsumerState>, "put" | "delete"> & {
+    getVersioned(key: string): Promise<Versioned<ConsumerState>>;
+  };
+  readonly rows: RowBackend;
+  readonly clock: ClientClock;
+}
+
+interface Stored {
+  readonly state: ConsumerState;
+  readonly version: string;
+}
+
+/** The owner's time is shorter, which allows for clocks that run at different rates. */
+const LEASE_MS = { standby: 10_000, owner: 8_000 };
+const RENEW_MS = 1_000;
+/** A gateway cannot tell a dead client from a silent one, except by its commits. */
+const COMMIT_WITHIN_MS = 30_000;
+const REPORT_TIMEOUT_MS = 2_000;
+
+export class NamedConsumer {
+  readonly name: string;
+  readonly clock: ClientClock;
+  readonly #deps: ConsumerDeps;
+  readonly #bucket: string;
+  readonly #key: string;
+
+  constructor(deps: ConsumerDeps, bucket: string, name: string) {
+    if (typeof name !== "string" || checkNodeName(name) !== undefined) {
+      throw invalidOption("consumer", "1 to 58 characters from A-Z a-z 0-9 . _ -", name);
+    }
+    this.name = name;
+    this.clock = deps.clock;
+    this.#deps = deps;
+    this.#bucket = bucket;
+    this.#key = `${bucket}/${name}`;
+  }
+
+  /** Creates the consumer unless it exists, and returns its cursor. */
+  async register(prefix: string, firstCursor: () => Promise<string>): Promise<string> {
+    for (;;) {
+      const { value, version } = await this.#deps.states.getVersioned(this.#key);
+      if (value?.prefix === prefix) return value.cursor;
+      if (value !== undefined) {
+        throw new GrammeError("INVALID_ARGUMENT", `consumer ${this.name} has another prefix`, {
+          hint: "Pass the prefix with which it was created, or remove the consumer",
+        });
+      }
+      const state = { prefix, cursor: await firstCursor(), lease: "", isHeld: false, renewals: 0 };
+      if ((await this.write({ state, version }, {})) !== undefined) return state.cursor;
+    }
+  }
+
+  /** Yields the committed cursor every second, until it returns the lease. */
+  async *acquire(signal: AbortSignal, commitsItself: boolean): AsyncGenerator<string, Lease> {
+    const id = crypto.randomUUID();
+    const expiry = new LeaseExpiry(this.clock);
+    for (let cursor: string | undefined; ; await pause(this.clock, RENEW_MS, signal)) {
+      signal.throwIfAborted();
+      try {
+        const stored = await this.read();
+        cursor = stored.state.cursor;
+        // An earlier attempt may have succeeded without a response.
+        if (expiry.isFree(stored.state) || stored.state.lease === id) {
+          const sentAt = this.clock.now();
+          const taken = await this.write(stored, { lease: id, isHeld: true });
+          if (taken !== undefined) return new Lease(this, taken, { sentAt, signal, commitsItself });
+        }
+      } catch (error) {
+        if (!isTemporary(error)) throw error;
+      }
+      if (cursor !== undefined) yield cursor;
+    }
+  }
+
+  async commit(lease: string, cursor: string): Promise<void> {
+    for (;;) {
+      const stored = await this.read();
+      if (lease === "" || stored.state.lease !== lease) {
+        throw new GrammeError("CONFLICT", `this is not the latest lease of consumer ${this.name}`, {
+          hint: "Drop the changes that came with it, because another process has taken over",
+        });
+      }
+      if ((await this.write(stored, { cursor })) !== undefined) return;
+    }
+  }
+
+  /** Returns false if the consumer did not exist. It waits for the lease of a dead owner. */
+  async remove(): Promise<boolean> {
+    const { states } = this.#deps;
+    const expiry = new LeaseExpiry(this.clock);
+    let first: ConsumerState | undefined;
+    for (;;) {
+      const { value, version } = await states.getVersioned(this.#key);
+      if (value === undefined) break;
+      first ??= value;
+      if (expiry.isFree(value)) {
+        await states.delete(this.#key, { ifVersion: version }).catch(ignoreConflict);
+      } else if (value.renewals === first.renewals) await pause(this.clock, RENEW_MS);
+      else {
+        throw new GrammeError("CONFLICT", `consumer ${this.name} is running`, {
+          hint: "Stop all of its processes first",
+        });
+      }
+    }
+    await this.#removeLag();
+    return first !== undefined;
+  }
+
+  async read(): Promise<Stored> {
+    const { value: state, version } = await this.#deps.states.getVersioned(this.#key);
+    if (state !== undefined) return { state, version };
+    throw new GrammeError(
+      "INVALID_ARGUMENT",
+      `bucket ${this.#bucket} has no consumer ${this.name}`,
+      {
+        hint: "If it was removed, start its feed again to create it",
+      },
+    );
+  }
+
+  /** Returns undefined if the state has changed since it was read. */
+  async write(before: Stored, change: Partial<ConsumerState>): Promise<Stored | undefined> {
+    const state = { ...before.state, ...change, renewals: before.state.renewals + 1 };
+    const put = this.#deps.states.put(this.#key, state, { ifVersion: before.version });
+    const result = await put.catch(ignoreConflict);
+    return result && { state, version: result.version! };
+  }
+
+  async #removeLag(): Promise<void> {
+    const { rows } = this.#deps;
+    const query = { journal: this.#bucket, author: "", after: FROM_NOW, bytesMax: 0 } as const;
+    const report = { prefix: "", leaseMs: 0, consumer: this.name, consumerTime: 0, waits: false };
+    const request = { kind: "journal-request", ...query, ...report } as const;
+    const members = rows.layout().nodes.map(({ id }) => id);
+    const responses = await Promise.all(
+      members.map((id) => rows.copy(id, request, REPORT_TIMEOUT_MS)),
+    );
+    const missed = members.filter((_, at) => responses[at]!.kind !== "journal-response");
+    if (missed.length === 0) return;
+    const problem = `consumer ${this.name} is removed, but ${missed.join(", ")} did not confirm`;
+    throw new GrammeError("UNAVAILABLE", problem, {
+      retryable: true,
+      hint: "Remove it again when all members are up, so that none reports its lag",
+    });
+  }
+}
+
+/** Tells a process without the lease whether it is free, from successive reads. */
+class LeaseExpiry {
+  readonly #clock: ClientClock;
+  #seen: ConsumerState | undefined = undefined;
+  #seenAt = 0;
+
+  constructor(clock: ClientClock) {
+    this.#clock = clock;
+  }
+
+  isFree(state: ConsumerState): boolean {
+    if (state.lease !== this.#seen?.lease || state.renewals !== this.#seen.renewals) {
+      this.#seen = state;
+      this.#seenAt = this.#clock.now();
+    }
+    return !state.isHeld || this.#clock.now() - this.#seenAt >= LEASE_MS.standby;
+  }
+}
+
+interface LeaseOptions {
+  readonly sentAt: number;
+  /** Ends the renewals. */
+  readonly signal: AbortSignal;
+  /** If false, the cursor changes only by `NamedConsumer.commit`. */
+  readonly commitsItself: boolean;
+}
+
+/** The right to deliver the changes of a consumer. It renews itself until it ends. */
+export class Lease {
+  readonly id: string;
+  /** Called after each renewal, with the committed cursor. */
+  onRenewed: (cursor: string) => void = () => {};
+  readonly #consumer: NamedConsumer;
+  readonly #options: LeaseOptions;
+  readonly #ended: AbortController = new AbortController();
+  readonly #renewing: Promise<void>;
+  #stored: Stored;
+  #validUntil: number;
+  #committedAt: number;
+  #done: { readonly cursor: string } | undefined = undefined;
+  #error: Error | undefined = undefined;
+  #releasing: Promise<void> | undefined = undefined;
+  #wake: () => void = () => {};
+
+  constructor(consumer: NamedConsumer, stored: Stored, options: LeaseOptions) {
+    this.id = stored.state.lease;
+    this.#consumer = consumer;
+    this.#options = options;
+    this.#stored = stored;
+    this.#validUntil = options.sentAt + LEASE_MS.owner;
+    this.#committedAt = options.sentAt;
+    options.signal.addEventListener("abort", this.#end);
+    if (options.signal.aborted) this.#end();
+    this.#renewing = this.#keepRenewing();
+  }
+
+  /** The committed cursor. */
+  get cursor(): string {
+    return this.#stored.state.cursor;
+  }
+
+  get isValid(): boolean {
+    return !this.#ended.signal.aborted && this.#consumer.clock.now() < this.#validUntil;
+  }
+
+  /** Waits until the lease is valid, or has ended. Only one call may be pending. */
+  async confirm(): Promise<boolean> {
+    while (!this.isValid) {
+      if (this.#error !== undefined) throw this.#error;
+      if (this.#ended.signal.aborted) return false;
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+    return true;
+  }
+
+  /** The next renewal commits the cursor of this change or batch. */
+  markDone(item: { readonly cursor: string }): void {
+    if (this.#options.commitsItself) this.#done = item;
+  }
+
+  /** Commits, and frees the lease. If that fails, the lease expires as if its process had died. */
+  release(): Promise<void> {
+    this.#end();
+    this.#releasing ??= this.#renewing
+      .then(() => this.#write(false))
+      .catch((error: unknown) => {
+        if (!GrammeError.is(error)) throw error;
+      });
+    return this.#releasing;
+  }
+
+  readonly #end = (): void => {
+    this.#options.signal.removeEventListener("abort", this.#end);
+    this.#ended.abort();
+    this.#wake();
+  };
+
+  async #keepRenewing(): Promise<void> {
+    const { clock, name } = this.#consumer;
+    for (const { signal } = this.#ended; ;) {
+      await pause(clock, RENEW_MS, signal);
+      if (signal.aborted) return;
+      try {
+        await this.#write(true);
+        if (!this.#options.commitsItself && clock.now() - this.#committedAt > COMMIT_WITHIN_MS) {
+          const problem = `consumer ${name} has committed nothing for ${COMMIT_WITHIN_MS} ms`;
+          const hint =
+            "Commit the latest processed cursor every few seconds, even if it is the same";
+          throw new GrammeError("TIMED_OUT", problem, { hint });
+        }
+      } catch (error) {
+        if (isTemporary(error)) continue;
+        this.#error = error as Error;
+        this.#end();
+      }
+    }
+  }
+
+  async #write(isHeld: boolean): Promise<void> {
+    const consumer = this.#consumer;
+    while (this.#stored.state.lease === this.id) {
+      const sentAt = consumer.clock.now();
+      const cursor = this.#done?.cursor ?? this.cursor;
+      const written = await consumer.write(this.#stored, { isHeld, cursor });
+      this.#stored = written ?? (await consumer.read());
+      if (written === undefined) {
+        this.#committedAt = consumer.clock.now();
+        continue;
+      }
+      this.#validUntil = sentAt + LEASE_MS.owner;
+      this.onRenewed(cursor);
+      return this.#wake();
+    }
+    this.#end();
+  }
+}
+
+function isTemporary(error: unknown): boolean {
+  return GrammeError.is(error) && (error.retryable || error.code === "OUTCOME_UNKNOWN");
+}
+
+function ignoreConflict(error: unknown): undefined {
+  if (!GrammeError.is(error, "CONFLICT")) throw error;
+}
+
+/** Resolves early if the signal is aborted. */
+function pause(clock: ClientClock, ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      cancel();
+      signal?.removeEventListener("abort", finish);
+      resolve();
+    };
+    const cancel = clock.after(ms, finish);
+    signal?.addEventListener("abort", finish);
+    if (signal?.aborted === true) finish();
+  });
+}
