@@ -318,6 +318,34 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_backup_age_seconds{job="gramme", instance="db0"}
+        values: 0+60x30
+      - series: gramme_backup_age_seconds{job="gramme", instance="db1"}
+        values: 2x14 60+60x15
+      - series: gramme_consumer_lag_seconds{job="gramme", instance="db0", bucket="a", consumer="b"}
+        values: 0+60x30
+      - series: gramme_consumer_lag_seconds{job="gramme", instance="db1", bucket="a", consumer="b"}
+        values: 2x14 60+60x15
+    alert_rule_test:
+      - { alertname: GrammeBackupTooOld, eval_time: 20m, exp_alerts: [] }
+      - alertname: GrammeBackupTooOld
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: The continuous backup lacks the writes of more than 5 minutes.
+              runbook: docs/reference/alerts.md#grammebackuptooold
+      - { alertname: GrammeConsumerLagging, eval_time: 20m, exp_alerts: [] }
+      - alertname: GrammeConsumerLagging
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme, bucket: a, consumer: b }
+            exp_annotations:
+              summary: Consumer b is behind the changes of a.
+              runbook: docs/reference/alerts.md#grammeconsumerlagging
+
+  - interval: 1m
+    input_series:
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db0", state="unverified"}
         values: 4x400
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db1", state="unverified"}

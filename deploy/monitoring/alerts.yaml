@@ -225,6 +225,22 @@ groups:
           summary: "Region {{ $labels.region }} lacks the writes of {{ $labels.instance }}."
           runbook: docs/reference/alerts.md#grammeregionlagging
 
+      - alert: GrammeBackupTooOld
+        expr: min by (namespace, job) (gramme_backup_age_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The continuous backup lacks the writes of more than 5 minutes."
+          runbook: docs/reference/alerts.md#grammebackuptooold
+
+      - alert: GrammeConsumerLagging
+        expr: min by (namespace, job, bucket, consumer) (gramme_consumer_lag_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} is behind the changes of {{ $labels.bucket }}."
+          runbook: docs/reference/alerts.md#grammeconsumerlagging
+
       - alert: GrammeReplicasUnverified
         expr: gramme_anti_entropy_pairs{state="unverified"} > 0
         for: 6h

@@ -193,7 +193,8 @@ interface StatusDocument {
 }
 
 /** Fields that can be null or empty. Each counts as a single leaf. */
-const WHOLE = /^cluster$|\.(?:scrub|queuedBytes|degraded|log|buckets|unsharded|condition)$/;
+const WHOLE =
+  /^cluster$|\.(?:scrub|queuedBytes|degraded|log|buckets|unsharded|journals|condition)$/;
 
 /**
  * Returns the paths of all leaves, such as `nodes[].storage.dir`. Empty and null values are leaves.

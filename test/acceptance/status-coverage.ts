@@ -85,6 +85,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     "restored disk: deleted keys stay deleted with an old copy ",
     ["nodes[].storage.quarantined"],
   ],
+  ["test/end-to-end/cli-changes", "status: shows the journals", ["nodes[].journals"]],
   ["test/end-to-end/unsharded", "unsharded: every interface", ["nodes[].unsharded"]],
   [
     "test/cluster/size-limits",

@@ -6,6 +6,7 @@ import type { Locator, Page } from "playwright-core";
 import { connect } from "#src/index.ts";
 import type { InspectedKey } from "#src/gateway/http/key-documents.ts";
 import { Dev } from "../support/cli.ts";
+import { reportLags } from "../support/journal-reports.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
 
@@ -266,6 +267,15 @@ browserTest(
   },
   { expectedFailures: /^400 .*atomic-batch/ },
 );
+
+browserTest("overview: shows the journals and the age of the backup", async (page) => {
+  await reportLags(dev.addresses);
+  await page.goto(base);
+  const journals = page.getByRole("table", { name: "All journals" });
+  await journals.getByRole("row", { name: /^lagging .* indexer is \d+ min behind$/ }).waitFor();
+  await page.getByText("Of the newest recoverable moment").waitFor();
+  await assertAccessible(page);
+});
 
 browserTest("data: a bucket is counted and dropped", async (page) => {
   for (const key of ["a", "b"]) {

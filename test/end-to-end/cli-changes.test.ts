@@ -1,8 +1,11 @@
 /** Tests `gramme changes` and `gramme watch`. */
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { NodeStatus } from "#src/core/node/status.ts";
 import { Dev, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
+import { reportLags } from "../support/journal-reports.ts";
 
 let dev: Dev;
 before(async () => void (dev = await Dev.start(["--memory"], 1)));
@@ -63,4 +66,37 @@ test("consumer: a standby takes over from a killed process, and the name can be 
   assert.equal(next.stdout, "put\ta\t3\n");
   const removal = await dev.json(["changes", "-b", "jobs", "--remove-consumer", "worker"]);
   assert.deepEqual(removal, { existed: true });
+});
+
+test("status: shows the journals, the lag of their consumers and the age of the backup", async (t) => {
+  const status = async (): Promise<{ cluster: ClusterView; nodes: readonly NodeStatus[] }> => {
+    return (await dev.json(["status"])) as never;
+  };
+  const consumers = async (): Promise<ClusterView["journals"][number]["consumers"]> => {
+    return (await status()).cluster.journals.find(({ name }) => name === "mails")!.consumers;
+  };
+  await dev.run(["bucket", "set", "mails", "--journal", "1h"]);
+  const sender = await follow(t, "changes -b mails --consumer sender");
+  await dev.run(["put", "-b", "mails", "a", "1"]);
+  await eventually(
+    "the lag of an idle consumer falls",
+    async () => {
+      const [[earlier], [later]] = [await consumers(), await consumers()];
+      assert.ok(later?.name === "sender" && later.lagMs < earlier!.lagMs);
+    },
+    60_000,
+  );
+  assert.equal(await sender.stop("SIGINT"), 0);
+  assert.equal((await consumers()).length, 1);
+  await dev.run(["changes", "-b", "mails", "--remove-consumer", "sender"]);
+  assert.deepEqual(await consumers(), []);
+
+  assert.equal((await status()).cluster.backupAgeMs, null);
+  await reportLags(dev.addresses);
+  const { cluster, nodes } = await status();
+  assert.ok(cluster.backupAgeMs! >= 3_600_000);
+  assert.ok(nodes[0]!.journals.find(({ name }) => name === "mails")!.bytes > 0);
+  const { stdout } = await dev.run(["status"]);
+  assert.match(stdout, /^backup +can restore up to 1 h \d+ min ago$/m);
+  assert.match(stdout, /^lagging +\d+ B +indexer +1 h \d+ min$/m);
 });

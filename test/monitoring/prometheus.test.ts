@@ -17,6 +17,7 @@ import { Certificates } from "../support/certificates.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { eventually } from "../support/eventually.ts";
+import { reportLags } from "../support/journal-reports.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { debianProgram } from "../support/programs.ts";
 import { RULES, RULES_FILE } from "./alert-rules.ts";
@@ -136,7 +137,7 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
   before(async () => {
     certificates = new Certificates();
     const file = join(certificates.dir, "tokens");
-    const grants = ["monitor", "read *", "write *"].flatMap((grant) => ["--allow", grant]);
+    const grants = ["admin", "read *", "write *"].flatMap((grant) => ["--allow", grant]);
     const created = await gramme(["tokens", "create", "test", "--file", file, ...grants]);
     assert.equal(created.code, 0, created.stderr);
     token = created.stdout.trim();
@@ -148,6 +149,7 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
     // By default, the client could choose the region of the node that is killed below.
     store = await connect(addresses, { token, tls, region: "eu" });
     await sendRequests(store);
+    await reportLags(addresses, { token, tls });
     // A rate needs a sample from before the next requests.
     await requireSeries("count(gramme_request_duration_seconds_count) > 1");
     await requireSeries("count(gramme_ready == 1) == 3");

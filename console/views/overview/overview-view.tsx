@@ -2,10 +2,11 @@
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { Stat } from "../../components/card.tsx";
-import { formatBytes, formatCount, plural } from "../../components/format.ts";
+import { formatBytes, formatCount, formatDuration, plural } from "../../components/format.ts";
 import { HistoryCharts, TRAFFIC_CHARTS, useHistory } from "../../components/history.tsx";
 import { ProblemsCard } from "../../components/problems.tsx";
 import { Loading } from "../../components/states.tsx";
+import { JournalsCard } from "./journals-card.tsx";
 import { NodesCard } from "./nodes-card.tsx";
 import { RegionsCard, replicasOf } from "./regions-card.tsx";
 import { Verdict } from "./verdict.tsx";
@@ -22,12 +23,13 @@ export function OverviewView() {
       {cluster.regions.length > 0 && <RegionsCard cluster={cluster} />}
       <HistoryCharts history={history} charts={TRAFFIC_CHARTS} />
       <NodesCard cluster={cluster} loads={history.data?.nodes ?? []} />
+      {cluster.journals.length > 0 && <JournalsCard cluster={cluster} />}
     </>
   );
 }
 
 function Totals({ cluster }: { readonly cluster: ClusterView }) {
-  const { nodes, partitionCount, unavailablePartitions, hints, linksDown } = cluster;
+  const { nodes, partitionCount, unavailablePartitions, hints, linksDown, backupAgeMs } = cluster;
   const total = (field: "keys" | "hints") =>
     nodes.reduce((sum, { stats }) => sum + (stats?.[field] ?? 0), 0);
   const up = nodes.filter(({ state }) => state === "up").length;
@@ -54,6 +56,13 @@ function Totals({ cluster }: { readonly cluster: ClusterView }) {
         value={formatCount(total("hints"))}
         detail={hints.length === 0 ? "None to deliver" : `For ${plural(hints.length, "node")}`}
       />
+      {backupAgeMs !== null && (
+        <Stat
+          label="Backup age"
+          value={formatDuration(backupAgeMs)}
+          detail="Of the newest recoverable moment"
+        />
+      )}
     </dl>
   );
 }

@@ -46,6 +46,7 @@ export function formatStatus(
   const responding = nodes.filter((node) => node.state !== "down");
   const tables = [memberTable(nodes, cluster), requestTable(responding), storageTable(responding)];
   if (cluster.regions.length > 0) tables.unshift(regionTable(layout, cluster));
+  if (cluster.journals.length > 0) tables.push(journalTable(cluster));
   return [
     formatSummary(layout, cluster),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
@@ -56,7 +57,7 @@ export function formatStatus(
 
 function formatSummary(layout: Layout, cluster: ClusterView): string {
   const { clusterId, epoch, strategy, partitionCount } = layout;
-  const { verdict, totals, nodes, unavailablePartitions, change } = cluster;
+  const { verdict, totals, nodes, unavailablePartitions, backupAgeMs, change } = cluster;
   const up = Math.round(totals.availability * nodes.length);
   const available = partitionCount - unavailablePartitions.length;
   const withQuorum = `${available} of ${partitionCount} partitions`;
@@ -71,6 +72,9 @@ function formatSummary(layout: Layout, cluster: ClusterView): string {
       `mean write ${formatLatency(totals.meanWriteMs)}`,
     `storage       ${formatBytes(totals.storedBytes)} in all replicas, ` +
       `cache hit rate ${formatPercent(totals.cacheHitRate)}`,
+    ...(backupAgeMs === null
+      ? []
+      : [`backup        can restore up to ${formatDuration(backupAgeMs)} ago`]),
     ...(change === null
       ? []
       : [`layout        ${formatChange(layout)}`, `              ${change.reason}`]),
@@ -181,6 +185,17 @@ function storageTable(nodes: readonly NodeStatus[]): TextTable {
   });
   const right = ["KEYS", "BYTES", "DISK FREE", "MEMORY", "CACHE HITS"];
   return { head: ["NODE", ...right], right, rows };
+}
+
+function journalTable({ journals }: ClusterView): TextTable {
+  const rows = journals.flatMap(({ name, bytes, consumers }) => {
+    const [first = ["-", "-"], ...others] = consumers.map((each) => [
+      each.name,
+      formatDuration(each.lagMs),
+    ]);
+    return [[name, formatBytes(bytes), ...first], ...others.map((cells) => ["", "", ...cells])];
+  });
+  return { head: ["JOURNAL", "BYTES", "CONSUMER", "LAG"], right: ["BYTES", "LAG"], rows };
 }
 
 /** Shows how unevenly the unsharded buckets that are declared or have rows load the nodes. */

@@ -3,6 +3,7 @@
  * the number of nodes plus the number of partitions, and never with the number of node pairs.
  */
 import type { PlanReport } from "../model/ring/plan-report.ts";
+import type { JournalReport } from "../replication/journal/reads.ts";
 import type { RequestsStatus } from "./status.ts";
 import type { Problem } from "./problems.ts";
 
@@ -35,6 +36,10 @@ export interface ClusterView {
   readonly hints: readonly TargetBacklog[];
   readonly repair: RepairView;
   readonly tombstones: TombstonesView;
+  /** Sorted by name. The sizes count every replica. */
+  readonly journals: readonly JournalReport[];
+  /** The age of the newest moment that the continuous backup can restore. Null without one. */
+  readonly backupAgeMs: number | null;
   /** Null unless a layout change is in progress. */
   readonly change: ChangeProgress | null;
 }

@@ -22,6 +22,7 @@ import type {
   TargetBacklog,
   TombstonesView,
 } from "./cluster-view.ts";
+import { backupAgeMs, combineJournals } from "./journal-totals.ts";
 import { estimateMove } from "./move-estimate.ts";
 import { nodeStatuses } from "./node-statuses.ts";
 import { ownReplicas } from "../model/ring/regions.ts";
@@ -68,6 +69,7 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     return { id, address, region, zone, weight, state: states.get(id)!, lastSeenMs, stats };
   });
   const serving = nodes.filter(({ id }) => isServing(health, id));
+  const journals = combineJournals(statuses.flatMap((status) => status.journals));
   return {
     clusterId,
     servedBy,
@@ -86,6 +88,8 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     hints: describeHints(poll),
     repair: describeRepair(poll, health),
     tombstones: describeTombstones(statuses),
+    journals,
+    backupAgeMs: backupAgeMs(journals),
     change: describeChange({ ...poll, statuses }),
   };
 }

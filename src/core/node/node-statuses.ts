@@ -1,6 +1,7 @@
 /** Combines the statuses of a node's workers into the status of the node. */
 import type { Layout } from "../model/ring/layout.ts";
 import { nodeOf, workerOf } from "../model/ring/node-id.ts";
+import { combineJournals } from "./journal-totals.ts";
 import type { NodeStatus, PeerStatus } from "./status.ts";
 
 /** Returns one status per node. A node is omitted unless all of its workers have responded. */
@@ -47,6 +48,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     },
     log,
     unsharded: total.unsharded,
+    journals: combineJournals(total.journals),
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);
       return { region, lagMs: Math.max(...lags.map(({ lagMs }) => lagMs)) };

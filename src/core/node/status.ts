@@ -9,6 +9,7 @@ import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
 import type { RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { HintReport } from "../replication/handoff/admin.ts";
+import type { JournalReport } from "../replication/journal/reads.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { ScrubResult } from "../storage/log/scrub.ts";
@@ -171,6 +172,8 @@ export interface NodeStatus {
   readonly buckets: readonly BucketUsageReport[];
   /** The size of the rows that the node stores of each unsharded bucket that has any. */
   readonly unsharded: readonly { readonly bucket: string; readonly bytes: number }[];
+  /** The journals that the node stores, with the lag of their named consumers. */
+  readonly journals: readonly JournalReport[];
   /** The most recent partition transfers that this node received, or null if there were none. */
   readonly lastTransfer: TransferStatus | null;
   /** Expiry of the node's certificate in ISO 8601 format, or null without TLS. */

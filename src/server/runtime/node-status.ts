@@ -81,6 +81,7 @@ export function buildNodeStatus(
     tombstones: host.tombstones(),
     buckets: host.bucketUsage(),
     unsharded: unshardedSizes(host),
+    journals: host.journals(),
     lastTransfer,
     certificateExpiresAt,
     listeners,

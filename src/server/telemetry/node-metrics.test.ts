@@ -143,6 +143,11 @@ function report(n: number): MetricsSnapshot {
       waitingFor: Array.from({ length: n }, () => N2),
     },
     unsharded: [],
+    journals: ["*", "orders"].map((name) => ({
+      name,
+      bytes: n,
+      consumers: [{ name: "backup", lagMs: n }],
+    })),
     buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
     condition: { usesLogs: isUp, recoveringLogs: [0] },
     regionLag: [{ region: "us", lagMs: n }],

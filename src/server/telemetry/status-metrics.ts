@@ -4,6 +4,8 @@
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ClusterHealth } from "../../core/node/cluster-health.ts";
+import { backupAgeMs } from "../../core/node/journal-totals.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { PROBLEM_CODES } from "../../core/node/problems.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
@@ -38,6 +40,7 @@ export class StatusMetrics {
       ...engine(registry),
       ...memory(registry),
       sizeLimits(registry),
+      ...journals(registry),
       single(
         registry.gauge("gramme_client_connections", "Open native client connections"),
         ({ clients }) => clients,
@@ -468,6 +471,39 @@ function sizeLimits(registry: MetricRegistry): Collector {
       for (const usage of status.buckets) gauge.set(usage[field], usage.bucket);
     }
   };
+}
+
+function journals(registry: MetricRegistry): readonly Collector[] {
+  const size = registry.gauge(
+    "gramme_journal_bytes",
+    "Size of a bucket's journal on this node; the bucket * is the journal of backups",
+    "bucket",
+  );
+  const lag = registry.gauge(
+    "gramme_consumer_lag_seconds",
+    "Age of the cursor that a named consumer has committed",
+    "bucket",
+    "consumer",
+  );
+  const backupAge = registry.gauge(
+    "gramme_backup_age_seconds",
+    "Age of the newest moment that the continuous backup can restore",
+  );
+  return [
+    ({ status }) => {
+      size.clear();
+      lag.clear();
+      for (const { name, bytes, consumers } of status.journals) {
+        size.set(bytes, name);
+        if (name === ALL_BUCKETS) continue;
+        for (const consumer of consumers) lag.set(consumer.lagMs / 1_000, name, consumer.name);
+      }
+    },
+    single(backupAge, (status) => {
+      const ageMs = backupAgeMs(status.journals);
+      return ageMs === null ? null : ageMs / 1_000;
+    }),
+  ];
 }
 
 function tombstoneGc(registry: MetricRegistry): readonly Collector[] {

@@ -11,6 +11,9 @@ export const WATCH_LEASE_MS = 60_000;
 /** The linearizable bucket that has the key "bucket/name" for each named consumer. */
 export const CONSUMERS_BUCKET = "_consumers";
 
+/** The continuous backup reports under this name how far it has archived the journal `*`. */
+export const BACKUP_CONSUMER = "backup";
+
 export interface JournalQuery {
   readonly journal: string;
   /** Selects the journal that the member has inherited from this one. It is empty for its own. */
@@ -44,7 +47,9 @@ export interface JournalResult extends JournalSlice {
   readonly inherited: readonly InheritedJournal[];
 }
 
+/** The size of a journal, and the progress of its readers. */
 export interface JournalReport {
+  /** The name of a bucket, or `*` for the journal of all buckets, which backups read. */
   readonly name: string;
   /** The size of the own and the inherited entries. */
   readonly bytes: number;
