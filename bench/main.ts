@@ -256,8 +256,8 @@ async function changes(): Promise<void> {
 }
 
 async function journal(): Promise<void> {
-  const rounds = positive("rounds", values.rounds ?? "5");
-  const result = await benchJournal(rounds, positive("seconds", values.seconds ?? "3"));
+  const count = positive("rounds", values.rounds ?? "5");
+  const result = await benchJournal(count, positive("seconds", values.seconds ?? "3"));
   console.log(formatJournal(result));
   record("journal", [result]);
 }

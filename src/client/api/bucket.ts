@@ -75,14 +75,7 @@ import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toUserKey } from "../request/user-key.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import {
-  Changes,
-  type ChangesOptions,
-  type ChangesSource,
-  timeOfCursor,
-  type WatchOptions,
-} from "./changes.ts";
-import { readParts, snapshotOf } from "./snapshot.ts";
+import { Changes, type ChangesOptions, type ChangesSource, type WatchOptions } from "./changes.ts";
 import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
 import { json } from "../request/json-codec.ts";
 import { CONSUMERS_BUCKET, WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
@@ -731,7 +724,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   async commitCursor(consumer: string, lease: string, cursor: string): Promise<void> {
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
-    timeOfCursor(cursor, this.name);
+    (await import("./change-reader.ts")).timeOfCursor(cursor, this.name);
     return this.#consumer(consumer).commit(lease, cursor);
   }
 
@@ -772,7 +765,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
     };
-    const read: ChangesSource<V>["readParts"] = (change, signal) => {
+    const read: ChangesSource<V>["readParts"] = async (change, signal) => {
+      const { readParts } = await import("./snapshot.ts");
       const handle = requestHandle(this.#ref(toUserKey(change.key)), change.dataType);
       const r = this.mode === "linearizable" ? undefined : "quorum";
       return readParts(change, handle, { signal, r });
@@ -782,6 +776,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
+    const { snapshotOf } = await import("./snapshot.ts");
     const query = { operation: "query", value: RECORD_QUERY } as const;
     const listed = this.#scan({ prefix, signal }, async (key) => {
       const ref = this.#ref(toUserKey(key));

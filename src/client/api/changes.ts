@@ -1,27 +1,11 @@
-/**
- * Implements `Bucket.changes` and `Bucket.watch` on top of the journals.
- *
- *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ codec ─▶ consumer
- *
- * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
- * mark until that is done, so that a consumer that resumes from one reads the bucket again.
- */
-import { ChangeFilter } from "../../core/feed/change-filter.ts";
-import { changesToRead, type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
+/** Implements `Bucket.changes` and `Bucket.watch`: the life of a feed, and its consumer's lease. */
 import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
-import type { CausalRecord } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import {
-  formatCursor,
-  type JournalBatch,
-  JournalReader,
-  parseCursor,
-} from "../journal/journal-reader.ts";
-import { readVersions } from "../journal/stored-versions.ts";
+import type { JournalReader } from "../journal/journal-reader.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { type PlainKey, toFullKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
-import { type Change, toChange, type ValueDecoding } from "./change.ts";
+import type { ChangeReader } from "./change-reader.ts";
+import type { Change, ValueDecoding } from "./change.ts";
 import type { Lease, NamedConsumer } from "./named-consumer.ts";
 import type { FeedRegistry, OpenFeed } from "./open-feeds.ts";
 
@@ -78,19 +62,6 @@ export interface ChangesSource<V> {
   readonly readParts: (change: PartsChange, signal: AbortSignal) => Promise<void>;
 }
 
-const SNAPSHOT_MARK = "s.";
-const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
-const RETRY_MS = 250;
-
-/** Returns the cluster time of a cursor. Throws unless it belongs to a feed of this bucket. */
-export function timeOfCursor(cursor: string, bucket: string): number {
-  return parseCursor(withoutMark(cursor), bucket).time;
-}
-
-function withoutMark(cursor: string): string {
-  return cursor.startsWith(SNAPSHOT_MARK) ? cursor.slice(SNAPSHOT_MARK.length) : cursor;
-}
-
 /** An async iterator over the changes of a bucket. Get one from {@link Bucket.changes}. */
 export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   readonly #source: ChangesSource<V>;
@@ -140,7 +111,8 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
     try {
       const cursor = await this.start();
       const { consumer } = this.#source;
-      yield* consumer === undefined ? this.#follow(cursor) : this.#consume(consumer);
+      const changes = await this.#reader();
+      yield* consumer === undefined ? changes.follow(cursor) : this.#consume(consumer, changes);
     } catch (error) {
       if (!this.#stop.signal.aborted) throw error;
     } finally {
@@ -185,51 +157,28 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
 
   async #begin(): Promise<string> {
     const { feeds, consumer } = this.#source;
-    const { cursor, snapshot = false, signal } = this.#options;
-    this.#assertJournaled();
+    const { signal } = this.#options;
     feeds.add(this.#entry);
     signal?.addEventListener("abort", this.close);
     if (signal?.aborted === true) this.close();
-    const firstCursor = async (): Promise<string> => {
-      const reader = await this.#open(cursor);
-      reader.close();
-      return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
-    };
+    const changes = await this.#reader();
+    changes.assertJournaled();
+    const firstCursor = (): Promise<string> => changes.firstCursor();
     return consumer?.register(this.#entry.prefix, firstCursor) ?? firstCursor();
   }
 
-  #open(cursor: string | undefined): Promise<JournalReader> {
-    const { bucket, rows, leaseMs } = this.#source;
-    const { prefix = "" } = this.#options;
-    return JournalReader.open(rows, {
-      journal: bucket,
-      leaseMs,
-      prefix: prefix.length === 0 ? "" : this.#entry.prefix,
-      cursor: cursor && withoutMark(cursor),
-      signal: this.#stop.signal,
-    });
-  }
-
-  async *#follow(
-    cursor: string,
-    onOpened?: (reader: JournalReader) => void,
-  ): AsyncGenerator<ChangeBatch<V>, void> {
-    const reader = await this.#open(cursor);
-    try {
-      onOpened?.(reader);
-      if (cursor.startsWith(SNAPSHOT_MARK)) yield* this.#snapshot(cursor);
-      const filter = new ChangeFilter(reader.start.horizon);
-      for (;;) {
-        this.#assertJournaled();
-        yield* this.#filter(reader, await reader.next(), filter);
-      }
-    } finally {
-      reader.close();
-    }
+  /** Most applications read no feed, so this code loads on first use. */
+  async #reader(): Promise<ChangeReader<V>> {
+    const { ChangeReader } = await import("./change-reader.ts");
+    const options = { ...this.#options, signal: this.#stop.signal };
+    return new ChangeReader(this.#source, options, this.#entry.prefix);
   }
 
   /** Alternates between waiting for the lease and delivering under it. */
-  async *#consume(consumer: NamedConsumer): AsyncGenerator<ChangeBatch<V>, void> {
+  async *#consume(
+    consumer: NamedConsumer,
+    changes: ChangeReader<V>,
+  ): AsyncGenerator<ChangeBatch<V>, void> {
     for (const { autoCommit = true } = this.#options; ;) {
       const attempts = consumer.acquire(this.#stop.signal, autoCommit);
       let attempt = await attempts.next();
@@ -239,12 +188,12 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
       const lease = (this.#lease = attempt.value);
       const reportLag = (reader: JournalReader): void => {
         lease.onRenewed = (cursor) => {
-          reader.report(consumer.name, timeOfCursor(cursor, this.#source.bucket));
+          reader.report(consumer.name, changes.timeOf(cursor));
         };
         lease.onRenewed(lease.cursor);
       };
       try {
-        for await (const batch of this.#follow(lease.cursor, reportLag)) {
+        for await (const batch of changes.follow(lease.cursor, reportLag)) {
           if (!(await lease.confirm())) break;
           yield { ...batch, lease: lease.id };
           lease.markDone(batch);
@@ -255,86 +204,4 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
       }
     }
   }
-
-  #assertJournaled(): void {
-    const { bucket, rows, leaseMs } = this.#source;
-    if (leaseMs > 0 || rows.layout().catalogue.get(bucket)?.journal !== undefined) return;
-    throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} keeps no journal`, {
-      hint: "Configure it with { journal: { retentionMs } }, or use watch, which needs no setting",
-    });
-  }
-
-  async *#snapshot(cursor: string): AsyncGenerator<ChangeBatch<V>, void> {
-    const { rules } = this.#source;
-    const context = { endsWrite: true, isSnapshot: true, isExpiry: false, cursor: () => cursor };
-    let changes: Change<V>[] = [];
-    let bytes = 0;
-    for await (const some of this.#source.contents({
-      ...this.#options,
-      signal: this.#stop.signal,
-    })) {
-      for (const change of some) {
-        changes.push(toChange(change, context, rules));
-        if (change.kind !== "value") bytes = Infinity;
-        else for (const { value } of change.siblings) bytes += value.length;
-      }
-      if (changes.length < SNAPSHOT_BATCH.changes && bytes < SNAPSHOT_BATCH.bytes) continue;
-      yield { changes, cursor, waitsFor: [] };
-      changes = [];
-      bytes = 0;
-    }
-    yield { changes, cursor: withoutMark(cursor), waitsFor: [] };
-  }
-
-  async *#filter(
-    reader: JournalReader,
-    batch: JournalBatch,
-    filter: ChangeFilter,
-  ): AsyncGenerator<ChangeBatch<V>, void> {
-    const { rows, readParts } = this.#source;
-    const before = formatCursor(batch.positionAt(0, filter.horizon));
-    const waitFor = async function* (key: Key): AsyncGenerator<ChangeBatch<V>, void> {
-      const layout = rows.layout();
-      yield { changes: [], cursor: before, waitsFor: layout.owners(layout.partitioner.of(key)) };
-      await reader.pause(RETRY_MS);
-    };
-    const steps = filterWrites(batch, filter);
-    let step = steps.next();
-    while (step.done !== true) {
-      const stored = new Map<Key, CausalRecord>();
-      for (let keys = step.value; keys.length > 0;) {
-        for (const [key, version] of await readVersions(rows, keys)) stored.set(key, version);
-        keys = keys.filter((key) => !stored.has(key));
-        if (keys.length > 0) yield* waitFor(keys[0]!);
-      }
-      step = steps.next(stored);
-    }
-    for (const change of changesToRead(step.value)) {
-      while (await readParts(change, this.#stop.signal).then(() => false, isRetryable)) {
-        yield* waitFor(change.key);
-      }
-    }
-    const changes = step.value.flatMap((write) => this.#changesOf(write));
-    const cursor = formatCursor(batch.positionAt(Infinity, filter.horizon));
-    if (batch.hasGap) changes.push({ type: "gap", cursor });
-    yield { changes, cursor, waitsFor: batch.waitsFor };
-  }
-
-  #changesOf({ changes, isExpiry, position }: FeedWrite): readonly Change<V>[] {
-    return changes.map((change, at, all) => {
-      const endsWrite = at === all.length - 1;
-      const cursor = (): string => formatCursor(position(endsWrite));
-      return toChange(
-        change,
-        { endsWrite, isSnapshot: false, isExpiry, cursor },
-        this.#source.rules,
-      );
-    });
-  }
-}
-
-/** Throws any other error. */
-function isRetryable(error: unknown): true {
-  if (GrammeError.is(error) && error.retryable) return true;
-  throw error;
 }

@@ -1,0 +1,170 @@
+/**
+ * Reads the changes of a bucket from the journals.
+ *
+ *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ codec ─▶ consumer
+ *
+ * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
+ * mark until that is done, so that a consumer that resumes from one reads the bucket again.
+ */
+import { ChangeFilter } from "../../core/feed/change-filter.ts";
+import { changesToRead, type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import {
+  formatCursor,
+  type JournalBatch,
+  JournalReader,
+  parseCursor,
+} from "../journal/journal-reader.ts";
+import { readVersions } from "../journal/stored-versions.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { type Change, toChange } from "./change.ts";
+import type { ChangeBatch, ChangesOptions, ChangesSource } from "./changes.ts";
+
+type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
+
+const SNAPSHOT_MARK = "s.";
+const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
+const RETRY_MS = 250;
+
+/** Returns the cluster time of a cursor. Throws unless it belongs to a feed of this bucket. */
+export function timeOfCursor(cursor: string, bucket: string): number {
+  return parseCursor(withoutMark(cursor), bucket).time;
+}
+
+function withoutMark(cursor: string): string {
+  return cursor.startsWith(SNAPSHOT_MARK) ? cursor.slice(SNAPSHOT_MARK.length) : cursor;
+}
+
+export class ChangeReader<V> {
+  readonly #source: ChangesSource<V>;
+  readonly #options: ReaderOptions;
+  readonly #fullPrefix: string;
+
+  constructor(source: ChangesSource<V>, options: ReaderOptions, fullPrefix: string) {
+    this.#source = source;
+    this.#options = options;
+    this.#fullPrefix = fullPrefix;
+  }
+
+  /** Checks the cursor of the options, or returns one for now. */
+  async firstCursor(): Promise<string> {
+    const { cursor, snapshot = false } = this.#options;
+    const reader = await this.#open(cursor);
+    reader.close();
+    return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
+  }
+
+  timeOf(cursor: string): number {
+    return timeOfCursor(cursor, this.#source.bucket);
+  }
+
+  #open(cursor: string | undefined): Promise<JournalReader> {
+    const { bucket, rows, leaseMs } = this.#source;
+    const { prefix = "" } = this.#options;
+    return JournalReader.open(rows, {
+      journal: bucket,
+      leaseMs,
+      prefix: prefix.length === 0 ? "" : this.#fullPrefix,
+      cursor: cursor && withoutMark(cursor),
+      signal: this.#options.signal,
+    });
+  }
+
+  async *follow(
+    cursor: string,
+    onOpened?: (reader: JournalReader) => void,
+  ): AsyncGenerator<ChangeBatch<V>, void> {
+    const reader = await this.#open(cursor);
+    try {
+      onOpened?.(reader);
+      if (cursor.startsWith(SNAPSHOT_MARK)) yield* this.#snapshot(cursor);
+      const filter = new ChangeFilter(reader.start.horizon);
+      for (;;) {
+        this.assertJournaled();
+        yield* this.#filter(reader, await reader.next(), filter);
+      }
+    } finally {
+      reader.close();
+    }
+  }
+
+  assertJournaled(): void {
+    const { bucket, rows, leaseMs } = this.#source;
+    if (leaseMs > 0 || rows.layout().catalogue.get(bucket)?.journal !== undefined) return;
+    throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} keeps no journal`, {
+      hint: "Configure it with { journal: { retentionMs } }, or use watch, which needs no setting",
+    });
+  }
+
+  async *#snapshot(cursor: string): AsyncGenerator<ChangeBatch<V>, void> {
+    const { rules } = this.#source;
+    const context = { endsWrite: true, isSnapshot: true, isExpiry: false, cursor: () => cursor };
+    let changes: Change<V>[] = [];
+    let bytes = 0;
+    for await (const some of this.#source.contents(this.#options)) {
+      for (const change of some) {
+        changes.push(toChange(change, context, rules));
+        if (change.kind !== "value") bytes = Infinity;
+        else for (const { value } of change.siblings) bytes += value.length;
+      }
+      if (changes.length < SNAPSHOT_BATCH.changes && bytes < SNAPSHOT_BATCH.bytes) continue;
+      yield { changes, cursor, waitsFor: [] };
+      changes = [];
+      bytes = 0;
+    }
+    yield { changes, cursor: withoutMark(cursor), waitsFor: [] };
+  }
+
+  async *#filter(
+    reader: JournalReader,
+    batch: JournalBatch,
+    filter: ChangeFilter,
+  ): AsyncGenerator<ChangeBatch<V>, void> {
+    const { rows, readParts } = this.#source;
+    const before = formatCursor(batch.positionAt(0, filter.horizon));
+    const waitFor = async function* (key: Key): AsyncGenerator<ChangeBatch<V>, void> {
+      const layout = rows.layout();
+      yield { changes: [], cursor: before, waitsFor: layout.owners(layout.partitioner.of(key)) };
+      await reader.pause(RETRY_MS);
+    };
+    const steps = filterWrites(batch, filter);
+    let step = steps.next();
+    while (step.done !== true) {
+      const stored = new Map<Key, CausalRecord>();
+      for (let keys = step.value; keys.length > 0;) {
+        for (const [key, version] of await readVersions(rows, keys)) stored.set(key, version);
+        keys = keys.filter((key) => !stored.has(key));
+        if (keys.length > 0) yield* waitFor(keys[0]!);
+      }
+      step = steps.next(stored);
+    }
+    for (const change of changesToRead(step.value)) {
+      while (await readParts(change, this.#options.signal).then(() => false, isRetryable)) {
+        yield* waitFor(change.key);
+      }
+    }
+    const changes = step.value.flatMap((write) => this.#changesOf(write));
+    const cursor = formatCursor(batch.positionAt(Infinity, filter.horizon));
+    if (batch.hasGap) changes.push({ type: "gap", cursor });
+    yield { changes, cursor, waitsFor: batch.waitsFor };
+  }
+
+  #changesOf({ changes, isExpiry, position }: FeedWrite): readonly Change<V>[] {
+    return changes.map((change, at, all) => {
+      const endsWrite = at === all.length - 1;
+      const cursor = (): string => formatCursor(position(endsWrite));
+      return toChange(
+        change,
+        { endsWrite, isSnapshot: false, isExpiry, cursor },
+        this.#source.rules,
+      );
+    });
+  }
+}
+
+/** Throws any other error. */
+function isRetryable(error: unknown): true {
+  if (GrammeError.is(error) && error.retryable) return true;
+  throw error;
+}
