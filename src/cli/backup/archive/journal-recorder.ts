@@ -14,6 +14,7 @@ import { bytesEqual } from "../../../core/base/bytes.ts";
 import { digestOf } from "../../../core/model/causality/record-codec.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
+import { BACKUP_CONSUMER } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";
@@ -46,7 +47,6 @@ const SEGMENT_BYTES: number = 4 * 1024 * 1024;
 const SEGMENT_MS = 1_000;
 const IDLE_SEGMENT_MS = 5_000;
 const OFFSET_SEGMENTS = 4;
-const CONSUMER = "backup";
 
 export class JournalRecorder implements AsyncDisposable {
   readonly chain: number;
@@ -195,6 +195,6 @@ export class JournalRecorder implements AsyncDisposable {
     this.#writtenBuckets = JSON.stringify(header.buckets);
     await this.#archive.write(segmentName(this.chain, this.segment + 1), { header, rows });
     this.segment++;
-    if (this.isReporting) this.#reader.report(CONSUMER, header.time);
+    if (this.isReporting) this.#reader.report(BACKUP_CONSUMER, header.time);
   }
 }

@@ -351,7 +351,9 @@ export class Journals implements DeadlineTarget {
 
   #lease(name: string, leaseMs: number): void {
     const leased = [...this.#on.values()].filter(({ head }) => head.leaseMs > 0);
-    if (leased.length >= LEASED_JOURNALS_MAX && !this.#on.has(name)) return;
+    // Watches of many buckets must not prevent a backup.
+    const isExempt = name === ALL_BUCKETS || this.#on.has(name);
+    if (leased.length >= LEASED_JOURNALS_MAX && !isExempt) return;
     const journal = this.#open(name);
     const { head } = journal;
     const time = this.#time();
