@@ -1,7 +1,7 @@
 /** Runs `gramme backup --follow` and `gramme restore --at` as real processes. */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
-import { readdirSync, rmSync } from "node:fs";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -24,6 +24,7 @@ const ACCOUNTS = Array.from({ length: 20 }, (_, at) => `account ${at}`);
 const ELEMENTS = Array.from({ length: 8_000 }, (_, at) => `e${at}`);
 const TELLERS = ["teller 0", "teller 1"];
 const WITHIN_MS = 120_000;
+const QUICK_GC = { partitions: 16, tombstones: { gcEpochMs: 100, gcIntervalMs: 50 } };
 
 interface Period {
   readonly from: string;
@@ -247,4 +248,47 @@ test("follow: an unreadable key does not discard a base backup", async (t) => {
   const { code, stdout } = await gramme(["verify", dir]);
   assert.equal(code, 0);
   assert.match(stdout, /recoverable from [^]*1 key,[^]*lacks 1 row that no replica could read/);
+});
+
+test("follow: archives a key that is restored after its tombstone is gone", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: QUICK_GC });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  await using db = await connect(cluster.addresses);
+  await db.configure({ journal: { retentionMs: WITHIN_MS } });
+  await db.put("ada", 1);
+  const running = await follow(t, dir, ...node);
+  const [{ to: at }] = (await periodsOf(dir)) as [Period];
+  await db.delete("ada");
+  using feed = db.changes({ consumer: "indexer" });
+  await feed.start();
+  await eventually("tombstone GC", async () => {
+    assert.equal(cluster.nodes[0]!.host.row(keyOf("default", "ada")), undefined);
+  });
+  const restored = await grammeJson(["restore", dir, "--at", at, ...node]);
+  assert.equal(restored["restored"], 1);
+  assert.equal(await running.stop(), 0, running.stderr);
+  assert.equal((await grammeJson(["verify", dir]))["keys"], 1);
+
+  await grammeJson(["restore", dir, "--at", at, "--exact", ...node]);
+  assert.equal(await db.removeConsumer("indexer"), true, "the restore has kept the consumer");
+});
+
+test("follow: starts over after a damaged manifest or last segment", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  await grammeJson(["put", "a", "1", ...node]);
+  assert.equal(await (await follow(t, dir, ...node)).stop(), 0);
+  for (const kind of ["manifest", "journal"]) {
+    const name = readdirSync(dir)
+      .toSorted()
+      .findLast((each) => each.includes(kind))!;
+    writeFileSync(join(dir, name), "damaged");
+    const next = await follow(t, dir, ...node);
+    assert.equal(await next.stop(), 0, next.stderr);
+    assert.ok(next.stderr.includes(`${name} is unreadable`), next.stderr);
+    assert.equal((await grammeJson(["restore", dir, "--dry-run", ...node]))["present"], 1);
+  }
+  assert.equal((await gramme(["verify", dir])).code, 6);
 });

@@ -164,6 +164,7 @@ function commonOptions(
     onResume: (partitions) =>
       printStderr(`resuming an interrupted backup after ${formatCount(partitions, "partition")}`),
     onGap: () => printStderr("the journal has a gap, so a new base backup starts"),
+    onDamage: ({ damage }) => printStderr(`${damage.object} is unreadable; run gramme verify`),
     onWait: (members) => {
       if (members.length === 0) printStderr("the journal advances again");
       else printStderr(`the journal waits for unreachable members: ${members.join(", ")}`);

@@ -96,14 +96,20 @@ export function lastSegmentOf(objects: readonly ArchivedObject[], chain: number)
   return objects.findLast((each) => each.kind === "segment" && each.chain === chain)?.segment ?? 0;
 }
 
-/** Returns the finished bases from the oldest to the newest. */
+/** Returns the finished bases from the oldest to the newest. `onDamage` can skip unreadable ones. */
 export async function readBases(
   archive: Archive,
   objects: readonly ArchivedObject[],
+  onDamage?: (error: DamagedObjectError, base: BaseId) => void,
 ): Promise<readonly FinishedBase[]> {
   const bases: FinishedBase[] = [];
   for (const { name, chain, segment } of objects.filter(({ kind }) => kind === "manifest")) {
-    const { header: manifest } = await archive.read(name, MANIFEST);
+    const read = await archive.read(name, MANIFEST).catch((error: unknown) => {
+      if (onDamage === undefined || !(error instanceof DamagedObjectError)) throw error;
+      onDamage(error, { chain, segment });
+    });
+    if (read === undefined) continue;
+    const { header: manifest } = read;
     const chainEnd = Math.max(manifest.lastSegment, lastSegmentOf(objects, chain));
     bases.push({ chain, segment, manifest, chainEnd });
   }
@@ -149,8 +155,14 @@ export async function readPeriods(
 /** Without `atMs`, it finds the newest moment. */
 export async function findRestorePoint(archive: Archive, atMs?: number): Promise<RestorePoint> {
   const { location } = archive.store;
-  const bases = await readBases(archive, await listObjects(archive));
+  let damaged: { readonly error: DamagedObjectError; readonly base: BaseId } | undefined;
+  const bases = await readBases(archive, await listObjects(archive), (error, base) => {
+    damaged = { error, base };
+  });
   const newest = bases.at(-1);
+  // An earlier base of the same chain reaches the same moments, but one of another chain does not.
+  const lacksNewest = damaged !== undefined && damaged.base.chain > (newest?.chain ?? 0);
+  if (lacksNewest && (atMs === undefined || newest === undefined)) throw damaged!.error;
   if (newest === undefined) {
     const problem = `${location}: the backup is unfinished`;
     throw new BackupError("damaged", problem, "wait for gramme backup, or run it again to resume");

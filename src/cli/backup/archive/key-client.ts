@@ -14,6 +14,7 @@ import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
+import { FROM_NOW } from "../../../core/replication/journal/reads.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}
@@ -34,12 +35,14 @@ const RETRIES = 50;
 const RETRY_BURST = 1_000;
 
 export class KeyClient {
+  readonly #backend: BackupBackend;
   readonly #scope: CallScope;
   #isFailingFast = false;
   /** Lowered when a node rejects a timeout as too long. */
   #timeoutMsMax = TIMEOUT_MS;
 
-  constructor(backend: Backend) {
+  constructor(backend: BackupBackend) {
+    this.#backend = backend;
     this.#scope = { backend, retryBudget: new RatioBudget(1, RETRY_BURST), isClosed: false };
   }
 
@@ -55,6 +58,21 @@ export class KeyClient {
 
   async delete(key: Key): Promise<void> {
     await this.#send({ operation: "delete", key });
+  }
+
+  /** Returns true unless the members that respond say that the journal is off. */
+  async keepsJournal(journal: string): Promise<boolean> {
+    const query = { journal, author: "", after: FROM_NOW, bytesMax: 0, prefix: "" } as const;
+    const unused = { leaseMs: 0, consumer: "", consumerTime: 0, waits: false };
+    const request = { kind: "journal-request", ...query, ...unused } as const;
+    const { nodes } = this.#backend.layout();
+    const responses = await Promise.all(
+      nodes.map(({ id }) => this.#backend.copy(id, request, TIMEOUT_MS)),
+    );
+    const states = responses.flatMap((each) =>
+      each.kind === "journal-response" ? each.isKept : [],
+    );
+    return states.length === 0 || states.includes(true);
   }
 
   async #send(fields: RequestFields): Promise<SuccessOutcome> {

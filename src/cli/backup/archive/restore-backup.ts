@@ -23,6 +23,8 @@ import { type CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/r
 import { isDead } from "../../../core/model/causality/register.ts";
 import { hasMarker } from "../../../core/model/crdt/data-type.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
+import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
@@ -91,6 +93,7 @@ async function addClusterKeys(calls: RetryingCalls, { scope, rows }: Snapshot): 
       for await (const keys of list(partition, "")) {
         for (const key of keys) buckets.add(bucketOf(key));
       }
+      buckets.delete(CONSUMERS_BUCKET);
     }
     for (const bucket of buckets) {
       for await (const keys of list(partition, `${bucket}/${toBinary(scope.prefix)}`)) {
@@ -119,7 +122,9 @@ class KeyRestore {
   readonly #writer: RecordWriter;
   /** The keys that were unreadable during the backup, which an exact restore must not delete. */
   readonly #lost: ReadonlySet<string>;
-  /** The actor of overwrites. Each of them uses the next epoch. */
+  /** Whether each journal is on, by its name. */
+  readonly #isOn: Map<string, Promise<boolean>> = new Map();
+  /** The actor of new writes. Each of them uses the next epoch. */
   #actor: Actor = {
     high: randomBytes(4).readInt32BE(),
     low: randomBytes(4).readInt32BE(),
@@ -193,13 +198,14 @@ class KeyRestore {
   async #plan(saved: SavedKey): Promise<readonly RecordWrite[]> {
     const { key } = saved;
     const { record: current, leader } = await this.#client.read(key);
+    const isJournaled = current.context.length === 0 && (await this.#isJournaled(bucketOf(key)));
     const wallMs = Date.now();
     // A value that expired during the read must not be reported as deleted.
     const plan: KeyPlan = isDead(saved.record, wallMs)
       ? { result: "expired", records: [] }
       : hasMarker(saved.record)
-        ? this.#planCollection(saved, current, wallMs)
-        : this.#planValue(saved, current, wallMs);
+        ? this.#planCollection(saved, current, wallMs, isJournaled)
+        : this.#planValue(saved, current, wallMs, isJournaled);
     const counts = plan.result ?? (isLive(current, wallMs) ? "replaced" : "created");
     if (plan.result !== undefined || this.#options.dryRun) this.#tally.add(key, counts);
     if (this.#options.dryRun) return [];
@@ -209,21 +215,36 @@ class KeyRestore {
     return plan.records.map((row) => ({ ...row, leader, ...(row.key === key && { counts }) }));
   }
 
-  #planValue(saved: SavedKey, found: CausalRecord, wallMs: number): KeyPlan {
+  async #isJournaled(bucket: string): Promise<boolean> {
+    for (const journal of [ALL_BUCKETS, bucket]) {
+      if (!this.#isOn.has(journal)) this.#isOn.set(journal, this.#client.keepsJournal(journal));
+      if (await this.#isOn.get(journal)) return true;
+    }
+    return false;
+  }
+
+  #planValue(saved: SavedKey, found: CausalRecord, wallMs: number, isJournaled: boolean): KeyPlan {
     // Only a delete reaches the chunks of the collection that the key has become.
     const deletesFirst = hasMarker(found);
     if (deletesFirst && !this.#overwrite) return { result: "changed", records: [] };
     const current = deletesFirst ? EMPTY_RECORD : found;
     this.#actor = { ...this.#actor, epoch: this.#actor.epoch + 1 };
     const overwriteAs = this.#overwrite ? this.#actor : undefined;
-    const plan = planRestore({ saved: saved.record, current, wallMs, overwriteAs });
+    const createAs = isJournaled ? this.#actor : undefined;
+    const plan = planRestore({ saved: saved.record, current, wallMs, overwriteAs, createAs });
     if (typeof plan === "string") return { result: plan, records: [] };
     const record = plan === saved.record ? saved.bytes : encodeRecord(plan);
     return { deletesFirst, records: [{ key: saved.key, record }] };
   }
 
-  #planCollection(saved: SavedKey, current: CausalRecord, wallMs: number): KeyPlan {
-    const plan = planCollectionRestore(saved, current, wallMs, this.#overwrite);
+  #planCollection(
+    saved: SavedKey,
+    current: CausalRecord,
+    wallMs: number,
+    isJournaled: boolean,
+  ): KeyPlan {
+    const overwrite = this.#overwrite;
+    const plan = planCollectionRestore(saved, current, wallMs, { overwrite, isJournaled });
     if (typeof plan === "string") return { result: plan, records: [] };
     const { isPresent, writer } = plan;
     const records = [{ key: saved.key, record: saved.bytes }, ...saved.chunks].map((row, at) => {
@@ -233,7 +254,7 @@ class KeyRestore {
       return { key: row.key, record: encodeRecord(record) };
     });
     if (isPresent) return { result: "present", records: records.slice(1) };
-    return { deletesFirst: writer !== undefined, records };
+    return { deletesFirst: overwrite, records };
   }
 }
 

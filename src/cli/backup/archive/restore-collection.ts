@@ -7,6 +7,8 @@
  *     the same marker    present                 present
  *     anything else      skipped                 a delete, and then new writes
  *
+ * While a journal is on, a collection without a record gets new writes. See `restore-plan.ts`.
+ *
  * Every write renews the marker, so the same marker means that the collection has not changed. Its
  * chunks are still sent, because an interrupted restore may have stored only some of them.
  *
@@ -38,7 +40,7 @@ export function planCollectionRestore(
   saved: SavedKey,
   current: CausalRecord,
   wallMs: number,
-  overwrite: boolean,
+  { overwrite, isJournaled }: { readonly overwrite: boolean; readonly isJournaled: boolean },
 ): CollectionPlan {
   const [ours, theirs] = [markersOf(saved.record), markersOf(current)];
   const high = hashOf(saved);
@@ -49,8 +51,11 @@ export function planCollectionRestore(
     const isRewritten = theirs.every((dot) => dot.high === high && dot.low === low);
     if (isRewritten) return { isPresent: true, writer: { high, low } };
   }
-  if (overwrite) return { isPresent: false, writer: { high, low: randomBytes(4).readInt32BE() } };
-  if (current.context.length === 0) return { isPresent: false, writer: undefined };
+  const isAbsent = current.context.length === 0;
+  if (overwrite || (isAbsent && isJournaled)) {
+    return { isPresent: false, writer: { high, low: randomBytes(4).readInt32BE() } };
+  }
+  if (isAbsent) return { isPresent: false, writer: undefined };
   return isDead(current, wallMs) ? "deleted" : "changed";
 }
 

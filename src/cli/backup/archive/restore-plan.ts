@@ -10,6 +10,9 @@
  * An old record is never merged into an existing key. Tombstone GC prunes version vectors, so the
  * key may no longer cover the dots that it replaced, and their values would return as siblings.
  *
+ * While a journal is on, a key without a record gets a new write too. A continuous backup may hold
+ * the key's collected tombstone, which covers the dots of the backup's record.
+ *
  * A new write has the backup's content under the dots of a new actor, and covers the current
  * record. It stores a counter as its total, so that repeating the write cannot add it twice.
  */
@@ -49,6 +52,8 @@ export interface RestorePlanInput {
   readonly wallMs: number;
   /** An actor that has never issued a dot, or undefined to leave existing keys alone. */
   readonly overwriteAs: Actor | undefined;
+  /** Like `overwriteAs`, for a key that has no record. */
+  readonly createAs?: Actor | undefined;
 }
 
 /** One visible value of a key. */
@@ -59,13 +64,16 @@ interface Part extends Sibling {
 
 /** Returns the record to merge into the key's replicas, or the reason to write nothing. */
 export function planRestore(
-  { saved, current, wallMs, overwriteAs }: RestorePlanInput,
+  { saved, current, wallMs, overwriteAs, createAs }: RestorePlanInput,
   fragmentBytesMax: number = FRAGMENT_BYTES_MAX,
 ): CausalRecord | "present" | "changed" | "deleted" {
   const isLive = current.context.length > 0 && !isDead(current, wallMs);
   if (isLive && hasSameContent(saved, current, wallMs)) return "present";
   if (overwriteAs !== undefined) return rewrite(saved, current, wallMs, overwriteAs);
-  if (current.context.length === 0 || isPartOf(saved, current, fragmentBytesMax)) return saved;
+  if (current.context.length === 0) {
+    return createAs === undefined ? saved : rewrite(saved, current, wallMs, createAs);
+  }
+  if (isPartOf(saved, current, fragmentBytesMax)) return saved;
   return isLive ? "changed" : "deleted";
 }
 

@@ -15,6 +15,7 @@ import {
   partitionKeyOf,
   plainKeyOf,
 } from "../../../core/model/ring/key.ts";
+import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, formatSource } from "./archive.ts";
@@ -166,6 +167,8 @@ export class Snapshot implements AsyncDisposable {
     const { bucket, as } = this.#options;
     for (const { key, record, time = 0 } of rows) {
       if (time > this.#point.time) continue;
+      // A consumer whose cursor was restored would skip or repeat changes.
+      if (bucket === undefined && bucketOf(key) === CONSUMERS_BUCKET) continue;
       if (bucket !== undefined && bucketOf(key) !== bucket) continue;
       if (!partitionKeyOf(key).startsWith(this.#prefix)) continue;
       const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);

@@ -9,7 +9,7 @@ import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { BackupError } from "../storage/backup-error.ts";
-import type { Archive } from "./archive.ts";
+import { type Archive, DamagedObjectError } from "./archive.ts";
 import { BaseScan, type BaseScanOptions } from "./base-scan.ts";
 import {
   type ArchivedObject,
@@ -20,6 +20,7 @@ import {
   manifestName,
   momentOf,
   readBases,
+  readHeader,
 } from "./chains.ts";
 import { JournalGapError, JournalRecorder, type RecorderOptions } from "./journal-recorder.ts";
 import { isBelowQuorum, type Manifest } from "./manifest.ts";
@@ -29,6 +30,8 @@ export interface BackupOptions extends BaseScanOptions, Pick<RecorderOptions, "o
   readonly timeoutMs: number;
   /** Called before the backup starts over with a new chain. */
   readonly onGap?: () => void;
+  /** Called for an unreadable object that the backup can do without. */
+  readonly onDamage?: (error: DamagedObjectError) => void;
 }
 
 export interface FollowOptions extends Omit<BackupOptions, "owners" | "needs"> {
@@ -41,6 +44,13 @@ export interface FollowOptions extends Omit<BackupOptions, "owners" | "needs"> {
   /** Called when a base backup has failed and will be tried again. */
   readonly onRetry?: (error: BackupError) => void;
   readonly onPrune?: (objects: number) => void;
+}
+
+interface Pruned {
+  readonly bases: readonly FinishedBase[];
+  /** The manifests that were found, including unreadable ones. */
+  readonly finished: readonly ArchivedObject[];
+  readonly deleted: number;
 }
 
 const GAPS_MAX = 3;
@@ -60,7 +70,7 @@ export async function takeBackup(
   return withRecorder(backend, archive, { ...options, gapsMax: GAPS_MAX }, async (recorder) => {
     const scope = { backend, archive, recorder, signal: recorder.signal };
     const manifest = await takeBase(scope, options, options.timeoutMs);
-    await prune(archive, 0);
+    await prune(archive, { ...options, retentionMs: 0 });
     return manifest;
   });
 }
@@ -94,12 +104,24 @@ interface BackupScope {
 async function withRecorder<T>(
   backend: RowBackend,
   archive: Archive,
-  { gapsMax, onGap, onWait }: Pick<BackupOptions, "onGap" | "onWait"> & { gapsMax: number },
+  {
+    gapsMax,
+    onGap,
+    onWait,
+    onDamage,
+  }: Pick<BackupOptions, "onGap" | "onWait" | "onDamage"> & { gapsMax: number },
   use: (recorder: JournalRecorder) => Promise<T>,
 ): Promise<T> {
   const objects = await listObjects(archive);
   let chain = objects.at(-1)?.chain ?? 0;
   let segment = lastSegmentOf(objects, chain);
+  try {
+    if (segment > 0) await readHeader(archive, chain, segment);
+  } catch (error) {
+    if (!(error instanceof DamagedObjectError)) throw error;
+    onDamage?.(error);
+    segment = 0;
+  }
   if (segment === 0) chain++;
   for (let gaps = 0; ; gaps++, chain++, segment = 0) {
     await using recorder = await JournalRecorder.start(backend, archive, {
@@ -119,11 +141,11 @@ async function withRecorder<T>(
 async function takeBases(scope: BackupScope, options: FollowOptions): Promise<never> {
   const { archive, recorder, signal } = scope;
   for (let isNew = false; ; isNew = true) {
-    const { bases, deleted } = await prune(archive, options.retentionMs);
+    const { bases, finished, deleted } = await prune(archive, options);
     const { manifest } = bases.findLast(({ chain }) => chain === recorder.chain) ?? {};
     recorder.isReporting = manifest?.end !== undefined;
     // This segment shows whether the chain has a gap, and gives the next base a new name.
-    if (manifest !== undefined) await recorder.archiveUntil(0);
+    if (finished.some(({ chain }) => chain === recorder.chain)) await recorder.archiveUntil(0);
     if (manifest?.end !== undefined) options.onBase?.(manifest, isNew);
     if (deleted > 0) options.onPrune?.(deleted);
     const dueMs = manifest?.end === undefined ? 0 : momentOf(manifest.end) + options.baseIntervalMs;
@@ -185,13 +207,14 @@ function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
  */
 async function prune(
   archive: Archive,
-  retentionMs: number,
-): Promise<{ readonly bases: readonly FinishedBase[]; readonly deleted: number }> {
+  { retentionMs, onDamage }: Pick<FollowOptions, "retentionMs" | "onDamage">,
+): Promise<Pruned> {
   const objects = await listObjects(archive);
-  const bases = await readBases(archive, objects);
+  const bases = await readBases(archive, objects, (error) => onDamage?.(error));
   const limitMs = Date.now() - retentionMs;
   const oldest = bases.findLast(({ manifest: { end } }) => end && momentOf(end) <= limitMs);
-  const usedChains = new Set([...bases, ...objects.slice(-1)].map(({ chain }) => chain));
+  const finished = objects.filter(({ kind }) => kind === "manifest");
+  const usedChains = new Set([...finished, ...objects.slice(-1)].map(({ chain }) => chain));
   const obsolete = objects.filter((each) => {
     return !usedChains.has(each.chain) || (oldest !== undefined && compareIds(each, oldest) < 0);
   });
@@ -204,5 +227,5 @@ async function prune(
     remove,
     CONCURRENT_DELETES,
   );
-  return { bases, deleted: obsolete.length };
+  return { bases, finished, deleted: obsolete.length };
 }
