@@ -167,7 +167,8 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
-        "updates, journal, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
+        "updates, journal, refill, scaling, console, expiry, gateways, package, lua, micro " +
+        "or simulation",
     );
     process.exitCode = 2;
 }

@@ -51,7 +51,8 @@ export type {
   Gap,
   PutChange,
 } from "./api/change.ts";
-export type { ChangeBatch, Changes, ChangesOptions, WatchOptions } from "./api/changes.ts";
+export type { Changes } from "./api/changes.ts";
+export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type {

@@ -4,7 +4,16 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Bucket, type Change, type Changes, connect, json, open, text } from "gramme";
+import {
+  type Bucket,
+  type Change,
+  type Changes,
+  connect,
+  GrammeError,
+  json,
+  open,
+  text,
+} from "gramme";
 import { until } from "../support/local-cluster.ts";
 import { startCluster } from "./api-cluster.ts";
 
@@ -181,6 +190,28 @@ test("changes: the size limit never blocks a write, and a consumer behind it get
   assert.deepEqual(
     keys,
     keys.map((_, i) => `k${1_000 - keys.length + i}`),
+  );
+});
+
+test("changes: a node that is short of memory keeps its recent entries", async () => {
+  await using db = await open({ memory: true, maxMemory: 64 * 2 ** 20 });
+  const value = "v".repeat(10_000);
+  const fillers: string[] = [];
+  for (let isFull = false; !isFull;) {
+    fillers.push(`filler ${fillers.length}`);
+    isFull = await db.put(fillers.at(-1)!, value).then(
+      () => false,
+      (error) => GrammeError.is(error),
+    );
+  }
+  for (const key of fillers.slice(0, fillers.length / 20)) await db.delete(key);
+  await db.configure(JOURNAL);
+  const changes = await changesOf(db, async () => {
+    for (let i = 0; i < 10; i++) await db.put("key", value + i);
+  });
+  assert.deepEqual(
+    changes.map(({ type }) => type),
+    Array(10).fill("put"),
   );
 });
 

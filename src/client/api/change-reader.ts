@@ -19,7 +19,8 @@ import {
 import { readVersions } from "../journal/stored-versions.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { type Change, toChange } from "./change.ts";
-import type { ChangeBatch, ChangesOptions, ChangesSource } from "./changes.ts";
+import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
+import type { OpenFeed } from "./open-feeds.ts";
 
 type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
 
@@ -39,12 +40,12 @@ function withoutMark(cursor: string): string {
 export class ChangeReader<V> {
   readonly #source: ChangesSource<V>;
   readonly #options: ReaderOptions;
-  readonly #fullPrefix: string;
+  readonly #entry: OpenFeed;
 
-  constructor(source: ChangesSource<V>, options: ReaderOptions, fullPrefix: string) {
+  constructor(source: ChangesSource<V>, options: ReaderOptions, entry: OpenFeed) {
     this.#source = source;
     this.#options = options;
-    this.#fullPrefix = fullPrefix;
+    this.#entry = entry;
   }
 
   /** Checks the cursor of the options, or returns one for now. */
@@ -65,7 +66,7 @@ export class ChangeReader<V> {
     return JournalReader.open(rows, {
       journal: bucket,
       leaseMs,
-      prefix: prefix.length === 0 ? "" : this.#fullPrefix,
+      prefix: prefix.length === 0 ? "" : this.#entry.prefix,
       cursor: cursor && withoutMark(cursor),
       signal: this.#options.signal,
     });
@@ -86,6 +87,7 @@ export class ChangeReader<V> {
       }
     } finally {
       reader.close();
+      this.#source.feeds.resize(this.#entry, 0);
     }
   }
 
@@ -139,6 +141,7 @@ export class ChangeReader<V> {
       }
       step = steps.next(stored);
     }
+    this.#source.feeds.resize(this.#entry, filter.bytes);
     for (const change of changesToRead(step.value)) {
       while (await readParts(change, this.#options.signal).then(() => false, isRetryable)) {
         yield* waitFor(change.key);

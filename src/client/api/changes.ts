@@ -1,66 +1,12 @@
 /** Implements `Bucket.changes` and `Bucket.watch`: the life of a feed, and its consumer's lease. */
-import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
 import type { JournalReader } from "../journal/journal-reader.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { type PlainKey, toFullKey } from "../request/user-key.ts";
-import type { RowBackend } from "../scan/row-backend.ts";
+import { toFullKey } from "../request/user-key.ts";
 import type { ChangeReader } from "./change-reader.ts";
-import type { Change, ValueDecoding } from "./change.ts";
+import type { Change } from "./change.ts";
 import type { Lease, NamedConsumer } from "./named-consumer.ts";
-import type { FeedRegistry, OpenFeed } from "./open-feeds.ts";
-
-/** Options for {@link Bucket.changes}. */
-export interface ChangesOptions {
-  /** Resumes after the change that had this cursor. The default is to start from now. */
-  readonly cursor?: string | undefined;
-  /** Without a cursor, begins with a change for every key that the bucket has. */
-  readonly snapshot?: boolean | undefined;
-  /** Selects the keys that start with this prefix, and tuple keys whose first part does. */
-  readonly prefix?: PlainKey | undefined;
-  /**
-   * Keeps the cursor in the cluster under this name. Of all feeds with the name, one delivers, and
-   * the others wait to take over. `snapshot` applies only when the name is new.
-   */
-  readonly consumer?: string | undefined;
-  /**
-   * By default, a consumer's cursor advances past each change whose loop body has finished. With
-   * false, call {@link Bucket.commitCursor} at least every 30 seconds instead.
-   */
-  readonly autoCommit?: boolean | undefined;
-  /** Ends the feed. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-/** Options for {@link Bucket.watch}. */
-export type WatchOptions = Pick<ChangesOptions, "cursor" | "prefix" | "signal">;
-
-/** Changes that were read together. A transaction is never split between two batches. */
-export interface ChangeBatch<V> {
-  /** It is empty if nothing has changed for a second. */
-  readonly changes: readonly Change<V>[];
-  /** Resumes the feed after this batch. It advances even while no selected key changes. */
-  readonly cursor: string;
-  /** The unreachable members for which the feed waits, because only they may have some writes. */
-  readonly waitsFor: readonly string[];
-  /** Identifies the lease of a named consumer. The batches of a standby have none. */
-  readonly lease?: string;
-}
-
-/** What a feed needs of its bucket and its store. */
-export interface ChangesSource<V> {
-  readonly bucket: string;
-  readonly rows: RowBackend;
-  readonly rules: ValueDecoding<V>;
-  /** See `JournalReaderOptions`. */
-  readonly leaseMs: number;
-  /** The open feeds of the store, which closes them. */
-  readonly feeds: FeedRegistry;
-  readonly consumer: NamedConsumer | undefined;
-  /** Yields the selected keys as changes, a few at a time. */
-  contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
-  /** Replaces the values in a change with those that its collection has now. */
-  readonly readParts: (change: PartsChange, signal: AbortSignal) => Promise<void>;
-}
+import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
+import type { OpenFeed } from "./open-feeds.ts";
 
 /** An async iterator over the changes of a bucket. Get one from {@link Bucket.changes}. */
 export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
@@ -171,7 +117,7 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   async #reader(): Promise<ChangeReader<V>> {
     const { ChangeReader } = await import("./change-reader.ts");
     const options = { ...this.#options, signal: this.#stop.signal };
-    return new ChangeReader(this.#source, options, this.#entry.prefix);
+    return new ChangeReader(this.#source, options, this.#entry);
   }
 
   /** Alternates between waiting for the lease and delivering under it. */

@@ -10,7 +10,7 @@
  * the owner from before it sent that renewal, so the owner stops delivering first.
  */
 import { checkNodeName } from "../../core/model/ring/node-id.ts";
-import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { BACKUP_CONSUMER, FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { ClientClock } from "../request/clock.ts";
 import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -59,6 +59,9 @@ export class NamedConsumer {
   constructor(deps: ConsumerDeps, bucket: string, name: string) {
     if (typeof name !== "string" || checkNodeName(name) !== undefined) {
       throw invalidOption("consumer", "1 to 58 characters from A-Z a-z 0-9 . _ -", name);
+    }
+    if (name === BACKUP_CONSUMER) {
+      throw invalidOption("consumer", "a name that the continuous backup does not use", name);
     }
     this.name = name;
     this.clock = deps.clock;

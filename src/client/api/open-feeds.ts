@@ -1,4 +1,4 @@
-/** The open change feeds of a store or a gateway, whose number is limited. */
+/** The open change feeds of a store or a gateway, whose number and memory are limited. */
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import { closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -13,11 +13,20 @@ export interface OpenFeed {
 export interface FeedRegistry {
   /** Throws if the feed may not start. It counts toward the share of `tokenName`. */
   add(feed: OpenFeed, tokenName?: string): void;
+  /** Notes how much the feed remembers. It may end this feed or another one. */
+  resize(feed: OpenFeed, bytes: number): void;
   delete(feed: OpenFeed): void;
 }
 
 /** Each feed has a request pending at every member, on the connection that others also use. */
 const FEEDS_MAX = 512;
+/** Each feed remembers its writes of the last seconds, to recognize their copies. */
+const MIB_MAX = 64;
+
+interface Usage {
+  readonly tokenName: string | undefined;
+  bytes: number;
+}
 
 export class OpenFeeds implements FeedRegistry {
   readonly #feeds: FairSlots<OpenFeed> = new FairSlots(
@@ -25,21 +34,58 @@ export class OpenFeeds implements FeedRegistry {
     (evicted) =>
       void evicted.end(tooManyFeeds("this one was closed because its token holds the most")),
   );
+  readonly #usage: Map<OpenFeed, Usage> = new Map();
+  #bytes = 0;
   #isClosed = false;
 
   add(feed: OpenFeed, tokenName?: string): void {
     if (this.#isClosed) throw closed();
     if (!this.#feeds.tryReserve(tokenName)) throw tooManyFeeds("no more can be opened");
     this.#feeds.add(tokenName, feed);
+    this.#usage.set(feed, { tokenName, bytes: 0 });
+  }
+
+  resize(feed: OpenFeed, bytes: number): void {
+    const usage = this.#usage.get(feed);
+    if (usage === undefined) return;
+    this.#bytes += bytes - usage.bytes;
+    usage.bytes = bytes;
+    while (this.#bytes > MIB_MAX * 2 ** 20) {
+      const largest = this.#largestOfLargestToken();
+      this.#forgetUsage(largest);
+      const problem = `the open change feeds hold ${MIB_MAX} MiB of recent writes`;
+      const hint = "Resume from the last cursor, with fewer feeds per store or gateway";
+      void largest.end(
+        new GrammeError("OVERLOADED", `${problem}, so this one was closed`, { hint }),
+      );
+    }
   }
 
   delete(feed: OpenFeed): void {
+    this.#forgetUsage(feed);
     this.#feeds.delete(feed);
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#feeds].map((feed) => feed.end()));
+  }
+
+  #largestOfLargestToken(): OpenFeed {
+    const totals = new Map<string | undefined, number>();
+    for (const { tokenName, bytes } of this.#usage.values()) {
+      totals.set(tokenName, (totals.get(tokenName) ?? 0) + bytes);
+    }
+    const totalOf = ({ tokenName }: Usage): number => totals.get(tokenName)!;
+    const sorted = [...this.#usage].sort(([, left], [, right]) => {
+      return totalOf(right) - totalOf(left) || right.bytes - left.bytes;
+    });
+    return sorted[0]![0];
+  }
+
+  #forgetUsage(feed: OpenFeed): void {
+    this.#bytes -= this.#usage.get(feed)?.bytes ?? 0;
+    this.#usage.delete(feed);
   }
 }
 

@@ -71,6 +71,8 @@ export class JournalReader {
   #roundAt = 0;
   #pauseMs = PAUSE_MS.min;
   #isIdle = false;
+  /** Set if a read of this round has left more to read, even if it has selected nothing. */
+  #isCatchingUp = false;
   #error: Error | undefined = undefined;
   #wake: () => void = () => {};
 
@@ -107,13 +109,14 @@ export class JournalReader {
     for (const endsAt = performance.now() + HEARTBEAT_MS; ;) {
       if (this.#isIdle) await this.#waitForEntries(endsAt);
       await this.pause(this.#roundAt + this.#pauseMs - performance.now());
+      this.#isCatchingUp = false;
       await this.#round();
       this.#plan();
       // A newer layout may have members whose journals have not been read.
       const merged = merge.take(this.#epoch <= this.#plannedEpoch);
       const hasNews = merged.entries.length + merged.replayed.length > 0 || merged.hasGap;
       this.#isIdle = !merge.hasBacklog;
-      const isStalled = !hasNews && !this.#isIdle;
+      const isStalled = !hasNews && !this.#isIdle && !this.#isCatchingUp;
       this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;
       if (!hasNews && performance.now() < endsAt) continue;
       const { time } = merge;
@@ -230,6 +233,7 @@ export class JournalReader {
   #onRead(read: PlannedRead, response: JournalResponse | undefined, isAfterPlan: boolean): void {
     if (response?.isKept === true) this.#retryAt.delete(read.node);
     else this.#retryAt.set(read.node, performance.now() + RETRY_MS);
+    this.#isCatchingUp ||= response?.hasMore === true && response.upTo > read.after;
     this.#merge!.onResult(read, response, isAfterPlan);
   }
 

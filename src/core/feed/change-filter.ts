@@ -63,16 +63,16 @@ interface Conflict {
   readonly paths: readonly string[];
 }
 
-/**
- * The window is longer than a write needs to reach its replicas. It keeps a few writes for longer,
- * so that a jump of the clock is harmless.
- */
-const WINDOW = { us: 5_000 * US_PER_MS, writesMin: 256, writesMax: 65_536, bytesMax: 2 ** 25 };
+/** The window is longer than a write needs to reach its replicas. */
+const WINDOW = { us: 5_000 * US_PER_MS, writesMax: 65_536, bytesMax: 2 ** 25 };
+/** The window moves in steps. A jump of the clock counts as only one, so it is harmless. */
+const STEP_US = 1_000 * US_PER_MS;
 
 export class ChangeFilter {
   /** The filter has forgotten the writes up to this time. */
   horizon: number;
-  readonly #writesMin: number;
+  /** The times at which the steps within the window began. */
+  readonly #steps: number[] = [];
   readonly #byId: Map<number, SeenWrite> = new Map();
   /** The latest state that was passed on for each row. */
   readonly #byKey: Map<Key, SeenWrite> = new Map();
@@ -80,10 +80,13 @@ export class ChangeFilter {
   #oldest = 0;
   #bytes = 0;
 
-  /** Only the simulator sets `writesMin`, because its runs have few writes. */
-  constructor(horizon: number, writesMin: number = WINDOW.writesMin) {
+  constructor(horizon: number) {
     this.horizon = horizon;
-    this.#writesMin = writesMin;
+  }
+
+  /** The size of the records in the window. */
+  get bytes(): number {
+    return this.#bytes;
   }
 
   /** Adds an entry that an earlier reader has passed on to the window. */
@@ -91,7 +94,7 @@ export class ChangeFilter {
     for (const row of entry.rows) {
       if (this.isFresh(entry, row) && !this.#isCopy(row)) this.#onFresh(entry, row, []);
     }
-    this.#forget(entry.time);
+    this.advance(entry.time);
   }
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
@@ -110,7 +113,7 @@ export class ChangeFilter {
       if (actions[at] === "pass") this.#onFresh(entry, row, passed);
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
     }
-    this.#forget(entry.time);
+    this.advance(entry.time);
     return passed;
   }
 
@@ -223,11 +226,17 @@ export class ChangeFilter {
     this.#bytes += write.bytes.length;
   }
 
-  #forget(time: number): void {
+  /** Moves the window, once the entries up to `time` have been filtered. */
+  advance(time: number): void {
+    const steps = this.#steps;
+    if (time >= (steps.at(-1) ?? 0) + STEP_US) steps.push(time);
+    if ((steps.length - 1) * STEP_US > WINDOW.us) {
+      this.horizon = Math.max(this.horizon, steps.shift()!);
+    }
     for (; this.#oldest < this.#window.length; this.#oldest++) {
       const write = this.#window[this.#oldest]!;
       const count = this.#window.length - this.#oldest;
-      const isOld = count > this.#writesMin && write.time < time - WINDOW.us;
+      const isOld = write.time <= this.horizon;
       if (!isOld && count <= WINDOW.writesMax && this.#bytes <= WINDOW.bytesMax) break;
       this.horizon = Math.max(this.horizon, write.time);
       this.#bytes -= write.bytes.length;

@@ -53,6 +53,7 @@ export function* filterWrites(
       position,
     });
   }
+  filter.advance(merged.positionAt(Infinity, filter.horizon).time);
   return writes;
 }
 

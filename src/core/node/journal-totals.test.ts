@@ -14,5 +14,5 @@ test("journal totals: sizes are added, and a consumer has its smallest lag", () 
     bytes: 9,
     consumers: [{ name: "backup", lagMs: 1_500 }],
   });
-  assert.deepEqual([backupAgeMs(combined), backupAgeMs(combined.slice(1))], [1_500, null]);
+  assert.deepEqual([combined, combined.slice(1), []].map(backupAgeMs), [1_500, 7, null]);
 });

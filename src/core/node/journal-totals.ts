@@ -1,5 +1,4 @@
 /** Combines what several members report about their journals. */
-import { ALL_BUCKETS } from "../replication/journal/entry.ts";
 import { BACKUP_CONSUMER, type JournalReport } from "../replication/journal/reads.ts";
 
 /**
@@ -27,8 +26,10 @@ export function combineJournals(reports: readonly JournalReport[]): readonly Jou
   });
 }
 
-/** Returns the age of the newest recoverable moment, or null without a continuous backup. */
+/** Returns the age of the newest moment that all continuous backups have, or null without one. */
 export function backupAgeMs(reports: readonly JournalReport[]): number | null {
-  const consumers = reports.find(({ name }) => name === ALL_BUCKETS)?.consumers;
-  return consumers?.find(({ name }) => name === BACKUP_CONSUMER)?.lagMs ?? null;
+  const backups = reports.flatMap(({ consumers }) => {
+    return consumers.filter(({ name }) => name === BACKUP_CONSUMER);
+  });
+  return backups.length === 0 ? null : Math.max(...backups.map(({ lagMs }) => lagMs));
 }

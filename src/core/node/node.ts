@@ -610,9 +610,9 @@ export class Node {
   }
 
   /** See `Journals.shed`. */
-  shedJournals(now: Instant): void {
+  shedJournals(now: Instant, bytesKept: number): void {
     this.#now = now;
-    this.#journals.shed();
+    this.#journals.shed(bytesKept);
   }
 
   /** Whether all journal entries up to this cluster time are durable. */

@@ -139,6 +139,7 @@ function guardFor(access: TokenAccess): ScopeGuard {
           assertReadable(access, feed.prefix);
           scope.journals!.feeds.add(feed, access.tokenName);
         },
+        resize: (feed, bytes) => scope.journals!.feeds.resize(feed, bytes),
         delete: (feed) => scope.journals!.feeds.delete(feed),
       },
     },

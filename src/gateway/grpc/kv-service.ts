@@ -9,7 +9,7 @@ import type {
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
-import type { WatchOptions } from "../../client/api/changes.ts";
+import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";

@@ -13,7 +13,8 @@
  */
 import * as v from "valibot";
 import type { Bucket } from "../../client/api/bucket.ts";
-import type { Changes, WatchOptions } from "../../client/api/changes.ts";
+import type { Changes } from "../../client/api/changes.ts";
+import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../core/base/utf8.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";

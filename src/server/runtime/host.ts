@@ -806,7 +806,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const version = this.#node.journalVersion;
     if (version === this.#journalVersion && this.#lastShortage === null) return;
     if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) {
-      this.#callNode((now) => this.#node.shedJournals(now));
+      this.#callNode((now) => this.#node.shedJournals(now, this.memory.journalBytesKept));
     }
     if (version !== this.#journalVersion) this.onJournaled?.();
     this.#journalVersion = version;

@@ -23,6 +23,7 @@ const CLIENT_WRITES_SHARE = 0.4;
 const ROWS_SHARE = 0.5;
 /** Memory is low from 80 % of full on. It stays low down to 70 %, so small changes do not count. */
 const LOW = { from: 0.8, until: 0.7 };
+const JOURNALS_KEPT = { share: 0.02, bytesMax: 8 * 1024 * 1024 };
 /** Above this share, the indexes of collections that are not in use are dropped. */
 const COLLECTIONS_SHARE = 0.15;
 const BUFFERS_SHARE = 0.25;
@@ -76,6 +77,11 @@ export class MemoryBudget {
   /** Whether the node no longer counts as a replica with space. */
   get isFull(): boolean {
     return this.#exceeds(CLIENT_WRITES_SHARE);
+  }
+
+  /** The size of the recent journal entries that a node keeps even when it is short of space. */
+  get journalBytesKept(): number {
+    return Math.min(JOURNALS_KEPT.bytesMax, this.#limitBytes * JOURNALS_KEPT.share);
   }
 
   /** Whether memory is getting low, and removing large rows would help. */

@@ -138,13 +138,11 @@ abstract class JournalClient {
 
 export class FeedConsumer extends JournalClient {
   readonly record: FeedRecord;
-  readonly #writesMin: number;
   #filter: ChangeFilter | undefined = undefined;
   #isFiltering = false;
 
   constructor(sim: Simulation, random: Random, bucket: string) {
     super(sim, random, bucket);
-    this.#writesMin = random.pick([0, 8, 256]);
     this.record = { bucket, openedAt: Infinity, writes: [], gaps: 0 };
     this.open((position) => {
       this.record.openedAt = sim.now;
@@ -186,7 +184,7 @@ export class FeedConsumer extends JournalClient {
   #resume(saved: FeedPosition): void {
     const position = decodePosition(encodePosition(saved))!;
     this.merge = new JournalMerge(position);
-    this.#filter = new ChangeFilter(position.horizon, this.#writesMin);
+    this.#filter = new ChangeFilter(position.horizon);
   }
 
   /** Stands in for a quorum read of the collection. Returns false if that would fail. */

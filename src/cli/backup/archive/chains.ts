@@ -96,7 +96,7 @@ export function lastSegmentOf(objects: readonly ArchivedObject[], chain: number)
   return objects.findLast((each) => each.kind === "segment" && each.chain === chain)?.segment ?? 0;
 }
 
-/** Returns the finished bases from the oldest to the newest. `onDamage` can skip unreadable ones. */
+/** Returns the finished bases from the oldest to the newest. `onDamage` skips damaged ones. */
 export async function readBases(
   archive: Archive,
   objects: readonly ArchivedObject[],

@@ -64,7 +64,7 @@ class Fixture {
   }
 
   trim(time: number): void {
-    for (let writes; (writes = this.journal.trim(time, false));) this.write(writes);
+    for (let writes; (writes = this.journal.trim(time));) this.write(writes);
   }
 
   read(start: number, limit: number): { times: number[]; holes: number[][] } {

@@ -181,10 +181,10 @@ export class Journal {
   }
 
   /**
-   * Returns the write that removes the oldest entries if they are beyond the retention, or in any
-   * case if `isForced`. The caller must store it before it calls this again.
+   * Returns the write that removes the oldest entries if they are beyond the retention, or not
+   * after `shedUpTo`. The caller must store it before it calls this again.
    */
-  trim(time: number, isForced: boolean): readonly RowWrite[] | undefined {
+  trim(time: number, shedUpTo: number = 0): readonly RowWrite[] | undefined {
     const { head } = this;
     const expiredUpTo = this.isOn ? time - head.retentionMs * US_PER_MS : Infinity;
     const oldest = (this.#oldestPage ||= this.#timeOf(this.#firstPageAfter(-1)) ?? 0);
@@ -193,7 +193,7 @@ export class Journal {
       return isExpired ? this.#sealTail() : undefined;
     }
     const isDue = oldest <= Math.max(head.floor, expiredUpTo) || this.bytes > head.maxBytes;
-    if (!isDue && !isForced) return undefined;
+    if (!isDue && oldest > shedUpTo) return undefined;
     this.#oldestPage = 0;
     head.floor = Math.max(head.floor, oldest);
     const removal = { partition: JOURNAL_PARTITION, key: this.#pageKey(oldest), row: undefined };

@@ -72,6 +72,7 @@ const RESERVED_KEY = "@/reserved" as Key;
 /** A reader polls at least once per second, so it never waits for a reservation. */
 const RESERVATION_MS = { length: 2_000, renewBelow: 1_250 };
 const TRIM = { intervalMs: 1_000, busyMs: 2, pages: 4 };
+const SHED_AGE_MS = 10_000;
 const LEASED_JOURNALS_MAX = 256;
 const CONNECT_MS = 30_000;
 const CONSUMERS_MAX = 256;
@@ -172,7 +173,7 @@ export class Journals implements DeadlineTarget {
     const isStored = effects.persist(all, token);
     if (isStored) this.#unsynced.push(token, time);
     for (const journal of journals) journal.commit(time, isStored);
-    for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, time, false);
+    for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, time);
     return isStored;
   }
 
@@ -227,10 +228,20 @@ export class Journals implements DeadlineTarget {
     else this.handover.onAck(now, from, message);
   }
 
-  /** Removes the oldest pages of the largest journal, because the member is short of space. */
-  shed(): void {
+  /**
+   * Removes the oldest pages of the largest journal, because the member is short of space. Up to
+   * `bytesKept` of recent pages stay, so that readers that keep up get no gap.
+   */
+  shed(bytesKept: number): void {
     const [largest] = [...this.#all.values()].sort((left, right) => right.bytes - left.bytes);
-    if (largest !== undefined) this.#trim(largest, this.#time(), true);
+    if (largest === undefined) return;
+    const time = this.#time();
+    for (let count = 0; count < TRIM.pages; count++) {
+      const bytes = [...this.#all.values()].reduce((sum, each) => sum + each.bytes, 0);
+      const upTo = bytes > bytesKept ? Infinity : time - SHED_AGE_MS * US_PER_MS;
+      const writes = largest.trim(time, upTo);
+      if (writes === undefined || !this.#write(writes)) return;
+    }
   }
 
   report(): readonly JournalReport[] {
@@ -255,7 +266,7 @@ export class Journals implements DeadlineTarget {
       for (const [name, upTo] of consumers) {
         if (upTo < time - CONSUMER_FORGET_MS * US_PER_MS) consumers.delete(name);
       }
-      if (this.#trim(journal, time, false)) isBusy = true;
+      if (this.#trim(journal, time)) isBusy = true;
       else if (!journal.isOn && consumers.size === 0) {
         this.#write(journal.removal());
         this.#all.delete(id);
@@ -427,9 +438,9 @@ export class Journals implements DeadlineTarget {
   }
 
   /** Returns true if more may be due. */
-  #trim(journal: Journal, time: number, isForced: boolean): boolean {
+  #trim(journal: Journal, time: number): boolean {
     for (let count = 0; count < TRIM.pages; count++) {
-      const writes = journal.trim(time, isForced);
+      const writes = journal.trim(time);
       if (writes === undefined || !this.#write(writes)) return false;
     }
     return true;

@@ -11,7 +11,7 @@ export const WATCH_LEASE_MS = 60_000;
 /** The linearizable bucket that has the key "bucket/name" for each named consumer. */
 export const CONSUMERS_BUCKET = "_consumers";
 
-/** The continuous backup reports under this name how far it has archived the journal `*`. */
+/** The continuous backup reports under this name how far it has archived its journal. */
 export const BACKUP_CONSUMER = "backup";
 
 export interface JournalQuery {
