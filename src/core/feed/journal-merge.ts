@@ -51,6 +51,8 @@ class Source {
   holes: Hole[] = [];
   /** False if the last read has reached the end, or has failed. */
   hasMore = true;
+  /** Set if the merge has resumed without it, so that it is too late to replay its entries. */
+  hasMissedReplay = false;
   /** For a removed member, the member that has inherited the journal. */
   heir: NodeId | undefined = undefined;
   /** For a removed member, the members that have responded since without having its journal. */
@@ -176,6 +178,7 @@ export class JournalMerge {
     const { upTo, hasGap, waitsFor } = this.isTooMany(unreplayed)
       ? { upTo: 0, hasGap: false, waitsFor: unreplayed.map(({ member }) => member) }
       : this.#advance(sources, knowsAllMembers ? limit : 0);
+    for (const each of unreplayed) each.hasMissedReplay ||= upTo >= this.#resumedAt;
     const timeBefore = this.#time;
     const before = new Map(sources.map(({ member, done }) => [member, done]));
     this.#time = Math.max(this.#time, upTo);
@@ -228,8 +231,10 @@ export class JournalMerge {
     // A late entry may have been replaced by one that is still to be replayed.
     const isReplaying = upTo < this.#resumedAt;
     for (const entry of source.entries.splice(0, count < 0 ? Infinity : count)) {
-      if (entry.time <= source.done) replayed.push(entry);
-      else taken.push(isReplaying ? { ...entry, stamp: NO_STAMP } : entry);
+      const isOld = entry.time <= source.done;
+      // After a missed replay, the consumer may have gone back to a state before this entry.
+      if (isOld && !source.hasMissedReplay) replayed.push(entry);
+      else taken.push(isReplaying || isOld ? { ...entry, stamp: NO_STAMP } : entry);
     }
     source.done = Math.max(source.done, Math.min(upTo, source.known));
     source.responses = source.responses.filter(([time]) => time > upTo);

@@ -76,7 +76,12 @@ class AtomicBatchesChecker extends BaseChecker {
   readonly #sentByDot: Map<string, SentBatch> = new Map();
   /** The write or hint of several rows that a node is handling, until it rejects or drops it. */
   #handling:
-    | { readonly node: NodeId; readonly at: Instant; readonly rows: readonly Row[] }
+    | {
+        readonly node: NodeId;
+        readonly at: Instant;
+        readonly rows: readonly Row[];
+        readonly isHint: boolean;
+      }
     | undefined;
   #crashes = 0;
 
@@ -95,10 +100,13 @@ class AtomicBatchesChecker extends BaseChecker {
       },
       onReceive: (_from, node, message, at) => {
         const rows = rowsIn(message);
-        this.#handling = rows.length > 1 ? { node, at, rows } : undefined;
+        this.#handling =
+          rows.length > 1 ? { node, at, rows, isHint: message.kind === "hint" } : undefined;
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onHint: (node, { key }) => {
+        // A timer that is due runs before the message, and can store a hint for the same key.
+        if (this.#handling?.isHint !== true) return;
         this.#checkStored(node, key, (each) => hintOf(run.hint(node, each))?.record);
       },
       onCrash: () => void this.#crashes++,

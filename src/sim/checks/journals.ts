@@ -192,13 +192,14 @@ class FeedChecker extends BaseChecker {
     return isFirstWrite && isOnlyDot && dots.some((dot) => contains(context ?? [], dot, dot.n));
   }
 
-  #checkRewinds({ writes }: FeedRecord): void {
+  #checkRewinds({ writes, repeats }: FeedRecord): void {
     const delivered = new Map<Key, CausalRecord>();
-    for (const { rows } of writes) {
+    for (const { time, rows } of writes) {
       for (const [key, { record, isWhole }] of new Map(rows.map((row) => [row.key, row]))) {
         const before = delivered.get(key);
         if (isWhole) delivered.set(key, record);
         if (before === undefined || !isWhole || !before.absorbs(record)) continue;
+        if (repeats.has(time)) continue;
         const kept = new Set(before.dots.map(dotName));
         const replaced = valueDots(record).find((dot) => !kept.has(dotName(dot)));
         if (replaced) this.violations.push(`the feed went back to ${valueName(key, replaced)}`);

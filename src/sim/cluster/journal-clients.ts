@@ -26,7 +26,7 @@ import type { PartsChange } from "../../core/feed/key-changes.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { ALL_BUCKETS, NO_STAMP } from "../../core/replication/journal/entry.ts";
 import { FROM_NOW, type JournalResult } from "../../core/replication/journal/reads.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import type { ArchiveRecord, FeedRecord } from "./journal-history.ts";
@@ -49,6 +49,8 @@ abstract class JournalClient {
   readonly #pauseMsMean: number;
   readonly #cutOffUntil: Map<NodeId, number> = new Map();
   #isStopped = false;
+  /** Set when a read fails or crosses a hole. */
+  protected hasMissedRead = false;
 
   constructor(sim: Simulation, random: Random, journal: string) {
     this.sim = sim;
@@ -124,7 +126,9 @@ abstract class JournalClient {
       return this.onMerged(merge.take(true), () => this.#pause());
     }
     const [read] = reads.splice(random.integer(reads.length), 1);
-    merge.onResult(read!, this.#read(read!), epoch === sim.layout.epoch);
+    const result = this.#read(read!);
+    this.hasMissedRead ||= result?.isKept !== true || result.from > read!.after;
+    merge.onResult(read!, result, epoch === sim.layout.epoch);
     sim.after(random.exponential(READ_MS_MEAN), () => this.#continueRound(reads, epoch));
   }
 
@@ -140,10 +144,11 @@ export class FeedConsumer extends JournalClient {
   readonly record: FeedRecord;
   #filter: ChangeFilter | undefined = undefined;
   #isFiltering = false;
+  #resumedAt = 0;
 
   constructor(sim: Simulation, random: Random, bucket: string) {
     super(sim, random, bucket);
-    this.record = { bucket, openedAt: Infinity, writes: [], gaps: 0 };
+    this.record = { bucket, openedAt: Infinity, writes: [], repeats: new Set(), gaps: 0 };
     this.open((position) => {
       this.record.openedAt = sim.now;
       this.#resume(position);
@@ -176,6 +181,9 @@ export class FeedConsumer extends JournalClient {
     const restarts = sim.phase === "safety" && random.chance(RESTART_RATE);
     const last = restarts && writes.length > 0 ? random.integer(writes.length) : undefined;
     record.writes.push(...writes.slice(0, (last ?? Infinity) + 1));
+    for (const { time, stamp } of this.hasMissedRead ? merged.entries : []) {
+      if (stamp !== NO_STAMP && stamp <= this.#resumedAt) record.repeats.add(time);
+    }
     if (last !== undefined) return this.#resume(writes[last]!.position(random.chance(0.5)));
     if (merged.hasGap) record.gaps++;
     if (restarts) this.#resume(merged.positionAt(Infinity, this.#filter!.horizon));
@@ -183,6 +191,8 @@ export class FeedConsumer extends JournalClient {
 
   #resume(saved: FeedPosition): void {
     const position = decodePosition(encodePosition(saved))!;
+    this.#resumedAt = position.time;
+    this.hasMissedRead = false;
     this.merge = new JournalMerge(position);
     this.#filter = new ChangeFilter(position.horizon);
   }

@@ -9,6 +9,8 @@ export interface FeedRecord {
   openedAt: Instant;
   /** The delivered writes, including those that a restart has repeated. */
   readonly writes: FeedWrite[];
+  /** The times of entries from before a cursor that was resumed without all journals. */
+  readonly repeats: Set<number>;
   gaps: number;
 }
 

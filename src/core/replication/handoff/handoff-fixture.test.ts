@@ -22,6 +22,7 @@ import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
+import type { JournalWriter } from "../journal/journals.ts";
 import { NO_JOURNALS } from "../journal/no-journals.test.ts";
 
 export const SELF: NodeId = nodeId("me");
@@ -42,6 +43,7 @@ export interface FixtureOptions {
   readonly config?: Partial<NodeConfig>;
   /** The storage left by a previous boot. */
   readonly engine?: MemoryEngine;
+  readonly journals?: JournalWriter;
 }
 
 export class HandoffFixture {
@@ -64,13 +66,13 @@ export class HandoffFixture {
   #completions: { readonly token: number; readonly answer: DiskWriteResult }[] = [];
   #lastId = 0;
 
-  constructor({ owners = ["a", "b", "c"], config = {}, engine }: FixtureOptions = {}) {
+  constructor({ owners = ["a", "b", "c"], config = {}, engine, journals }: FixtureOptions = {}) {
     this.engine =
       engine ?? new MemoryEngine({ completed: () => {}, failed: () => {} }, { high: 1, low: 2 });
     this.layout = layoutOf(1, owners);
     this.scheduler = new BackgroundScheduler((config.backgroundPercentMax ?? 100) / 100);
     this.handoff = new Handoff({
-      journals: NO_JOURNALS,
+      journals: journals ?? NO_JOURNALS,
       self: SELF,
       config: { ...DEFAULT_CONFIG, hintDeliveryDelayMs: 100, ...config },
       rows: this.engine,

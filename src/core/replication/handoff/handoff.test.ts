@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
+import type { JournalWriter } from "../journal/journals.ts";
 import { RateMeter } from "./delivery.ts";
 import { HandoffFixture, recordOf } from "./handoff-fixture.test.ts";
 
@@ -161,4 +162,22 @@ test("rate meter: estimates the rate over the last second", () => {
   for (let at = 11_000; at < 11_500; at += 50) rate.add(at);
   assert.equal(rate.perSecond(11_500), 30);
   assert.equal(rate.perSecond(13_000), 0);
+});
+
+test("handoff: a local hint of a transaction is journaled whole", () => {
+  const entrySizes: number[] = [];
+  const journals: JournalWriter = {
+    covers: () => true,
+    persist: (effects, writes, token, { rows }) => {
+      entrySizes.push(rows.length);
+      return effects.persist(writes, token);
+    },
+    append: () => assert.fail("the entry is stored with the hints"),
+  };
+  const { handoff, now } = HandoffFixture.ready({ journals });
+  for (const keys of [["k"], ["l", "m"]]) {
+    const rows = keys.map((key) => ({ key: keyOf("b", key), delta: RECORD }));
+    handoff.storeLocalHint(now, rows, nodeId("a"), now);
+  }
+  assert.deepEqual(entrySizes, [2]);
 });

@@ -34,6 +34,7 @@ import {
 } from "../../protocol/messages.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
+import { NO_STAMP } from "../journal/entry.ts";
 import type { JournalWriter } from "../journal/journals.ts";
 import { writtenRows } from "../journal/written-row.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
@@ -151,17 +152,18 @@ export class Handoff implements DeadlineTarget {
     const stored = (at: Instant, result: DiskWriteResult): void => {
       this.#deps.onStored(at, from, id, result);
     };
-    return this.#store(now, rowsOf(hint), target, stored, this.#journaling(hint));
+    // A hint that counts toward W is also one of the W journals that have the write.
+    const rows = rowsOf(hint);
+    return this.#store(now, rows, target, stored, this.#journaling(rows, hint.stamp));
   }
 
-  /** A hint that counts toward W is also one of the W journals that have the write. */
-  #journaling(hint: HintMessage): Pick<Effects, "persist"> | undefined {
+  #journaling(deltas: readonly RowDelta[], stamp: number): Pick<Effects, "persist"> | undefined {
     const { journals, effects } = this.#deps;
-    if (!journals.covers(hint.key)) return undefined;
+    if (!journals.covers(deltas[0]!.key)) return undefined;
     return {
       persist: (writes, token) => {
-        const rows = rowsOf(hint).flatMap(({ key, delta }) => writtenRows(key, undefined, delta));
-        const entry = { rows, stamp: hint.stamp, origin: "deltas" } as const;
+        const rows = deltas.flatMap(({ key, delta }) => writtenRows(key, undefined, delta));
+        const entry = { rows, stamp, origin: "deltas" } as const;
         return journals.persist(effects, writes, token, entry);
       },
     };
@@ -175,9 +177,12 @@ export class Handoff implements DeadlineTarget {
     writtenAt: Instant,
   ): void {
     const since = Math.min(writtenAt, this.#missingSince(now, target));
-    const rejection = this.#store(now, rows, target, (at, result) => {
+    const stored = (at: Instant, result: DiskWriteResult): void => {
       if (result === "full") this.#markUnhinted(at, target, since);
-    });
+    };
+    // Hints are delivered row by row, and no replica may have stored the whole transaction.
+    const effects = rows.length > 1 ? this.#journaling(rows, NO_STAMP) : undefined;
+    const rejection = this.#store(now, rows, target, stored, effects);
     if (rejection === undefined) this.#hintedSince.set(target, since);
     else this.#markUnhinted(now, target, since);
   }

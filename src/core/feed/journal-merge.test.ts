@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteWriter } from "../base/bytes.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { NO_STAMP, writeEntry } from "../replication/journal/entry.ts";
+import { JournalMerge, type MergedEntries } from "./journal-merge.ts";
+
+const [A, B] = ["a", "b"] as [NodeId, NodeId];
+const SECOND = 1_000_000;
+
+/** Reads until the time `upTo`. A member without times is unreachable. */
+function round(merge: JournalMerge, upTo: number, times: Record<string, number[]>): MergedEntries {
+  for (const read of merge.plan([A, B])) {
+    const writer = new ByteWriter();
+    for (const time of times[read.node] ?? []) {
+      writeEntry(writer, { time, stamp: time, origin: "rows", rows: [] }, 0);
+    }
+    const state = { isKept: true, time: upTo, copies: 2, inherited: [] };
+    const slice = { from: read.after, upTo, entries: writer.finish(), hasMore: false };
+    merge.onResult(read, times[read.node] && { ...state, ...slice }, true);
+  }
+  return merge.take(true);
+}
+
+test("merge: the entries of a member that has missed the replay are checked, not replayed", () => {
+  const members = new Map([
+    [A, 3 * SECOND],
+    [B, 5 * SECOND],
+  ]);
+  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, horizon: 1, members });
+  const first = round(merge, 6 * SECOND, { a: [2 * SECOND, 4 * SECOND] });
+  assert.deepEqual([first.replayed.length, first.entries.length], [1, 1]);
+  const { replayed, entries } = round(merge, 7 * SECOND, { a: [], b: [5 * SECOND] });
+  assert.deepEqual([replayed, entries.map(({ stamp }) => stamp)], [[], [NO_STAMP]]);
+});
