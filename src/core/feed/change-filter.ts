@@ -14,9 +14,10 @@
  */
 import { bytesEqual } from "../base/bytes.ts";
 import { compareActors } from "../model/causality/actor.ts";
+import { joinContexts } from "../model/causality/context.ts";
 import { decodeRecord, digestOf, type RecordDigest } from "../model/causality/record-codec.ts";
 import {
-  type CausalRecord,
+  CausalRecord,
   compareDots,
   type Dot,
   EXPIRING,
@@ -52,6 +53,8 @@ export type StoredVersions = ReadonlyMap<Key, CausalRecord>;
 interface SeenWrite extends FeedRow {
   readonly time: number;
   readonly bytes: Uint8Array;
+  /** False for a repair or another old entry, which may have had only a part of a transaction. */
+  readonly isFresh: boolean;
   /** Set while the consumer has concurrent states of the row, but not their merge. */
   conflict: Conflict | undefined;
 }
@@ -134,7 +137,7 @@ export class ChangeFilter {
     const seen = this.#byId.get(numberOf(row.writeId ?? digestOf(row.record)));
     const last = this.#byKey.get(row.key);
     const isFresh = this.isFresh(entry, row);
-    if (isFresh && seen === undefined) return "pass";
+    if (isFresh && (seen === undefined || (!seen.isFresh && entry.rows.length > 1))) return "pass";
     // A restore can bring back a state after its tombstone is gone.
     const isRecent = last !== undefined && (isFresh || entry.time - last.time < WINDOW.us);
     if (!isRecent) return "check";
@@ -146,7 +149,7 @@ export class ChangeFilter {
   }
 
   #onFresh({ time }: JournalEntry, row: JournalRow, passed: FeedRow[]): void {
-    const write = decodeWrite(time, row);
+    const write = decodeWrite(time, row, true);
     if (write === undefined) return;
     const last = this.#byKey.get(row.key);
     this.#remember(write);
@@ -161,7 +164,8 @@ export class ChangeFilter {
     if (known.absorbs(write.record)) {
       // The write was overtaken, so the consumer needs the newer state again.
       if (write.paths.length > 0) {
-        passed.push(write, { ...last, record: known, paths: write.paths });
+        const mayHaveMoved = kindOf(row.key) === "chunk" || hasMarker(known);
+        passed.push(write, { ...last, record: known, paths: write.paths, mayHaveMoved });
       }
       return;
     }
@@ -183,17 +187,19 @@ export class ChangeFilter {
     this.#byKey.set(write.key, write);
   }
 
-  #onChecked(
-    { time }: JournalEntry,
-    row: JournalRow,
-    stored: CausalRecord,
-    passed: FeedRow[],
-  ): void {
-    const write = decodeWrite(time, row);
+  #onChecked(entry: JournalEntry, row: JournalRow, stored: CausalRecord, passed: FeedRow[]): void {
+    const write = decodeWrite(entry.time, row, this.isFresh(entry, row));
     if (write === undefined) return;
     const mayHaveMoved = kindOf(row.key) === "chunk" || hasMarker(stored);
     if (this.isCurrent(write.record, stored)) {
-      const latest = { ...write, mayHaveMoved };
+      // An old entry can have the current values, but lack writes that they have replaced since.
+      const last = this.#byKey.get(row.key);
+      const isLastCurrent = last !== undefined && this.isCurrent(knownOf(last), stored);
+      const others = [stored, ...(isLastCurrent ? [knownOf(last)] : [])];
+      const { context, dots, resets } = write.record;
+      const joined = others.reduce((all, each) => joinContexts(all, each.context), context);
+      const record = new CausalRecord(joined, dots, resets);
+      const latest = { ...write, record, mayHaveMoved };
       this.#remember(latest);
       return this.#passLatest(latest, passed);
     }
@@ -252,6 +258,7 @@ export class ChangeFilter {
 function decodeWrite(
   time: number,
   { key, writeId, record: bytes, paths }: JournalRow,
+  isFresh: boolean,
 ): SeenWrite | undefined {
   const record = decodeRecord(bytes);
   if (record === undefined || record.context.length === 0) return undefined;
@@ -265,6 +272,7 @@ function decodeWrite(
     mayHaveMoved: false,
     time,
     bytes,
+    isFresh,
     conflict: undefined,
   };
 }

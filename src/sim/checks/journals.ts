@@ -7,7 +7,8 @@
  *     gaps      there is none, unless as many nodes as the write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
  *     order     a put arrives after those of its key that were acknowledged before it began
- *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced
+ *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
+ *               except to one that a quorum read returns, or to repeat writes after a resume
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
@@ -58,6 +59,9 @@ class StoredEvidence {
   readonly storedAt: Map<string, number> = new Map();
   readonly keyStoredAt: Map<Key, number> = new Map();
   readonly #records: Map<Key, (readonly [NodeId, CausalRecord])[]> = new Map();
+  /** The last epochs in which each member was leaving, and had nothing left to hand over. */
+  readonly #leavingIn: Map<NodeId, number> = new Map();
+  readonly #readyIn: Map<NodeId, number> = new Map();
   readonly #run: RunView;
 
   constructor(run: RunView) {
@@ -67,7 +71,20 @@ class StoredEvidence {
       onFault: (kind, node) => void (DAMAGE.test(kind) && this.lostNodes.add(node!)),
       onEvent: (_node, { kind }) => {
         if (kind !== "layout-adopted") return;
-        for (const node of run.layout.change?.lost ?? []) this.lostNodes.add(node);
+        const { change, epoch, nodes } = run.layout;
+        for (const node of change?.lost ?? []) this.lostNodes.add(node);
+        for (const node of change?.leaving ?? []) this.#leavingIn.set(node, epoch);
+        for (const [node, lastEpoch] of this.#leavingIn) {
+          if (nodes.some(({ id }) => id === node)) continue;
+          // A member that is down for long is removed without handing its journals over.
+          if ((this.#readyIn.get(node) ?? 0) < lastEpoch) this.lostNodes.add(node);
+          this.#leavingIn.delete(node);
+        }
+      },
+      onSend: (from, _to, message) => {
+        const report = message.kind === "rebalance" ? message.payload : undefined;
+        if (report?.kind !== "progress-report" || report.pendingHandoffs > 0) return;
+        this.#readyIn.set(from, report.epoch);
       },
       onPersist: (node, writes) => {
         for (const { key, row } of writes) {
@@ -192,14 +209,15 @@ class FeedChecker extends BaseChecker {
     return isFirstWrite && isOnlyDot && dots.some((dot) => contains(context ?? [], dot, dot.n));
   }
 
-  #checkRewinds({ writes, repeats }: FeedRecord): void {
+  #checkRewinds({ writes, repeats, confirmed }: FeedRecord): void {
     const delivered = new Map<Key, CausalRecord>();
     for (const { time, rows } of writes) {
-      for (const [key, { record, isWhole }] of new Map(rows.map((row) => [row.key, row]))) {
+      for (const row of new Map(rows.map((each) => [each.key, each])).values()) {
+        const { key, record, isWhole } = row;
         const before = delivered.get(key);
         if (isWhole) delivered.set(key, record);
         if (before === undefined || !isWhole || !before.absorbs(record)) continue;
-        if (repeats.has(time)) continue;
+        if (repeats.has(time) || confirmed.has(row)) continue;
         const kept = new Set(before.dots.map(dotName));
         const replaced = valueDots(record).find((dot) => !kept.has(dotName(dot)));
         if (replaced) this.violations.push(`the feed went back to ${valueName(key, replaced)}`);

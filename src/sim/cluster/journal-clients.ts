@@ -21,7 +21,7 @@ import {
   type PlannedRead,
 } from "../../core/feed/journal-merge.ts";
 import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
-import type { CausalRecord } from "../../core/model/causality/record.ts";
+import { type CausalRecord, compareDots, type Dot } from "../../core/model/causality/record.ts";
 import type { PartsChange } from "../../core/feed/key-changes.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -148,7 +148,14 @@ export class FeedConsumer extends JournalClient {
 
   constructor(sim: Simulation, random: Random, bucket: string) {
     super(sim, random, bucket);
-    this.record = { bucket, openedAt: Infinity, writes: [], repeats: new Set(), gaps: 0 };
+    this.record = {
+      bucket,
+      openedAt: Infinity,
+      writes: [],
+      repeats: new Set(),
+      confirmed: new Set(),
+      gaps: 0,
+    };
     this.open((position) => {
       this.record.openedAt = sim.now;
       this.#resume(position);
@@ -161,13 +168,20 @@ export class FeedConsumer extends JournalClient {
 
   protected onMerged(merged: MergedEntries, done: () => void): void {
     const steps = filterWrites(merged, this.#filter!);
+    const versions = new Map<Key, CausalRecord>();
     const proceed = (step: ReturnType<typeof steps.next>): void => {
       this.#isFiltering = true;
       if (step.done !== true) {
         const stored = new Map(step.value.flatMap((key) => this.#versionOf(key)));
+        for (const [key, version] of stored) versions.set(key, version);
         if (stored.size === step.value.length) return proceed(steps.next(stored));
       } else if (changesToRead(step.value).every((change) => this.#readParts(change))) {
         this.#isFiltering = false;
+        for (const row of step.value.flatMap(({ rows }) => rows)) {
+          const { dots = [] } = versions.get(row.key) ?? {};
+          const isStored = (dot: Dot): boolean => dots.some((each) => compareDots(each, dot) === 0);
+          if (row.record.dots.every(isStored)) this.record.confirmed.add(row);
+        }
         this.#deliver(step.value, merged);
         return done();
       }

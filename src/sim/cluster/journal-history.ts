@@ -1,5 +1,6 @@
 /** What the readers of the journals have received in a run. */
 import type { Instant } from "../../core/base/instant.ts";
+import type { FeedRow } from "../../core/feed/change-filter.ts";
 import type { FeedWrite } from "../../core/feed/feed-writes.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { JournalEntry } from "../../core/replication/journal/entry.ts";
@@ -11,6 +12,8 @@ export interface FeedRecord {
   readonly writes: FeedWrite[];
   /** The times of entries from before a cursor that was resumed without all journals. */
   readonly repeats: Set<number>;
+  /** The rows whose values a majority of the replicas had when the feed asked for them. */
+  readonly confirmed: Set<FeedRow>;
   gaps: number;
 }
 
