@@ -106,10 +106,7 @@ export class TroubledCluster {
     for (const index of indices) rmSync(this.nodes.directory(index), { recursive: true });
     // Such a node may never become ready. It must meet a node with data before it meets another
     // empty one, because those two would take themselves for a new cluster.
-    for (const index of indices) {
-      const pattern = new RegExp(`n${index} and n\\d are connected`);
-      await output(this.nodes.launch(index), pattern);
-    }
+    for (const index of indices) await output(this.nodes.launch(index), /are connected/);
   }
 
   /** Changes a byte of `FRAGILE_KEY` on every disk, while the nodes are stopped. */

@@ -49,7 +49,6 @@ export function defineChanges(command: Command): void {
       ]),
     );
   addExamples(command, [
-    ["gramme bucket set orders --journal 1d", "the bucket needs a journal"],
     ["gramme changes -b orders --snapshot --json", "print all keys, and then their changes"],
     ["gramme changes -b orders --cursor CURSOR", "resume"],
     ["gramme changes -b orders --consumer indexer", "resume where this name has stopped"],
