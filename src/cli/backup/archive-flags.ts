@@ -31,7 +31,11 @@ export function archiveFlags(command: Command, verb: string): Command {
 export function snapshotFlags(command: Command, verb: string): Command {
   return archiveFlags(command, verb)
     .option("-p, --prefix <text>", `${verb} only keys with this prefix`)
-    .option("--at <moment>", `${verb} the keys as of this moment (default: the newest)`, parseMoment);
+    .option(
+      "--at <moment>",
+      `${verb} the keys as of this moment (default: the newest)`,
+      parseMoment,
+    );
 }
 
 /** A time without a zone is rejected, because it would mean different moments on two machines. */
