@@ -195,9 +195,8 @@ export class ChangeFilter {
       // An old entry can have the current values, but lack writes that they have replaced since.
       const last = this.#byKey.get(row.key);
       const isLastCurrent = last !== undefined && this.isCurrent(knownOf(last), stored);
-      const others = [stored, ...(isLastCurrent ? [knownOf(last)] : [])];
       const { context, dots, resets } = write.record;
-      const joined = others.reduce((all, each) => joinContexts(all, each.context), context);
+      const joined = isLastCurrent ? joinContexts(context, knownOf(last).context) : context;
       const record = new CausalRecord(joined, dots, resets);
       const latest = { ...write, record, mayHaveMoved };
       this.#remember(latest);
