@@ -1,6 +1,41 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ChangeFilter } from "./change-filter.ts";
+import type { Actor } from "../model/causality/actor.ts";
+import { createEntry } from "../model/causality/context.ts";
+import { encodeRecord } from "../model/causality/record-codec.ts";
+import { CausalRecord, REGISTER } from "../model/causality/record.ts";
+import { registerPayload } from "../model/causality/register.ts";
+import { partPath } from "../model/crdt/data-type.ts";
+import { keyOf } from "../model/ring/key.ts";
+import { type JournalRow, NO_STAMP } from "../replication/journal/entry.ts";
+import { ChangeFilter, type FeedRow } from "./change-filter.ts";
+
+const [A, B] = [1, 2].map((low) => ({ high: 0, low, epoch: 1 })) as [Actor, Actor];
+
+/** Returns a record that has seen the first dot of each actor, and has the value of `live`. */
+function recordOf(seen: readonly Actor[], live?: Actor): CausalRecord {
+  const payload = registerPayload({ ms: 1, tick: 0 }, new Uint8Array(1));
+  const dots = live === undefined ? [] : [{ ...live, n: 1, path: "", kind: REGISTER, payload }];
+  return new CausalRecord(
+    seen.map((actor) => createEntry(actor, 1)),
+    dots,
+  );
+}
+
+function rowOf(key: string, record: CausalRecord, paths: readonly string[] = [""]): JournalRow {
+  return { key: keyOf("b", key), record: encodeRecord(record), writeId: undefined, paths };
+}
+
+/** Filters an entry while the store has `stored` for all of its keys. */
+function pass(
+  filter: ChangeFilter,
+  stamp: number,
+  rows: readonly JournalRow[],
+  stored: CausalRecord,
+): readonly FeedRow[] {
+  const versions = new Map(rows.map(({ key }) => [key, stored]));
+  return filter.filter({ time: 100, stamp, origin: "rows", rows }, versions)!;
+}
 
 test("filter: the window moves without writes, and a jump of the clock is one step", () => {
   const filter = new ChangeFilter(0);
@@ -9,4 +44,34 @@ test("filter: the window moves without writes, and a jump of the clock is one st
     return filter.horizon / 1e6;
   });
   assert.deepEqual(horizons, [0, 0, 0, 0, 0, 0, 1, 1, 2, 3]);
+});
+
+test("filter: a transaction arrives whole after a repair of one of its rows", () => {
+  const filter = new ChangeFilter(0);
+  const [first, second] = [recordOf([A], A), recordOf([B], B)];
+  const rows = [rowOf("k", first), rowOf("l", second)];
+  assert.equal(pass(filter, NO_STAMP, rows.slice(0, 1), first).length, 1);
+  assert.equal(pass(filter, 1, rows, first).length, 2);
+  assert.equal(pass(filter, 1, rows, first).length, 0);
+});
+
+test("filter: an old tombstone does not let a late value outlive a newer tombstone", () => {
+  const filter = new ChangeFilter(0);
+  const deleted = recordOf([A, B]);
+  pass(filter, 1, [rowOf("k", deleted)], deleted);
+  pass(filter, NO_STAMP, [rowOf("k", recordOf([{ ...A, epoch: 2 }]))], deleted);
+  const passed = pass(filter, 1, [rowOf("k", recordOf([B], B))], deleted);
+  assert.deepEqual(
+    passed.map(({ record }) => record.dots.length),
+    [1, 0],
+  );
+});
+
+test("filter: a removal arrives even if the first replica never had the member", () => {
+  const filter = new ChangeFilter(0);
+  const [record, member] = [recordOf([A]), partPath("set", "ada")];
+  pass(filter, 1, [rowOf("k", record, [])], record);
+  const copy = [rowOf("k", record, [member])];
+  assert.deepEqual(pass(filter, 1, copy, record)[0]?.paths, [member]);
+  assert.deepEqual(pass(filter, 1, copy, record), []);
 });

@@ -141,10 +141,13 @@ export class ChangeFilter {
     // A restore can bring back a state after its tombstone is gone.
     const isRecent = last !== undefined && (isFresh || entry.time - last.time < WINDOW.us);
     if (!isRecent) return "check";
-    if (seen?.key === row.key && bytesEqual(seen.bytes, row.record)) return "drop";
-    const record = decodeRecord(row.record);
+    const isCopy = seen?.key === row.key && bytesEqual(seen.bytes, row.record);
+    const record = isCopy ? seen.record : decodeRecord(row.record);
     if (record === undefined) return "drop";
-    if (last.conflict === undefined && last.record.absorbs(record)) return "drop";
+    if (isCopy || (last.conflict === undefined && last.record.absorbs(record))) {
+      // A replica that never had a member of a collection does not report its removal.
+      return hasOtherRemoval(row.paths, record, seen?.paths ?? []) ? "check" : "drop";
+    }
     return isFresh && record.absorbs(knownOf(last)) ? "pass" : "check";
   }
 
@@ -274,6 +277,17 @@ function decodeWrite(
     isFresh,
     conflict: undefined,
   };
+}
+
+/** Whether the record has lost a part of a collection at one of `paths` that is not `known`. */
+function hasOtherRemoval(
+  paths: readonly string[],
+  { dots }: CausalRecord,
+  known: readonly string[],
+): boolean {
+  if (paths.every((path, at) => path === "" || path === known[at])) return false;
+  const others = new Set([...known, ...dots.map(({ path }) => path)]);
+  return paths.some((path) => dataTypeOfPath(path) !== undefined && !others.has(path));
 }
 
 function knownOf({ conflict, record }: SeenWrite): CausalRecord {
