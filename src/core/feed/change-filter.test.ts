@@ -75,3 +75,11 @@ test("filter: a removal arrives even if the first replica never had the member",
   assert.deepEqual(pass(filter, 1, copy, record)[0]?.paths, [member]);
   assert.deepEqual(pass(filter, 1, copy, record), []);
 });
+
+test("filter: an overtaken write arrives even if its first entry has changed nothing", () => {
+  const filter = new ChangeFilter(0);
+  const [value, deleted] = [recordOf([A], A), recordOf([A, B])];
+  pass(filter, 1, [rowOf("k", deleted)], deleted);
+  assert.equal(pass(filter, 1, [rowOf("k", value, [])], deleted).length, 0);
+  assert.equal(pass(filter, 1, [rowOf("k", value)], deleted).length, 2);
+});

@@ -155,6 +155,8 @@ export class ChangeFilter {
     const write = decodeWrite(time, row, true);
     if (write === undefined) return;
     const last = this.#byKey.get(row.key);
+    // A replica that got the write from a repair has no paths for it, so another entry must tell.
+    if (write.paths.length === 0 && last !== undefined && isOvertaken(write, last)) return;
     this.#remember(write);
     // A row whose tombstone was collected starts again, and never merges with its earlier states.
     if (last?.conflict !== undefined && last.conflict.since < time - WINDOW.us) {
@@ -288,6 +290,10 @@ function hasOtherRemoval(
   if (paths.every((path, at) => path === "" || path === known[at])) return false;
   const others = new Set([...known, ...dots.map(({ path }) => path)]);
   return paths.some((path) => dataTypeOfPath(path) !== undefined && !others.has(path));
+}
+
+function isOvertaken({ record }: SeenWrite, last: SeenWrite): boolean {
+  return knownOf(last).absorbs(record) && !record.absorbs(knownOf(last));
 }
 
 function knownOf({ conflict, record }: SeenWrite): CausalRecord {
