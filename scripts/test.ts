@@ -123,6 +123,9 @@ const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
 const failures: string[] = [];
 let progressShownAt = 0;
 
+// Node.js 20 can deadlock while it waits for its optimizing compiler. Test files inherit this flag.
+process.execArgv.push("--no-concurrent-recompilation");
+
 const queue = jobs.values();
 await Promise.all(
   Array.from({ length: CONCURRENCY }, async () => {
