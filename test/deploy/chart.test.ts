@@ -416,7 +416,9 @@ test("chart: a backup to S3 takes its credentials from a Secret", helm, async ()
 test("chart: includes the alerts and the dashboard", helm, async () => {
   const manifests = await render(ALL_FEATURES);
   const read = (file: string): string => readFileSync(`deploy/monitoring/${file}`, "utf8");
-  assert.deepEqual(find(manifests, "PrometheusRule").spec, parse(read("alerts.yaml")));
+  const { groups } = find(manifests, "PrometheusRule").spec as unknown as { groups: unknown[] };
+  assert.deepEqual({ groups: groups.slice(0, -1) }, parse(read("alerts.yaml")));
+  assert.match(JSON.stringify(groups.at(-1)), /GrammeBackupMissing/);
   const { data } = find(manifests, "ConfigMap", "gramme-dashboard");
   assert.deepEqual(JSON.parse(data["gramme.json"]!), JSON.parse(read("dashboard.json")));
 });

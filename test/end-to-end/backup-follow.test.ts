@@ -148,8 +148,8 @@ test("follow: a gap ends a period, and the retention prunes old periods", async 
   t.after(() => cluster.stop());
   const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
   const cli = (...args: string[]) => grammeJson([...args, ...node]);
-  const first = await follow(t, dir, ...node);
   await cli("put", "a", "1");
+  const first = await follow(t, dir, ...node);
   await cli("bucket", "set", "default", "--ttl", "1h");
   const early = await eventually("the settings are archived", async () => {
     const { moment, settings } = await cli("restore", dir, "--dry-run");
@@ -175,6 +175,8 @@ test("follow: a gap ends a period, and the retention prunes old periods", async 
     assert.equal(code, 2, stderr);
     assert.ok(stderr.includes(`recoverable period: ${periods.join(", ")}`), stderr);
   }
+  const newest = await gramme(["restore", dir, ...node]);
+  assert.match(newest.stderr, /has 1 keys before its last gap, and 0 after it.*--at/s);
   for (const at of ["2026-03-01T14:30:00", "2026-02-30T00:00Z", "yesterday"]) {
     assert.match((await gramme(["verify", dir, "--at", at])).stderr, /a time with a zone/);
   }
@@ -291,4 +293,20 @@ test("follow: starts over after a damaged manifest or last segment", async (t) =
     assert.equal((await grammeJson(["restore", dir, "--dry-run", ...node]))["present"], 1);
   }
   assert.equal((await gramme(["verify", dir])).code, 6);
+});
+
+test("follow: a damaged segment does not block the moments before it", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  const running = await follow(t, dir, ...node);
+  const segments = (): string[] => readdirSync(dir).filter((name) => /journal-\d+$/.test(name));
+  const [at, count] = [new Date().toISOString(), segments().length];
+  await eventually("three more segments", async () => {
+    await grammeJson(["put", "a", "1", ...node]);
+    assert.ok(segments().length >= count + 3);
+  });
+  assert.equal(await running.stop(), 0, running.stderr);
+  writeFileSync(join(dir, segments().toSorted().at(-1)!), "damaged");
+  assert.equal((await grammeJson(["restore", dir, "--at", at, ...node]))["restored"], 0);
 });

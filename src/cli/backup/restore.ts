@@ -18,6 +18,7 @@ import {
   snapshotFlags,
   storeAt,
 } from "./archive-flags.ts";
+import { assertNewestIsWanted } from "./archive/chains.ts";
 import { Archive } from "./archive/archive.ts";
 import { isIncomplete, missingPartitions } from "./archive/manifest.ts";
 import { assertExactIsSafe, restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
@@ -140,6 +141,7 @@ async function restore(
 
 async function load(location: string, flags: RestoreFlags): Promise<Snapshot> {
   const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
+  if (flags.at === undefined) await assertNewestIsWanted(archive);
   using progress = new TerminalProgress("objects verified");
   return await Snapshot.load(archive, { ...flags, onObject: (_, total) => progress.step(total) });
 }

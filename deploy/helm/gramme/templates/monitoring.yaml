@@ -35,6 +35,17 @@ metadata:
   name: {{ $name }}
   {{- include "gramme.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec: {{- .Files.Get "files/alerts.yaml" | trim | nindent 2 }}
+    {{- if .Values.backup.enabled }}
+    - name: gramme-backup
+      rules:
+        - alert: GrammeBackupMissing
+          expr: absent(gramme_backup_age_seconds{namespace="{{ .Release.Namespace }}"})
+          for: 6h
+          labels: { severity: warning }
+          annotations:
+            summary: "The continuous backup has nothing that it can restore."
+            runbook: docs/reference/alerts.md#grammebackuptooold
+    {{- end }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

@@ -9,10 +9,19 @@
  * base is named after the first segment that it needs.
  */
 import * as v from "valibot";
+import { parseCursor } from "../../../client/journal/journal-reader.ts";
 import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
+import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
-import { BUCKETS, JOURNAL_TIME, type JournalTime, type Manifest, MANIFEST } from "./manifest.ts";
+import {
+  BUCKETS,
+  JOURNAL_TIME,
+  type JournalTime,
+  type Manifest,
+  MANIFEST,
+  sumOf,
+} from "./manifest.ts";
 
 export interface BaseId {
   readonly chain: number;
@@ -179,6 +188,24 @@ export async function findRestorePoint(archive: Archive, atMs?: number): Promise
   throw new BackupError("usage", `${location} cannot restore ${formatMoment(atMs!)}`, hint);
 }
 
+/**
+ * Throws if most keys have vanished during the last gap. The cluster has then probably been created
+ * again, and its backup has started before the restore.
+ */
+export async function assertNewestIsWanted(archive: Archive): Promise<void> {
+  const bases = await readBases(archive, await listObjects(archive), () => {});
+  const at = bases.findIndex(({ chain }) => chain === bases.at(-1)!.chain);
+  if (at < 1) return;
+  const [before, after] = [at - 1, bases.length - 1].map((each) => {
+    return sumOf(bases[each]!.manifest, "keys");
+  }) as [number, number];
+  if (2 * after >= before) return;
+  const periods = (await readPeriods(archive, bases)).map(formatPeriod).join(", ");
+  const counts = `${before} keys before its last gap, and ${after} after it`;
+  const problem = `${archive.store.location} has ${counts}, so the cluster may have lost its data`;
+  throw new BackupError("usage", problem, `choose a moment with --at: ${periods}`);
+}
+
 export async function readHeader(
   archive: Archive,
   chain: number,
@@ -203,31 +230,39 @@ async function pointAt(
   const base = bases.findLast(({ manifest: { end } }) => end && momentOf(end) <= atMs);
   if (base === undefined) return undefined;
   const end = base.manifest.end!;
-  const header = await readHeader(archive, base.chain, await findSegment(archive, base, atMs));
+  const first = await findSegment(archive, base, (each) => momentOf(each) >= atMs);
+  const header = await readHeader(archive, base.chain, first);
   if (atMs > Math.max(momentOf(end), momentOf(header))) return undefined;
   // Moments are rounded down, so a moment includes its whole millisecond.
   const time = Math.max(end.time, Math.min(header.time, atMs * 1_000 + 999 + header.aheadUs));
   // A member that was unreachable delivers its entries late, but it keeps them only for the lease.
-  const lastSegment = await findSegment(archive, base, atMs + LEASE_MS);
-  return { base, lastSegment, time, momentMs: atMs };
+  const complete = await findSegment(archive, base, (each) => {
+    const { members } = parseCursor(each.cursor, archive.source.bucket ?? ALL_BUCKETS);
+    return Math.min(...members.values()) >= time || momentOf(each) >= atMs + LEASE_MS;
+  });
+  return { base, lastSegment: Math.max(first, complete), time, momentMs: atMs };
 }
 
 /**
- * Returns the first segment after the base that reaches a moment, or else the last one. A damaged
- * segment counts as reaching it, so that it does not prevent the restore of earlier moments.
+ * Returns the first segment after the base that is late enough, or else the last one. A damaged
+ * segment counts as late enough, so that it does not prevent the restore of earlier moments.
  */
-async function findSegment(archive: Archive, base: FinishedBase, ms: number): Promise<number> {
+async function findSegment(
+  archive: Archive,
+  base: FinishedBase,
+  isLateEnough: (header: JournalSegmentHeader) => boolean,
+): Promise<number> {
   let [low, high] = [base.manifest.lastSegment, base.chainEnd];
   while (low < high) {
     const middle = Math.floor((low + high) / 2);
-    const reachedMs = await readHeader(archive, base.chain, middle).then(
-      momentOf,
+    const isEnough = await readHeader(archive, base.chain, middle).then(
+      isLateEnough,
       (error: unknown) => {
-        if (error instanceof DamagedObjectError) return Infinity;
+        if (error instanceof DamagedObjectError) return true;
         throw error;
       },
     );
-    if (reachedMs >= ms) high = middle;
+    if (isEnough) high = middle;
     else low = middle + 1;
   }
   return low;

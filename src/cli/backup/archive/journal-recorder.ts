@@ -39,7 +39,7 @@ export interface RecorderOptions {
 
 interface Request {
   readonly time: number;
-  readonly patienceMs: number;
+  readonly waitMsMax: number;
   readonly resolve: (header: JournalSegmentHeader) => void;
 }
 
@@ -119,11 +119,11 @@ export class JournalRecorder implements AsyncDisposable {
 
   /**
    * Writes a segment that reaches `time`, and returns its header. The segment ends earlier if the
-   * journal has waited `patienceMs` for unreachable members.
+   * journal has waited `waitMsMax` for unreachable members.
    */
-  archiveUntil(time: number, patienceMs: number = Infinity): Promise<JournalSegmentHeader> {
+  archiveUntil(time: number, waitMsMax: number = Infinity): Promise<JournalSegmentHeader> {
     const written = new Promise<JournalSegmentHeader>((resolve) => {
-      this.#requests.add({ time, patienceMs, resolve });
+      this.#requests.add({ time, waitMsMax, resolve });
     });
     return Promise.race([written, this.#running]);
   }
@@ -142,8 +142,8 @@ export class JournalRecorder implements AsyncDisposable {
       this.#add(batch);
       const now = performance.now();
       this.#noteWait(batch.waitsFor, now);
-      const answered = [...this.#requests].filter(({ time, patienceMs }) => {
-        return batch.time >= time || now - this.#waitsSince >= patienceMs;
+      const answered = [...this.#requests].filter(({ time, waitMsMax }) => {
+        return batch.time >= time || now - this.#waitsSince >= waitMsMax;
       });
       const buckets = bucketsIn(this.#archive, this.#backend.layout());
       const hasNews = this.#bytes > 0 || JSON.stringify(buckets) !== this.#writtenBuckets;

@@ -172,7 +172,7 @@ async function tryBase(scope: BackupScope, options: FollowOptions): Promise<bool
 async function takeBase(
   { backend, archive, recorder, signal }: BackupScope,
   options: BackupOptions,
-  patienceMs: number,
+  waitMsMax: number,
 ): Promise<Manifest> {
   const { chain } = recorder;
   const objects = (await listObjects(archive)).filter((each) => each.chain === chain);
@@ -183,7 +183,7 @@ async function takeBase(
   const calls = new RetryingCalls(backend, options);
   const scanned = await new BaseScan(calls, archive, { base, signal }, options).run(packs.length);
   const time = await recorder.now();
-  const reached = await untilAborted(recorder.archiveUntil(time, patienceMs), signal);
+  const reached = await untilAborted(recorder.archiveUntil(time, waitMsMax), signal);
   // A write that is older than the journal may be only on the replicas that were not read.
   const hasQuorums = !scanned.partitions.some(({ read }) => isBelowQuorum(scanned.cluster, read));
   const end = hasQuorums && reached.time >= time && { end: { time, aheadUs: reached.aheadUs } };
