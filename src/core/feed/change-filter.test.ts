@@ -83,3 +83,9 @@ test("filter: an overtaken write arrives even if its first entry has changed not
   assert.equal(pass(filter, 1, [rowOf("k", value, [])], deleted).length, 0);
   assert.equal(pass(filter, 1, [rowOf("k", value)], deleted).length, 2);
 });
+
+test("filter: a delete that changes nothing does not bring back a stale replica's value", () => {
+  const filter = new ChangeFilter(0);
+  const row = { ...rowOf("k", recordOf([A], A), []), writeId: { high: 1, low: 1 } };
+  assert.deepEqual(pass(filter, 1, [row], recordOf([A, B])), []);
+});

@@ -120,10 +120,14 @@ export class ChangeFilter {
     return passed;
   }
 
-  /** Without the row that it was merged into, only the delta of a plain value shows a state. */
-  isFresh({ stamp, origin }: JournalEntry, { record }: JournalRow): boolean {
+  /** Whether the row shows a state that no write before the window has replaced. */
+  isFresh({ stamp, origin }: JournalEntry, { record, writeId, paths }: JournalRow): boolean {
     if (stamp <= this.horizon) return false;
+    // A write that has changed nothing does not vouch for the value that the member had before.
+    const isIdle = paths.length === 0 && writeId !== undefined;
+    if (isIdle && decodeRecord(record)?.dots.some(({ path }) => path === "")) return false;
     if (origin !== "deltas") return true;
+    // Without the row that it was merged into, only the delta of a plain value shows a state.
     const [dot, other] = decodeRecord(record)?.dots ?? [];
     return other === undefined && dot?.path === "" && [REGISTER, EXPIRING].includes(dot.kind);
   }

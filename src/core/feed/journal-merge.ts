@@ -73,7 +73,7 @@ class Source {
 }
 
 /** A member is skipped once it has nothing to read and is this far behind the others. */
-const PATIENCE_US = 1_000 * US_PER_MS;
+const SKIP_AFTER_US = 1_000 * US_PER_MS;
 const READ_BYTES = 256 * 1024;
 
 export class JournalMerge {
@@ -165,7 +165,7 @@ export class JournalMerge {
     const sources = [...this.#sources.values()];
     const latest = Math.max(...sources.map(({ fetched }) => fetched));
     const isSkipped = ({ hasMore, known }: Source): boolean => {
-      return !hasMore && known < latest - PATIENCE_US;
+      return !hasMore && known < latest - SKIP_AFTER_US;
     };
     const limit = Math.min(
       latest,

@@ -37,16 +37,17 @@ export function writtenRows(
   const paths = changedPaths(recordIn(before), after);
   if (delta === record) return [{ key, record, writeId: undefined, paths }];
   const [own, other] = decodeRecord(delta)?.dots ?? [];
-  const isReplaced =
-    own?.path === "" &&
-    other === undefined &&
-    own.kind !== COUNT &&
-    !after.dots.some((dot) => compareDots(dot, own) === 0);
-  if (!isReplaced) return [{ key, record, writeId: digestOf(delta), paths }];
-  return [
-    { key, record: delta, writeId: undefined, paths: VALUE_PATH },
-    { key, record, writeId: undefined, paths },
-  ];
+  const hasValue = own?.path === "";
+  const isLive = hasValue && after.dots.some((dot) => compareDots(dot, own) === 0);
+  if (hasValue && !isLive && other === undefined && own.kind !== COUNT) {
+    return [
+      { key, record: delta, writeId: undefined, paths: VALUE_PATH },
+      { key, record, writeId: undefined, paths },
+    ];
+  }
+  // A repair may have brought the value before the write itself.
+  const isRepeated = isLive && paths.length === 0;
+  return [{ key, record, writeId: digestOf(delta), paths: isRepeated ? VALUE_PATH : paths }];
 }
 
 /** Like `writtenRows`, for a delta that has not been merged yet. It may be malformed. */
