@@ -80,6 +80,8 @@ class AtomicBatchesChecker extends BaseChecker {
         readonly node: NodeId;
         readonly at: Instant;
         readonly rows: readonly Row[];
+        /** The rows that the node did not have when the message arrived. */
+        readonly lacked: readonly Row[];
         readonly isHint: boolean;
       }
     | undefined;
@@ -99,16 +101,14 @@ class AtomicBatchesChecker extends BaseChecker {
         if (kind === "message-dropped") this.#handling = undefined;
       },
       onReceive: (_from, node, message, at) => {
-        const rows = rowsIn(message);
-        this.#handling =
-          rows.length > 1 ? { node, at, rows, isHint: message.kind === "hint" } : undefined;
+        const [rows, isHint] = [rowsIn(message), message.kind === "hint"];
+        this.#handling = undefined;
+        if (rows.length <= 1) return;
+        const lacked = rows.filter((row) => !this.#has(node, row, isHint));
+        this.#handling = { node, at, rows, lacked, isHint };
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
-      onHint: (node, { key }) => {
-        // A timer that is due runs before the message, and can store a hint for the same key.
-        if (this.#handling?.isHint !== true) return;
-        this.#checkStored(node, key, (each) => hintOf(run.hint(node, each))?.record);
-      },
+      onHint: (node) => this.#checkStored(node),
       onCrash: () => void this.#crashes++,
       onRange: (read, result) => {
         if (result !== undefined) this.#checkPage(read, result);
@@ -145,7 +145,7 @@ class AtomicBatchesChecker extends BaseChecker {
 
   #onPersist(node: NodeId, writes: readonly RowWrite[]): void {
     const { run } = this;
-    this.#checkStored(node, writes[0]!.key, (key) => recordOf(run.row(node, key)));
+    this.#checkStored(node);
     for (const { key, row } of writes) {
       const record = recordOf(row)!;
       for (const dot of record.dots) {
@@ -184,16 +184,29 @@ class AtomicBatchesChecker extends BaseChecker {
     if (missing !== undefined) this.#report(items, `${action} without ${missing.value}`);
   }
 
-  #checkStored(node: NodeId, key: Key, read: (key: Key) => CausalRecord | undefined): void {
+  /**
+   * A timer, or a message that has waited for the disk, can store one of the keys first. A write
+   * therefore counts as that of the message only if it adds one of the message's deltas.
+   */
+  #checkStored(node: NodeId): void {
     const handling = this.#handling;
     if (handling?.node !== node || handling.at !== this.run.now) return;
-    if (!handling.rows.some((row) => row.key === key)) return;
+    const added = handling.lacked.find((row) => this.#has(node, row, handling.isHint));
+    if (added === undefined) return;
     this.#handling = undefined;
     this.checked++;
-    const missing = handling.rows.find((row) => !this.#covers(read(row.key), row));
+    const missing = handling.rows.find((row) => !this.#has(node, row, handling.isHint));
     if (missing === undefined) return;
-    const [stored, other] = [key, missing.key].map(formatUserKey);
+    const [stored, other] = [added.key, missing.key].map(formatUserKey);
     this.violations.push(`${node} stored row ${stored} of a write without its row ${other}`);
+  }
+
+  #has(node: NodeId, row: Row, isHint: boolean): boolean {
+    const { run } = this;
+    const stored = isHint
+      ? hintOf(run.hint(node, row.key))?.record
+      : recordOf(run.row(node, row.key));
+    return this.#covers(stored, row);
   }
 
   #checkPage(read: HistoryEntry, { entries, next }: RangeResult): void {

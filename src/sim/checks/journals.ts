@@ -6,9 +6,11 @@
  *
  *     gaps      there is none, unless as many nodes as the write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
- *     order     a put arrives after those of its key that were acknowledged before it began
+ *     order     a put arrives after those of its key that were acknowledged before it began,
+ *               unless its coordinator has missed them and its cluster time may be behind
  *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
- *               except to one that a quorum read returns, or to repeat writes after a resume
+ *               except to one that a quorum read returns, to repeat writes after a resume, or to
+ *               deliver a write for the first time while the clocks differ
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
@@ -42,6 +44,7 @@ import type { Observer } from "../cluster/observer.ts";
 import { storedParts } from "../cluster/stored-parts.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { losesDurableData } from "./data-loss-tracker.ts";
+import { hintOf } from "./stored-records.ts";
 
 export const changeFeeds: CheckerFactory = (run) => new FeedChecker(run);
 export const restoredStates: CheckerFactory = (run) => new RestoreChecker(run);
@@ -53,6 +56,8 @@ const MOMENTS_MAX = 12;
 class StoredEvidence {
   readonly observer: Observer;
   readonly lostNodes: Set<NodeId> = new Set();
+  /** A restart moves the cluster time of a node forward, to the time that it has reserved. */
+  hasRestarts = false;
   /** The dots of each plain value, by its key and text. A retried put has several. */
   readonly dots: Map<string, Dot[]> = new Map();
   /** When a node first stored each plain value, and a row of each key. */
@@ -67,7 +72,10 @@ class StoredEvidence {
   constructor(run: RunView) {
     this.#run = run;
     this.observer = {
-      onRestart: (node, kind) => void (losesDurableData(kind) && this.lostNodes.add(node)),
+      onRestart: (node, kind) => {
+        this.hasRestarts = true;
+        if (losesDurableData(kind)) this.lostNodes.add(node);
+      },
       onFault: (kind, node) => void (DAMAGE.test(kind) && this.lostNodes.add(node!)),
       onEvent: (_node, { kind }) => {
         if (kind !== "layout-adopted") return;
@@ -86,6 +94,7 @@ class StoredEvidence {
         if (report?.kind !== "progress-report" || report.pendingHandoffs > 0) return;
         this.#readyIn.set(from, report.epoch);
       },
+      onHint: (_node, { key, row }) => this.#addDots(key, hintOf(row?.slice())?.record),
       onPersist: (node, writes) => {
         for (const { key, row } of writes) {
           if (row) this.#add(node, key, decodeRow(row.slice())!.record);
@@ -98,6 +107,17 @@ class StoredEvidence {
   hasSurvivor(key: Key, record: CausalRecord): boolean {
     const stored = this.#records.get(key) ?? [];
     return stored.some(([node, each]) => !this.lostNodes.has(node) && each.absorbs(record));
+  }
+
+  /** Whether the node that first stored the later put had stored the earlier one before. */
+  hasSeen(later: HistoryEntry, earlier: HistoryEntry): boolean {
+    const stored = this.#records.get(later.key) ?? [];
+    const has = (record: CausalRecord, put: HistoryEntry): boolean => {
+      return valueDots(record).some((dot) => valueName(put.key, dot) === putName(put));
+    };
+    const at = stored.findIndex(([, record]) => has(record, later));
+    const before = stored.slice(0, Math.max(0, at));
+    return before.some(([node, record]) => node === stored[at]![0] && has(record, earlier));
   }
 
   /** Whether a part of a large collection has been in several of its rows. */
@@ -140,6 +160,13 @@ class StoredEvidence {
     for (const dot of valueDots(record)) {
       const name = valueName(key, dot);
       if (!this.storedAt.has(name)) this.storedAt.set(name, this.#run.now);
+    }
+    this.#addDots(key, record);
+  }
+
+  #addDots(key: Key, record: CausalRecord = EMPTY_RECORD): void {
+    for (const dot of valueDots(record)) {
+      const name = valueName(key, dot);
       if (!this.dots.get(name)?.push(dot)) this.dots.set(name, [dot]);
     }
   }
@@ -163,7 +190,12 @@ class FeedChecker extends BaseChecker {
     }
   }
 
-  #checkWrites({ bucket, writes, openedAt }: FeedRecord): void {
+  #checkWrites(feed: FeedRecord): void {
+    const { bucket, writes, openedAt } = feed;
+    const mayBeBehind = (put: HistoryEntry, earlier: HistoryEntry): boolean => {
+      const isSkewed = this.#isSkewed(feed) || this.#evidence.hasRestarts;
+      return isSkewed && bucket !== "linearizable" && !this.#evidence.hasSeen(put, earlier);
+    };
     const arrivals = new Map<string, number[]>();
     for (const [at, { rows }] of writes.entries()) {
       const names = rows.flatMap(({ key, record }) =>
@@ -188,7 +220,8 @@ class FeedChecker extends BaseChecker {
       const [first = Infinity] = arrivalsOf(put);
       const overtaken = puts.find((earlier) => {
         const isBefore = earlier.key === put.key && earlier.completedAt! < put.invokedAt;
-        return isBefore && this.#isOrdered(earlier, put) && (arrivalsOf(earlier)[0] ?? 0) > first;
+        const isLate = isBefore && (arrivalsOf(earlier)[0] ?? 0) > first;
+        return isLate && this.#isOrdered(earlier, put) && !mayBeBehind(put, earlier);
       });
       if (overtaken) this.violations.push(`${putName(put)} arrived before ${putName(overtaken)}`);
       const others = (put.batch ?? []).filter(({ value }) => value !== undefined);
@@ -209,18 +242,29 @@ class FeedChecker extends BaseChecker {
     return isFirstWrite && isOnlyDot && dots.some((dot) => contains(context ?? [], dot, dot.n));
   }
 
-  #checkRewinds({ writes, repeats, confirmed }: FeedRecord): void {
+  #isSkewed({ hasClockOffsets }: FeedRecord): boolean {
+    return hasClockOffsets || this.run.faultCount("clock-jump") > 0;
+  }
+
+  #checkRewinds(feed: FeedRecord): void {
+    const { writes, repeats, confirmed } = feed;
+    const isSkewed = this.#isSkewed(feed);
     const delivered = new Map<Key, CausalRecord>();
+    const arrived = new Set<string>();
     for (const { time, rows } of writes) {
       for (const row of new Map(rows.map((each) => [each.key, each])).values()) {
         const { key, record, isWhole } = row;
         const before = delivered.get(key);
+        const count = arrived.size;
+        for (const dot of valueDots(record)) arrived.add(valueName(key, dot));
+        const isLate = isSkewed && arrived.size > count;
         if (isWhole) delivered.set(key, record);
         if (before === undefined || !isWhole || !before.absorbs(record)) continue;
-        if (repeats.has(time) || confirmed.has(row)) continue;
+        if (isLate || repeats.has(time) || confirmed.has(row)) continue;
         const kept = new Set(before.dots.map(dotName));
         const replaced = valueDots(record).find((dot) => !kept.has(dotName(dot)));
-        if (replaced) this.violations.push(`the feed went back to ${valueName(key, replaced)}`);
+        if (replaced === undefined) continue;
+        this.violations.push(`the feed went back to ${valueName(key, replaced)} at ${time}`);
       }
     }
   }

@@ -84,12 +84,11 @@ abstract class JournalClient {
   protected open(onOpened: (position: FeedPosition) => void): void {
     const results = this.readNow();
     const position = JournalMerge.positionNow(this.#journal, results);
-    // The journals of a new cluster have holes until its members have met.
+    // The journals of a new cluster have holes until they are durable and their members have met.
     const hasMet = (node: NodeId): boolean => {
-      return (
-        this.sim.node(node).condition?.disconnected.length === 0 &&
-        results.get(node)?.isKept === true
-      );
+      const result = this.#read({ node, author: "", after: 1, bytesMax: 1 });
+      const isDurable = result?.isKept === true && result.upTo > result.from;
+      return isDurable && this.sim.node(node).condition?.disconnected.length === 0;
     };
     const isReady = this.#journal === ALL_BUCKETS || this.sim.members.every(hasMet);
     if (position === undefined || !isReady) {
@@ -150,6 +149,7 @@ export class FeedConsumer extends JournalClient {
     super(sim, random, bucket);
     this.record = {
       bucket,
+      hasClockOffsets: sim.settings.wall.offsetMsMax > 0,
       openedAt: Infinity,
       writes: [],
       repeats: new Set(),

@@ -7,6 +7,7 @@ import type { JournalEntry } from "../../core/replication/journal/entry.ts";
 
 export interface FeedRecord {
   readonly bucket: string;
+  readonly hasClockOffsets: boolean;
   openedAt: Instant;
   /** The delivered writes, including those that a restart has repeated. */
   readonly writes: FeedWrite[];

@@ -13,11 +13,14 @@
  * waits for that one. Any other failure is a liveness violation.
  */
 import type { Random } from "../../core/base/random.ts";
+import { compareDots } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { ProbeGoal } from "./liveness-probe.ts";
 import { resolveLevel } from "../checks/quorum-sizes.ts";
+import { recordOf } from "../checks/stored-records.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { WorkloadKey } from "./workload.ts";
 
@@ -137,8 +140,21 @@ export class HealthySubset {
     if (readable < primaries || !areAllReadable) {
       return `${readable} of ${available.length} replicas can read the row`;
     }
+    // An overwrite that meets a value that its coordinator lacks must read the key.
+    if (goal === "write" && copies < read && this.#haveOtherValues(available, id)) {
+      return `${copies} of ${read} copies are left, and their values differ`;
+    }
     const writable = available.length + this.#fallbacks(owners).length;
     return writable >= quorum ? undefined : `${writable} of ${quorum} nodes are left`;
+  }
+
+  #haveOtherValues(replicas: readonly NodeId[], key: Key): boolean {
+    const [first = [], ...others] = replicas.map((replica) => {
+      return recordOf(this.#sim.row(replica, key))?.dots ?? [];
+    });
+    return others.some((dots) => {
+      return dots.length !== first.length || dots.some((dot, at) => compareDots(dot, first[at]!));
+    });
   }
 
   /**

@@ -463,7 +463,10 @@ class Run {
     // may cross the link between regions four times: to its coordinator, to the replicas, and back.
     const requests = probes.length + probes.filter(({ goal }) => goal === "read-write").length;
     const turns = Math.floor(requests / sim.config.inFlightMax);
-    const within = SUCCEED_WITHIN_MS + turns * (RETRY_AFTER_MS + 4 * sim.settings.regionDelayMs);
+    // A refilling coordinator waits for a read quorum before it writes without one.
+    const waitMs = probes.some(({ goal }) => goal === "write") ? sim.config.requestTimeoutMs : 0;
+    const turnMs = RETRY_AFTER_MS + 4 * sim.settings.regionDelayMs + waitMs;
+    const within = SUCCEED_WITHIN_MS + turns * turnMs;
     const areDone = (): boolean => {
       for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
       return probes.every(({ isDone }) => isDone);
