@@ -55,7 +55,14 @@ test("every metric in the migration guides is in the metrics reference", () => {
 
 test("every call in the migration guides exists", async () => {
   await using db = await api.open({ memory: true });
-  const objects = [api, api.Context, db, db.counter("key"), db.set("key"), db.map("key")];
+  const objects = [
+    api,
+    api.Context,
+    db,
+    db.counter("key"),
+    db.memberSet("key"),
+    db.fieldMap("key"),
+  ];
   assertAllExist(/\b[a-z]\w*(?=\()/g, objects.flatMap(propertyNames));
 });
 

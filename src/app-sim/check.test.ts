@@ -85,9 +85,9 @@ test("checkApplication: timeouts, TTLs and sleep use virtual time", async () => 
         assert.ok(Math.abs((await db.ttl(client))! - 5_000) < 50);
         await sleep(6_000);
         assert.equal(await db.get(client), undefined);
-        await db.set("set").add("a");
-        await db.map("map").set("f", 1);
-        await Promise.all([db.set("set").members(), db.map("map").entries()]);
+        await db.memberSet("set").add("a");
+        await db.fieldMap("map").set("f", 1);
+        await Promise.all([db.memberSet("set").members(), db.fieldMap("map").entries()]);
         return Math.round((now() - startedAt) / 1_000);
       },
     },

@@ -72,6 +72,6 @@ test("a collection reads as missing, so it does not fail getMany", async () => {
   await using db = await open({ memory: true });
   const adapter = new KeyvGramme(db);
   await adapter.set("k", "v");
-  await db.bucket("keyv", text).set("/tags").add("a");
+  await db.bucket("keyv", text).memberSet("/tags").add("a");
   assert.deepEqual(await adapter.getMany(["k", "tags"]), ["v", undefined]);
 });

@@ -72,7 +72,7 @@ test("a collection reads as null, so it does not fail a snapshot", async () => {
   await using db = await open({ memory: true });
   const storage = createStorage({ driver: grammeDriver(db) });
   await storage.setItem("k", "v");
-  await db.bucket("unstorage", bytes).set("tags").add("a");
+  await db.bucket("unstorage", bytes).memberSet("tags").add("a");
   assert.equal(await storage.getItemRaw("tags"), null);
   assert.deepEqual({ ...(await snapshot(storage, "")) }, { k: "v", tags: null });
 });

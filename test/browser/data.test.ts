@@ -137,7 +137,7 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
   await click(key, "Add or change");
   await key.getByRole("row", { name: "ada 8" }).waitFor();
   const members = Array.from({ length: 101 }, (_, n) => `m${100 + n}`);
-  await db.bucket("many").set("tons").add(members, { timeoutMs: 10_000 });
+  await db.bucket("many").memberSet("tons").add(members, { timeoutMs: 10_000 });
   await click(page, "List");
   const large = await openKey(page, "tons");
   await large.getByText("Showing 100 of 101").waitFor();
@@ -150,7 +150,7 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
     .nth(2)
     .waitFor();
 
-  const todo = db.bucket("many").list("todo");
+  const todo = db.bucket("many").valueList("todo");
   await todo.pushAll(["wash", "cook"], { timeoutMs: 10_000 });
   await click(page, "List");
   const list = await openKey(page, "todo");

@@ -63,10 +63,10 @@ test("size limit: a large collection counts with all of its bytes, and is evicte
   const sets = db.bucket("sets");
   const members = numbers(200).map((index) => `member-${index}`.padEnd(50, "."));
   await sets.configure({ maxBytes: 60_000, policy: "lru" });
-  for (const index of numbers(10)) await sets.set(`s${index}`).add(members);
+  for (const index of numbers(10)) await sets.memberSet(`s${index}`).add(members);
   await eventually("the bucket is within its limit", async () => {
     const sizes = await Promise.all(
-      numbers(10).map(async (index) => (await sets.set(`s${index}`).members()).size),
+      numbers(10).map(async (index) => (await sets.memberSet(`s${index}`).members()).size),
     );
     assert.deepEqual(new Set(sizes), new Set([0, 200]));
     assert.ok(sizes.filter((size) => size > 0).length <= 5, sizes.join());

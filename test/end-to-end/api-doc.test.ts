@@ -80,14 +80,14 @@ test("transactions", () =>
     });
     assert.equal(isBooked, true);
 
-    await shop.list("{shop}:waiting").push("resize");
+    await shop.valueList("{shop}:waiting").push("resize");
     await shop.transaction(async (tx) => {
-      const job = await tx.list("{shop}:waiting").shift();
+      const job = await tx.valueList("{shop}:waiting").shift();
       if (job === undefined) return;
-      tx.list("{shop}:active").push(job);
+      tx.valueList("{shop}:active").push(job);
       tx.counter("{shop}:started").add();
     });
-    assert.deepEqual(await shop.list("{shop}:active").values(), ["resize"]);
+    assert.deepEqual(await shop.valueList("{shop}:active").values(), ["resize"]);
 
     for (const paymentId of ["p1", "p1"]) {
       await accounts.transaction(async (tx) => {

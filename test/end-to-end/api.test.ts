@@ -98,8 +98,7 @@ for (const access of ACCESS_MODES) {
       assert.deepEqual(await ranks.entries({ offset: 1, limit: 1 }), [["b", 1]]);
       const { context } = await db.getSiblings(key);
       const mistakes = [
-        () => db.set(key, ...(["v"] as unknown as [])),
-        () => db.set(key).add([1 as never]),
+        () => db.memberSet(key).add([1 as never]),
         () => db.batch([{ type: "delete", key, ttlMs: 1 } as never]),
         () => db.clear({ ttlMs: 1 } as never),
         () => db.delete(key, { context, r: "all" }),
@@ -133,7 +132,7 @@ for (const access of ACCESS_MODES) {
       const binary = Uint8Array.of(0xff, 0x00);
       await texts.batch(names.map((key) => ({ type: "put", key, value: `of ${key}` })));
       await texts.put(binary, "bytes");
-      await texts.set("parts").add(["one"]);
+      await texts.memberSet("parts").add(["one"]);
       await texts.delete(names.pop()!);
       await texts.put("brief", "v", { ttlMs: 1 });
       while ((await texts.get("brief")) !== undefined) {}

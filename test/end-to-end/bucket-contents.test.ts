@@ -29,7 +29,7 @@ after(async () => {
 async function fill(name: string): Promise<void> {
   const bucket = db.bucket(name, text);
   for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1", { w: "all" });
-  await bucket.set("set").add(
+  await bucket.memberSet("set").add(
     Array.from({ length: 200 }, (_, i) => `member ${i}`),
     { w: "all" },
   );

@@ -53,26 +53,26 @@ const CHECKS: Record<string, Check> = {
     assert.equal(await bucket.touch("kept", 120_000), true);
     assert.ok((await bucket.ttl("kept"))! > 60_000);
     await bucket.put(["gone", 1], 1, { ttlMs: 20 });
-    await bucket.set("members").add("a");
-    await bucket.set("members").expire(20);
+    await bucket.memberSet("members").add("a");
+    await bucket.memberSet("members").expire(20);
     await sleep(60);
     assert.deepEqual(await bucket.range({ prefix: ["gone"] }).toArray(), []);
     assert.equal(await bucket.get(["gone", 1]), undefined);
-    assert.equal(await bucket.set("members").size(), 0);
+    assert.equal(await bucket.memberSet("members").size(), 0);
   },
 
   async collections(bucket) {
     assert.deepEqual([await bucket.counter("c").add(2), await bucket.counter("c").add(3)], [2, 5]);
-    await bucket.map("m").set("field", "value");
-    assert.deepEqual(await bucket.map("m").entries(), new Map([["field", "value"]]));
+    await bucket.fieldMap("m").set("field", "value");
+    assert.deepEqual(await bucket.fieldMap("m").entries(), new Map([["field", "value"]]));
     await bucket.sortedSet("z").set("ada", 7);
     assert.equal(await bucket.sortedSet("z").score("ada"), 7);
-    await bucket.list("l").pushAll([1, 2, 3]);
+    await bucket.valueList("l").pushAll([1, 2, 3]);
     assert.deepEqual(
-      [await bucket.list("l").shift(), await bucket.list("l").values()],
+      [await bucket.valueList("l").shift(), await bucket.valueList("l").values()],
       [1, [2, 3]],
     );
-    const large = bucket.set("large");
+    const large = bucket.memberSet("large");
     for (let part = 0; part < 4; part++) {
       await large.add(Array.from({ length: 500 }, (_, at) => `member ${part} ${at}`));
     }

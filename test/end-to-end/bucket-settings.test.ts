@@ -92,10 +92,10 @@ test("settings: the default TTL applies to new keys, and an update keeps the exp
   }
   const bucket = db.bucket("overwrite");
   await bucket.counter("counter").add(1);
-  await bucket.set("set").add("a");
+  await bucket.memberSet("set").add("a");
   for (const key of ["counter", "set"]) assert.ok(isAboutAnHour(await bucket.ttl(key)), key);
   await bucket.touch("set", Infinity);
-  await bucket.set("set").add("b");
+  await bucket.memberSet("set").add("b");
   assert.equal(await bucket.ttl("set"), Infinity);
 });
 

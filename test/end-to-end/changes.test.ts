@@ -68,12 +68,12 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       await db.put("other", "bucket");
       await orders.counter("n").add(2);
       await orders.counter("n").add(3);
-      await orders.map("m").set("f", "v");
-      await orders.map("m").set("g", "w");
-      await orders.map("m").delete("f");
+      await orders.fieldMap("m").set("f", "v");
+      await orders.fieldMap("m").set("g", "w");
+      await orders.fieldMap("m").delete("f");
       await orders.sortedSet("z").add("ada", 7);
-      await orders.list("l").pushAll(["a", "b"]);
-      await orders.list("l").shift();
+      await orders.valueList("l").pushAll(["a", "b"]);
+      await orders.valueList("l").shift();
       await orders.delete("m");
       await orders.transaction(async (tx) => {
         tx.put(["ada", 1], "one");
@@ -150,7 +150,9 @@ test("changes: a snapshot comes first, and a prefix selects keys", async () => {
   await bucket.put("x", "other");
   await bucket.put(["e", 1], "tuple");
   const names = Array.from({ length: 2_500 }, (_, i) => `member ${i}`);
-  for (let i = 0; i < names.length; i += 500) await bucket.set("es").add(names.slice(i, i + 500));
+  for (let i = 0; i < names.length; i += 500) {
+    await bucket.memberSet("es").add(names.slice(i, i + 500));
+  }
   const feed = bucket.changes({ snapshot: true, prefix: "e" });
   const start = await feed.start();
   const seen: Change<string>[] = [];

@@ -37,9 +37,9 @@ test("http: inspecting data", async (t) => {
   await t.test("collections are listed with their types, and are not plain values", async () => {
     await db.put("text", "a", { ttlMs: 600_000 });
     await db.counter("visits").add(2);
-    await db.set("tags").add("red");
-    await db.set("tags").expire(600_000);
-    await db.map("user").set("name", "Ada");
+    await db.memberSet("tags").add("red");
+    await db.memberSet("tags").expire(600_000);
+    await db.fieldMap("user").set("name", "Ada");
     for (let n = 0; n < 101; n++) await db.sortedSet("top").set(`m${n}`, n);
     const lines: string[] = [];
     for (let cursor: string | null = "0"; cursor !== null;) {
@@ -147,7 +147,7 @@ test("http: inspecting data", async (t) => {
 
   await t.test("a watch reports the members of a collection", async () => {
     using watch = await db.watch({ prefix: "tags" });
-    await db.set("tags").add("blue");
+    await db.memberSet("tags").add("blue");
     const { value } = await watch[Symbol.asyncIterator]().next();
     assert.deepEqual(value?.type === "collection" && value.members, [{ name: "blue" }]);
   });

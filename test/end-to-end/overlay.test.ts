@@ -87,7 +87,7 @@ test("overlay: unsupported or unsatisfiable requests are rejected with a reason"
     ["INVALID_REQUEST", () => only.get("k", { session: true }), /session requires a cluster/],
     ["INVALID_REQUEST", () => only.put("k", 1, { ttlMs: 5 }), /ttlMs requires a cluster/],
     ["INVALID_REQUEST", () => only.put("k", 1, { pw: 1 }), /pw require a cluster/],
-    ["INVALID_REQUEST", () => only.set("k").members(), /sets and maps require a cluster/],
+    ["INVALID_REQUEST", () => only.memberSet("k").members(), /sets and maps require a cluster/],
     ["INVALID_REQUEST", () => only.counter("k").add(), /counters, sets and maps require/],
     [
       "VALUE_TOO_LARGE",

@@ -32,7 +32,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
     plain: await Promise.all(["same", "changed", "deleted", "ttl"].map((key) => plain.get(key))),
     siblings: (await carts.getSiblings("cart")).values,
     count: await plain.counter("count").value(),
-    members: await Promise.all(["a", "b"].map((member) => plain.set("set").has(member))),
+    members: await Promise.all(["a", "b"].map((member) => plain.memberSet("set").has(member))),
     locks: [await locks.get("changed"), await locks.get("deleted")],
   });
 
@@ -41,7 +41,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   await plain.put("ttl", "old", { ttlMs: HOUR_MS });
   for (const value of ["one", "two"]) await carts.put("cart", value);
   await plain.counter("count").add(5);
-  await plain.set("set").add("a");
+  await plain.memberSet("set").add("a");
   for (const key of ["changed", "deleted"]) await locks.put(key, "old", { ttlMs: HOUR_MS });
   const before = await snapshot();
   assert.equal((await gramme(["backup", dir, ...node])).code, 0);
@@ -51,7 +51,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   await plain.put("ttl", "old");
   await carts.put("cart", "three");
   await plain.counter("count").add(2);
-  await plain.set("set").add("b");
+  await plain.memberSet("set").add("b");
   await locks.put("changed", "new");
   const after = await snapshot();
   assert.deepEqual(await restore(), { ...none, code: 7, present: 3, changed: 6 });
@@ -91,7 +91,7 @@ test("restore: --exact makes the selected keys equal to the backup, and --as cop
   await shop.configure({ ttlMs: HOUR_MS });
   for (const key of ["same", "changed", "deleted", "gone"]) await shop.put(key, "old");
   await shop.put(["order", 1], "old");
-  await shop.set("large").add(members);
+  await shop.memberSet("large").add(members);
   await shop.delete("gone");
   await grammeJson(["backup", dir, ...node]);
   const before = await keysOf("shop");
@@ -99,8 +99,8 @@ test("restore: --exact makes the selected keys equal to the backup, and --as cop
   for (const key of ["changed", "gone", "new"]) await shop.put(key, "new");
   await shop.delete("deleted");
   await shop.put(["order", 2], "new");
-  await shop.set("large").add("new");
-  await shop.set("new large").add(members);
+  await shop.memberSet("large").add("new");
+  await shop.memberSet("new large").add(members);
   await store.bucket("carts").configure({ mode: "siblings" });
   await store.bucket("locks").configure({ mode: "linearizable" });
   for (const name of ["carts", "locks"]) await store.bucket(name).put("new", 1);
@@ -122,14 +122,14 @@ test("restore: --exact makes the selected keys equal to the backup, and --as cop
 
   assert.equal((await restore("-b", "shop", "--as", "copy"))["restored"], 5);
   assert.deepEqual([await keysOf("copy"), await keysOf("shop")], [before, after]);
-  assert.equal(await store.bucket("copy").set("large").size(), members.length);
+  assert.equal(await store.bucket("copy").memberSet("large").size(), members.length);
   const copy = await grammeJson(["bucket", "show", "copy", ...node]);
   assert.deepEqual(copy["settings"], { ttlMs: HOUR_MS });
 
   assert.equal((await restore("-b", "shop", "-p", "new", "--exact"))["removed"], 2);
   assert.equal((await restore("-b", "shop", "--exact"))["removed"], 2);
   assert.deepEqual([await keysOf("shop"), await keysOf("carts")], [before, ["new"]]);
-  assert.equal(await shop.set("large").size(), members.length);
+  assert.equal(await shop.memberSet("large").size(), members.length);
   const all = await restore("--exact");
   assert.deepEqual([all["restored"], all["present"], all["removed"]], [0, 5, 7]);
   for (const name of ["carts", "locks", "copy"]) {
@@ -145,7 +145,7 @@ test("restore: verify counts the same keys, expired keys and tombstones", async 
   await using store = await open({ cluster: cluster.addresses });
   const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
   const shop = store.bucket<string>("shop");
-  await shop.set("a large set").add(Array.from({ length: 200 }, (_, at) => `${at}`));
+  await shop.memberSet("a large set").add(Array.from({ length: 200 }, (_, at) => `${at}`));
   for (const key of ["a value", "a deleted value", "other"]) await shop.put(key, "old");
   await shop.delete("a deleted value");
   await shop.put("an expiring value", "old", { ttlMs: 1_000 });

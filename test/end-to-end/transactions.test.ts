@@ -180,41 +180,44 @@ for (const mode of ["overwrite", "linearizable"] as const) {
         clients[index % 4]!.transaction((tx) => {
           runs++;
           tx.counter("{s}count").add();
-          tx.set("{s}seen").add(`${index}`);
+          tx.memberSet("{s}seen").add(`${index}`);
         }),
       ),
     );
     const stored = [
       await clients[0].counter("{s}count").value(),
-      await clients[1].set("{s}seen").size(),
+      await clients[1].memberSet("{s}seen").size(),
     ];
     assert.deepEqual([runs, ...stored], [40, 40, 40]);
   });
 
   test(`transaction (${mode}): reads of collections see its own writes, and nobody else does`, async () => {
     const [one, other] = await bucketsOf<string>("collections", mode);
-    await one.list("{c}list").pushAll(["a", "b"]);
-    await one.set("{c}large").add(times(600, String));
+    await one.valueList("{c}list").pushAll(["a", "b"]);
+    await one.memberSet("{c}large").add(times(600, String));
     await one.transaction(async (tx) => {
-      tx.list("{c}list").push("c");
-      const taken = await Promise.all([tx.list("{c}list").shift(), tx.list("{c}list").shift()]);
-      assert.deepEqual([taken, await tx.list("{c}list").values()], [["a", "b"], ["c"]]);
-      tx.set("{c}large").delete(["0", "599"]);
-      assert.equal((await tx.set("{c}large").members()).size, 598);
-      tx.map("{c}map").set("name", "Ada");
-      assert.equal(await tx.map("{c}map").get("name"), "Ada");
+      tx.valueList("{c}list").push("c");
+      const taken = await Promise.all([
+        tx.valueList("{c}list").shift(),
+        tx.valueList("{c}list").shift(),
+      ]);
+      assert.deepEqual([taken, await tx.valueList("{c}list").values()], [["a", "b"], ["c"]]);
+      tx.memberSet("{c}large").delete(["0", "599"]);
+      assert.equal((await tx.memberSet("{c}large").members()).size, 598);
+      tx.fieldMap("{c}map").set("name", "Ada");
+      assert.equal(await tx.fieldMap("{c}map").get("name"), "Ada");
       tx.sortedSet("{c}scores").add("ada", 2);
       tx.sortedSet("{c}scores").set("bob", 1);
       assert.equal(await tx.sortedSet("{c}scores").rank("ada"), 1);
       assert.deepEqual([await tx.has("{c}map"), await other.has("{c}map")], [true, false]);
     });
-    assert.deepEqual(await other.list("{c}list").values(), ["c"]);
-    assert.equal(await other.set("{c}large").size(), 598);
+    assert.deepEqual(await other.valueList("{c}list").values(), ["c"]);
+    assert.equal(await other.memberSet("{c}large").size(), 598);
   });
 
   test(`transaction (${mode}): a failed read or an invalid write fails it, even if the callback goes on`, async () => {
     const [bucket] = await bucketsOf<number>("failures", mode);
-    await bucket.set("{f}set").add("a");
+    await bucket.memberSet("{f}set").add("a");
     const bodies: Record<string, (tx: Transaction<number>) => unknown> = {
       WRONG_TYPE: (tx) => tx.get("{f}set").catch(() => undefined),
       INVALID_ARGUMENT: (tx) => tx.sortedSet("{f}scores").set("ada", Number.NaN),
@@ -231,7 +234,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     const ended = await bucket.transaction((tx) => tx);
     assert.throws(() => ended.put("k", 1), /has already ended/);
     assert.throws(() => ended.counter("k").add(), /has already ended/);
-    await assert.rejects(ended.list("k").shift(), /has already ended/);
+    await assert.rejects(ended.valueList("k").shift(), /has already ended/);
   });
 
   test(`transaction (${mode}): it fails with CONFLICT once its retries are used up`, async () => {
@@ -304,13 +307,13 @@ for (const mode of ["overwrite", "linearizable"] as const) {
             runs++;
             // The push reads nothing, so the list records the order of the commits without
             // conflicts.
-            tx.list("{m}order").push(id);
+            tx.valueList("{m}order").push(id);
             return runInTransaction(tx, programs[id]!);
           });
         }
       }),
     );
-    const order = await clients[0].list("{m}order").values();
+    const order = await clients[0].valueList("{m}order").values();
     assert.deepEqual(
       order.toSorted((one, other) => one - other),
       times(400, (id) => id),

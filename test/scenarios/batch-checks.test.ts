@@ -80,7 +80,7 @@ test("transaction: through crashes and partitions, each one takes effect whole a
             await db.transaction(async (tx) => {
               await tx.counter("{t}total").value();
               tx.counter("{t}total").add();
-              tx.list("{t}log").push(id);
+              tx.valueList("{t}log").push(id);
             });
             state.confirmed.add(id);
           } catch (error) {
@@ -91,7 +91,7 @@ test("transaction: through crashes and partitions, each one takes effect whole a
         },
       },
       async invariant({ db, state }) {
-        const log = (await db.list("{t}log").values()) as number[];
+        const log = (await db.valueList("{t}log").values()) as number[];
         assert.equal(new Set(log).size, log.length, "a transaction was applied twice");
         assert.equal(await db.counter("{t}total").value(), log.length);
         for (const id of state.confirmed) assert.ok(log.includes(id), `${id} is lost`);

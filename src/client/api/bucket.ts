@@ -503,36 +503,33 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
-  counter(key: UserKey, ...extra: []): Counter {
-    return new Counter(this.#collection("text", key, extra));
+  counter(key: UserKey): Counter {
+    return new Counter(this.#collection("text", key));
   }
 
-  /**
-   * Returns a handle to the set of strings at this key. It sends no request. To store a plain
-   * value, use `put`.
-   */
-  set(key: UserKey, ...extra: []): MemberSet {
-    return new MemberSet(this.#collection("set", key, extra));
+  /** Returns a handle to the set of strings at this key. It sends no request. */
+  memberSet(key: UserKey): MemberSet {
+    return new MemberSet(this.#collection("set", key));
   }
 
   /** Returns a handle to the map at this key. Field values use the bucket's codec. */
-  map(key: UserKey, ...extra: []): FieldMap<V> {
-    return new FieldMap(this.#collection("hash", key, extra), this.#codec);
+  fieldMap(key: UserKey): FieldMap<V> {
+    return new FieldMap(this.#collection("hash", key), this.#codec);
   }
 
   /** Returns a handle to the sorted set at this key. It sends no request. */
-  sortedSet(key: UserKey, ...extra: []): SortedSet {
-    return new SortedSet(this.#collection("sorted-set", key, extra));
+  sortedSet(key: UserKey): SortedSet {
+    return new SortedSet(this.#collection("sorted-set", key));
   }
 
   /** Returns a handle to the list at this key. Its values use the bucket's codec. */
-  list(key: UserKey, ...extra: []): ValueList<V> {
-    return new ValueList(this.#collection("list", key, extra), this.#codec);
+  valueList(key: UserKey): ValueList<V> {
+    return new ValueList(this.#collection("list", key), this.#codec);
   }
 
   /** Returns a handle that reads the set, map, sorted set or list at this key, as bytes. */
-  collection(key: UserKey, ...extra: []): CollectionReader {
-    return new CollectionReader(this.#collection(undefined, key, extra));
+  collection(key: UserKey): CollectionReader {
+    return new CollectionReader(this.#collection(undefined, key));
   }
 
   /**
@@ -825,12 +822,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return { scope: this.#scope, mode: this.mode, key: toFullKey(this.name, key) };
   }
 
-  #collection(
-    shape: DataType | undefined,
-    key: UserKey,
-    extra: readonly unknown[],
-  ): CollectionHandle {
-    checkCollectionKey(shape, key, extra);
+  #collection(shape: DataType | undefined, key: UserKey): CollectionHandle {
+    checkCollectionKey(shape, key);
     return requestHandle(this.#ref(key), shape);
   }
 

@@ -143,36 +143,36 @@ export class Transaction<V> {
   }
 
   /** Returns a handle to the counter at this key. */
-  counter(key: UserKey, ...extra: []): TransactionCounter {
-    return deferredCounter(this.#collection("text", key, extra));
+  counter(key: UserKey): TransactionCounter {
+    return deferredCounter(this.#collection("text", key));
   }
 
   /** Returns a handle to the set of strings at this key. */
-  set(key: UserKey, ...extra: []): TransactionSet {
-    return deferredSet(this.#collection("set", key, extra));
+  memberSet(key: UserKey): TransactionSet {
+    return deferredSet(this.#collection("set", key));
   }
 
   /** Returns a handle to the map at this key. */
-  map(key: UserKey, ...extra: []): TransactionMap<V> {
-    return deferredMap(this.#collection("hash", key, extra), this.#rules.codec);
+  fieldMap(key: UserKey): TransactionMap<V> {
+    return deferredMap(this.#collection("hash", key), this.#rules.codec);
   }
 
   /** Returns a handle to the sorted set at this key. */
-  sortedSet(key: UserKey, ...extra: []): TransactionSortedSet {
-    return deferredSortedSet(this.#collection("sorted-set", key, extra));
+  sortedSet(key: UserKey): TransactionSortedSet {
+    return deferredSortedSet(this.#collection("sorted-set", key));
   }
 
   /** Returns a handle to the list at this key. */
-  list(key: UserKey, ...extra: []): TransactionList<V> {
-    return deferredList(this.#collection("list", key, extra), this.#rules.codec);
+  valueList(key: UserKey): TransactionList<V> {
+    return deferredList(this.#collection("list", key), this.#rules.codec);
   }
 
   #key(key: UserKey): Key {
     return toFullKey(this.#rules.name, key);
   }
 
-  #collection(shape: DataType, key: UserKey, extra: readonly unknown[]): DeferredHandle {
-    checkCollectionKey(shape, key, extra);
+  #collection(shape: DataType, key: UserKey): DeferredHandle {
+    checkCollectionKey(shape, key);
     const [attempt, at] = [this.#attempt, this.#key(key)];
     const handle = new CollectionHandle(shape, async (operation, value, options) => {
       if (operation === "query") return attempt.query(at, value, options);

@@ -61,7 +61,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
     const own = { type: "put", key: "user:{7}", value: 1 } as const;
     await carts.atomicBatch([own], { checks: [{ key: "other{7}", ifAbsent: true }] });
     await assert.rejects(carts.atomicBatch([own, { ...own, key: "other{7}" }]), isForbidden);
-    assert.equal(await carts.transaction((tx) => tx.set("other").size()), 0);
+    assert.equal(await carts.transaction((tx) => tx.memberSet("other").size()), 0);
     const logs = db.bucket("logs");
     await logs.put("k", "secret");
     await assert.rejects(logs.put("k", "guess", { ifAbsent: true }), isForbidden);

@@ -65,9 +65,9 @@ export function sets(backend: GatewayBackend): ServiceImpl<typeof Sets> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["set"]> => {
+  ): ReturnType<Bucket<Uint8Array>["memberSet"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
-    return bucket.set(key);
+    return bucket.memberSet(key);
   };
   return {
     add: async (request, scope) => {
@@ -95,9 +95,9 @@ export function maps(backend: GatewayBackend): ServiceImpl<typeof Maps> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["map"]> => {
+  ): ReturnType<Bucket<Uint8Array>["fieldMap"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
-    return bucket.map(key);
+    return bucket.fieldMap(key);
   };
   return {
     set: async (request, scope) => {
@@ -169,9 +169,9 @@ export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["list"]> => {
+  ): ReturnType<Bucket<Uint8Array>["valueList"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
-    return bucket.list(key);
+    return bucket.valueList(key);
   };
   return {
     push: async (request, scope) => {

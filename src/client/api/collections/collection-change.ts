@@ -31,15 +31,15 @@ export function changeCollection(
     case "counter.add":
       return bucket.counter(key).add(change.amount, options);
     case "set.add":
-      return bucket.set(key).add(change.members, options);
+      return bucket.memberSet(key).add(change.members, options);
     case "set.delete":
-      return bucket.set(key).delete(change.members, options);
+      return bucket.memberSet(key).delete(change.members, options);
     case "map.set":
-      return bucket.map(key).set(change.field, change.value, options);
+      return bucket.fieldMap(key).set(change.field, change.value, options);
     case "map.add":
-      return bucket.map(key).add(change.field, change.amount, options);
+      return bucket.fieldMap(key).add(change.field, change.amount, options);
     case "map.delete":
-      return bucket.map(key).delete(change.field, options);
+      return bucket.fieldMap(key).delete(change.field, options);
     case "sorted-set.set":
       return bucket.sortedSet(key).set(change.member, change.score, options);
     case "sorted-set.add":
@@ -47,14 +47,14 @@ export function changeCollection(
     case "sorted-set.delete":
       return bucket.sortedSet(key).delete(change.member, options);
     case "list.push":
-      return bucket.list(key).pushAll(change.values, options);
+      return bucket.valueList(key).pushAll(change.values, options);
     case "list.unshift":
-      return bucket.list(key).unshift(change.value, options);
+      return bucket.valueList(key).unshift(change.value, options);
     case "list.pop":
-      return bucket.list(key).pop(options);
+      return bucket.valueList(key).pop(options);
     case "list.shift":
-      return bucket.list(key).shift(options);
+      return bucket.valueList(key).shift(options);
     case "list.trim":
-      return bucket.list(key).trim(change.start, change.end, options);
+      return bucket.valueList(key).trim(change.start, change.end, options);
   }
 }

@@ -198,17 +198,8 @@ export function requestHandle(ref: KeyRef, shape: DataType | undefined): Collect
   });
 }
 
-/** Throws unless the arguments of a method such as `set` name a key that can have this type. */
-export function checkCollectionKey(
-  shape: DataType | undefined,
-  key: UserKey,
-  extra: readonly unknown[],
-): void {
-  if (extra.length > 0) {
-    const problem = "counter, set, map, sortedSet and list return a handle and take only a key";
-    const hint = "Use put(key, value) to store a value, or call a method of the handle";
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
-  }
+/** Throws unless the key can have this type. */
+export function checkCollectionKey(shape: DataType | undefined, key: UserKey): void {
   if (shape !== "text" && isTupleKey(key)) {
     const hint = "Use a plain key, or store each member under a tuple key and read them as a range";
     throw new GrammeError("INVALID_ARGUMENT", "a collection cannot have a tuple key", { hint });

@@ -26,14 +26,14 @@ test("counter: counts every increment, and a plain get returns the total", async
 
 test("set, map, sorted set: parts are added and removed independently", async () => {
   await using db = await open({ memory: true });
-  const online = db.set("online");
+  const online = db.memberSet("online");
   assert.equal(await online.add(["ada", "grace", "ada"]), 2);
   assert.equal(await online.add("ada"), 0);
   assert.equal(await online.delete(["grace", "nobody"]), 1);
   assert.deepEqual(await online.members(), new Set(["ada"]));
   assert.equal(await online.has("grace"), false);
 
-  const user = db.map("user");
+  const user = db.fieldMap("user");
   await Promise.all([
     user.set("name", { first: "Zoë" }),
     user.set("", "no name"),
@@ -64,7 +64,7 @@ test("set, map, sorted set: parts are added and removed independently", async ()
 
 test("list: behaves like an array at both ends, and trims like slice", async () => {
   await using db = await open({ memory: true });
-  const list = db.list("list");
+  const list = db.valueList("list");
   assert.deepEqual(
     [await list.pop(), await list.at(0), await list.size()],
     [undefined, undefined, 0],
@@ -123,8 +123,8 @@ test("collections: ranks, ranges and pages of a set that spans many responses", 
   assert.deepEqual(await board.entries(), all.slice(-2));
 
   const members = all.map(([member]) => member);
-  await db.set("set").add(members);
-  assert.deepEqual([...(await db.set("set").members())], members);
+  await db.memberSet("set").add(members);
+  assert.deepEqual([...(await db.memberSet("set").members())], members);
   const found = await db.collection("set").find("m1300");
   assert.deepEqual([found.type, found.size, found.rank], ["set", 700, 300]);
   await db.put("text", "a");
@@ -138,7 +138,7 @@ test("collections: a large one is one key for scans, watches, default TTLs and d
   await bucket.configure({ ttlMs: 600_000 });
   using watch = await bucket.watch();
   const members = Array.from({ length: 200 }, (_, n) => `m${n}`);
-  const set = bucket.set("set");
+  const set = bucket.memberSet("set");
   await set.add(members);
   // The header then has no parts.
   await set.delete(members.slice(0, 32));
@@ -177,7 +177,7 @@ test("collections: expiry follows the node's clock, not the client's", async () 
     context: EMPTY_BYTES,
     receipt,
   }));
-  const set = new Store({ backend, rows: backend, status: async () => [] }).set("k");
+  const set = new Store({ backend, rows: backend, status: async () => [] }).memberSet("k");
   assert.deepEqual(await set.members(), new Set(["a"]));
   await set.expire(1_000);
   const { steps } = decodeMutation(backend.requests[1]!.value)!;
@@ -196,17 +196,17 @@ test("collections: a plain value does not inherit the TTL of a sibling collectio
 
 test("collections: a key has one type, and can be reused after it expires", async () => {
   await using db = await open({ memory: true });
-  await db.set("k").add("x");
+  await db.memberSet("k").add("x");
   const isWrong = (error: unknown): boolean => GrammeError.is(error, "WRONG_TYPE");
-  await assert.rejects(db.map("k").set("f", 1), isWrong);
+  await assert.rejects(db.fieldMap("k").set("f", 1), isWrong);
   await assert.rejects(db.counter("k").value(), isWrong);
-  await db.set("k").expire(20);
-  while ((await db.set("k").members()).size > 0) await sleep(5);
-  await db.map("k").set("f", 1);
+  await db.memberSet("k").expire(20);
+  while ((await db.memberSet("k").members()).size > 0) await sleep(5);
+  await db.fieldMap("k").set("f", 1);
   await db.delete("k");
-  assert.equal(await db.map("k").get("f"), undefined);
-  await db.set("k").add("x");
-  await db.set("k").expire(1);
-  while (await db.set("k").has("x")) await sleep(1);
+  assert.equal(await db.fieldMap("k").get("f"), undefined);
+  await db.memberSet("k").add("x");
+  await db.memberSet("k").expire(1);
+  while (await db.memberSet("k").has("x")) await sleep(1);
   assert.equal(await db.delete("k"), false, "an expired key does not count as existing");
 });

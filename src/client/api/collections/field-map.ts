@@ -9,11 +9,11 @@ import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.t
 
 /**
  * A map from string fields to values. Each field is written independently, so concurrent writes to
- * different fields all take effect. Get one from {@link Bucket.map}.
+ * different fields all take effect. Get one from {@link Bucket.fieldMap}.
  *
  * @example
  * ```ts
- * const user = db.map("user:7");
+ * const user = db.fieldMap("user:7");
  * await user.set("name", "Ada");
  * await user.add("visits", 1);
  * await user.entries(); // Map { "name" => "Ada", "visits" => 1 }

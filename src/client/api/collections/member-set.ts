@@ -8,12 +8,12 @@ import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.t
 
 /**
  * A set of strings. If a member is added and deleted concurrently, the add wins. Get one from
- * {@link Bucket.set}.
+ * {@link Bucket.memberSet}.
  *
  * @example
  * ```ts
- * await db.set("online").add(["ada", "grace"]); // 2
- * await db.set("online").has("ada"); // true
+ * await db.memberSet("online").add(["ada", "grace"]); // 2
+ * await db.memberSet("online").has("ada"); // true
  * ```
  */
 export class MemberSet {

@@ -12,12 +12,12 @@ const ELEMENT = "list element";
 
 /**
  * A list of values, such as a queue or a feed. Concurrent pushes all take effect, in the same order
- * on every replica. Get one from {@link Bucket.list}.
+ * on every replica. Get one from {@link Bucket.valueList}.
  *
  * @example
  * ```ts
- * await db.list("jobs").push("resize"); // 1
- * await db.list("jobs").shift(); // "resize"
+ * await db.valueList("jobs").push("resize"); // 1
+ * await db.valueList("jobs").shift(); // "resize"
  * ```
  */
 export class ValueList<V> {
