@@ -15,7 +15,7 @@ async function acquire(holder: string, ttlMs: number, held?: Lease): Promise<Lea
   const condition = held === undefined ? { ifAbsent: true } : { ifVersion: held.version };
   try {
     const { version, fencingToken } = await leases.put("report", holder, { ...condition, ttlMs });
-    return { version: version!, fencingToken: fencingToken! };
+    return { version, fencingToken };
   } catch (error) {
     if (GrammeError.is(error, "CONFLICT")) return undefined;
     throw error;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as realSleep } from "node:timers/promises";
+import type { BucketOptions } from "../client/api/bucket.ts";
 import { json, resolver } from "../client/index.ts";
 import {
   type Application,
@@ -21,7 +22,7 @@ function visits(
   kind: "get and put" | "update" | "linearizable" | "counter",
 ): Application<{ confirmed: number }> {
   const merge = resolver<number>("max", (all) => Math.max(...all));
-  const options = kind === "linearizable" ? ({ mode: "linearizable" } as const) : { merge };
+  const options: BucketOptions<number> = kind === "linearizable" ? { mode: kind } : { merge };
   return {
     setup: () => ({ confirmed: 0 }),
     operations: {

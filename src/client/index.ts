@@ -40,6 +40,7 @@ export type {
   ScanEntry,
   TypedEntry,
 } from "./api/bucket.ts";
+export type { SelectedKey, TuplePrefix } from "./api/type-parameters.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type {
@@ -87,7 +88,13 @@ export type {
 export { bytes, text } from "./request/codec.ts";
 export type { Codec } from "./request/codec.ts";
 export { json } from "./request/json-codec.ts";
-export type { OutputOf, SchemaIssue, SchemaResult, StandardSchema } from "./request/json-codec.ts";
+export type {
+  InputOf,
+  OutputOf,
+  SchemaIssue,
+  SchemaResult,
+  StandardSchema,
+} from "./request/json-codec.ts";
 export { resolver } from "./request/resolver.ts";
 export type { Resolver } from "./request/resolver.ts";
 export { Context } from "./request/context.ts";

@@ -18,6 +18,8 @@ import type {
   StandardSchema,
   Store,
   PutResult,
+  TupleKey,
+  UserKey,
 } from "gramme";
 import * as client from "gramme/client";
 
@@ -26,9 +28,17 @@ interface User {
   readonly age: number;
 }
 
+interface NewUser {
+  readonly name: string;
+  readonly age?: number;
+}
+
+type OrderKey = [customer: string, kind: "order", id: number];
+type NoteKey = [customer: string, kind: "note", day: string, line: number];
+
 declare const db: Store;
 declare const users: Bucket<User>;
-declare const userSchema: StandardSchema<{ name: string; age?: number }, User>;
+declare const userSchema: StandardSchema<NewUser, User>;
 declare const anyOutput: StandardSchema<string, Date>;
 
 /** The checks are compiled but never called. */
@@ -40,9 +50,11 @@ test("values have the type of their codec", () => {
   expectTypeOf(text).toEqualTypeOf<Codec<string>>();
   expectTypeOf(bytes).toEqualTypeOf<Codec<Uint8Array>>();
   typeChecks(() => {
-    expectTypeOf(json(userSchema)).toEqualTypeOf<Codec<User>>();
-    expectTypeOf(json(anyOutput)).toEqualTypeOf<Codec<Date>>();
-    expectTypeOf(db.bucket("users", json(userSchema))).toEqualTypeOf<Bucket<User>>();
+    expectTypeOf(json(userSchema)).toEqualTypeOf<Codec<User, NewUser>>();
+    expectTypeOf(json(anyOutput)).toEqualTypeOf<Codec<Date, string>>();
+    expectTypeOf(db.bucket("users", json(userSchema))).toEqualTypeOf<
+      Bucket<User, UserKey, NewUser>
+    >();
     expectTypeOf(db.bucket("notes", text)).toEqualTypeOf<Bucket<string>>();
     expectTypeOf(db.bucket<User>("users")).toEqualTypeOf<Bucket<User>>();
     expectTypeOf(db.bucket("any")).toEqualTypeOf<Bucket<unknown>>();
@@ -147,6 +159,99 @@ test("the merge mode requires a resolver, and other modes reject one", () => {
     // @ts-expect-error no such mode
     () => db.bucket("a", text, { mode: "crdt" }),
   );
+});
+
+test("writes take the input type of a schema, and reads return its output type", () => {
+  typeChecks(async () => {
+    const people = db.bucket("people", json(userSchema));
+    await people.put("ada", { name: "Ada" });
+    await people.batch([{ type: "put", key: "ada", value: { name: "Ada" } }]);
+    await people.atomicBatch([{ type: "put", key: "ada", value: { name: "Ada" } }]);
+    await people.transaction((tx) => tx.put("ada", { name: "Ada" }));
+    const updated = await people.update("ada", (user) => user ?? { name: "Ada" });
+    expectTypeOf(updated).toEqualTypeOf<User | undefined>();
+    expectTypeOf(await people.get("ada")).toEqualTypeOf<User | undefined>();
+    expectTypeOf(people).toExtend<Bucket<User>>();
+    // @ts-expect-error no name
+    await people.put("ada", { age: 36 });
+  });
+});
+
+test("the key type restricts the keys of every call", () => {
+  typeChecks(async () => {
+    const orders = db.bucket("orders", json(userSchema)).withKeys<OrderKey>();
+    expectTypeOf(orders).toEqualTypeOf<Bucket<User, OrderKey, NewUser>>();
+    expectTypeOf(db.bucket<User, OrderKey>("orders")).toEqualTypeOf<Bucket<User, OrderKey>>();
+    await orders.put(["ada", "order", 17], { name: "Ada" });
+    const [first] = await orders.getMany([["ada", "order", 17]]);
+    expectTypeOf(first).toEqualTypeOf<User | undefined>();
+    orders.range({ start: ["ada", "order", 17], end: ["ada", "order"] });
+    // @ts-expect-error a part is missing
+    await orders.get(["ada", "order"]);
+    // @ts-expect-error the ID is a number
+    await orders.delete(["ada", "order", "17"]);
+    // @ts-expect-error not a tuple
+    await orders.batch([{ type: "delete", key: "ada" }]);
+    // @ts-expect-error not a tuple
+    await orders.atomicBatch([], { checks: [{ key: "ada", ifAbsent: true }] });
+    // @ts-expect-error no such kind
+    await orders.transaction((tx) => tx.get(["ada", "invoice", 17]));
+    // @ts-expect-error no key starts with these parts
+    orders.range({ prefix: ["ada", 17] });
+    // @ts-expect-error a prefix needs a part
+    orders.range({ prefix: [] });
+    // @ts-expect-error plain keys have no ranges
+    users.withKeys<string>().range({ prefix: ["ada"] });
+  });
+});
+
+test("results have the keys that their prefix can select", () => {
+  typeChecks(async (customer: string = "ada") => {
+    const shop = users.withKeys<OrderKey | NoteKey | `setting:${string}`>();
+    for await (const { key } of shop.range({ prefix: [customer, "order"] })) {
+      expectTypeOf(key[2]).toEqualTypeOf<number>();
+      await shop.delete(key);
+    }
+    for await (const { key } of shop.range({ prefix: [customer] })) {
+      expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey>();
+    }
+    for await (const { key } of shop.range({ start: [customer, "note"] })) {
+      expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey>();
+    }
+    const notes = await shop.transaction((tx) => tx.range({ prefix: ["ada", "note"] }).toArray());
+    expectTypeOf(notes[0]!.key).toEqualTypeOf<NoteKey>();
+    for await (const { key } of users.range({ prefix: ["ada"] })) {
+      expectTypeOf(key).toEqualTypeOf<TupleKey>();
+    }
+    const orders = users.withKeys<OrderKey>();
+    expectTypeOf(await orders.keys().toArray()).toEqualTypeOf<OrderKey[]>();
+    for await (const { key } of orders.scan()) expectTypeOf(key).toEqualTypeOf<OrderKey>();
+    for await (const { key } of orders.entries()) expectTypeOf(key).toEqualTypeOf<OrderKey>();
+    for await (const change of await orders.watch()) {
+      if (change.type !== "gap") expectTypeOf(change.key).toEqualTypeOf<OrderKey>();
+    }
+  });
+});
+
+test("a linearizable bucket takes no levels or contexts, and returns fencing tokens", () => {
+  typeChecks(async () => {
+    const locks = db.bucket("locks", text, { mode: "linearizable" });
+    expectTypeOf(locks).toEqualTypeOf<Bucket<string, UserKey, string, "linearizable">>();
+    expectTypeOf(locks).toExtend<Bucket<string>>();
+    const { fencingToken, context } = await locks.put("job", "a", { ifAbsent: true, ttlMs: 5 });
+    expectTypeOf(fencingToken).toEqualTypeOf<number>();
+    await db.bucket("notes", text, { mode: "lww" }).put("k", "v", { w: 1, context });
+    // @ts-expect-error no level
+    await locks.get("job", { consistency: "one" });
+    // @ts-expect-error no level
+    await locks.withKeys<[string]>().transaction(() => 1, { w: 1 });
+    // @ts-expect-error no session
+    await locks.delete("job", { session: true });
+    // @ts-expect-error no context
+    await locks.put("job", "b", { context });
+    // @ts-expect-error no level
+    locks.range({ prefix: ["job"], r: 1 });
+  });
 });
 
 test("open accepts exactly one kind of store", () => {

@@ -295,3 +295,14 @@ test("tuple keys and ranges", async () => {
   assert.deepEqual(entries[0], { key: ["ada", 18], value: { item: "ink" } });
   assert.equal(nextCursor, undefined);
 });
+
+test("types", async () => {
+  await using db = await open({ memory: true });
+  type ShopKey = [customer: string, kind: "order", id: number] | [customer: string, kind: "cart"];
+
+  const shop = db.bucket("shop", json<{ item: string }>()).withKeys<ShopKey>();
+  await shop.put(["ada", "order", 17], { item: "tea" });
+  const found = await shop.range({ prefix: ["ada", "order"] }).toArray();
+  const ids: number[] = found.map(({ key }) => key[2]); // [17]
+  assert.deepEqual(ids, [17]);
+});

@@ -142,7 +142,7 @@ test("linearizable: a lease from the CLI expires and has a fencing token", async
   const leases = client.bucket("leases", json<number>(), { mode: "linearizable" });
   const { fencingToken, version } = await leases.getVersioned("job");
   assert.ok(read >= second && fencingToken! >= read);
-  assert.ok((await leases.put("job", 3, { ifVersion: version })).fencingToken! > fencingToken!);
+  assert.ok((await leases.put("job", 3, { ifVersion: version })).fencingToken > fencingToken!);
   assert.equal((await leases.getVersioned("nobody")).fencingToken, undefined);
 });
 

@@ -27,24 +27,26 @@ import { type BucketRef, sendRequest } from "./key-request.ts";
 import { rangeBoundsOf, type RangeOptions } from "./range.ts";
 
 /** One write in a {@link Bucket.atomicBatch}. `add` adds to a counter. */
-export type AtomicBatchItem<V> =
-  | BatchItem<V>
-  | { readonly type: "add"; readonly key: UserKey; readonly amount: number };
+export type AtomicBatchItem<V, K extends UserKey = UserKey> =
+  | BatchItem<V, K>
+  | { readonly type: "add"; readonly key: K; readonly amount: number };
 
 /**
  * A condition of a {@link Bucket.atomicBatch}: a key has a version, a key does not exist, or the
  * keys of a range have exactly these versions, which {@link Bucket.range} returns with `versions:
  * true`.
  */
-export type AtomicBatchCheck =
-  | { readonly key: UserKey; readonly ifVersion: string }
-  | { readonly key: UserKey; readonly ifAbsent: true }
-  | (Pick<RangeOptions, "prefix" | "start" | "end"> & { readonly ifVersions: readonly string[] });
+export type AtomicBatchCheck<K extends UserKey = UserKey> =
+  | { readonly key: K; readonly ifVersion: string }
+  | { readonly key: K; readonly ifAbsent: true }
+  | (Pick<RangeOptions<K>, "prefix" | "start" | "end"> & {
+      readonly ifVersions: readonly string[];
+    });
 
 /** Options for {@link Bucket.atomicBatch}. */
-export interface AtomicBatchOptions extends BatchOptions {
+export interface AtomicBatchOptions<K extends UserKey = UserKey> extends BatchOptions {
   /** The batch fails with `CONFLICT`, and writes nothing, unless all of these hold. */
-  readonly checks?: readonly AtomicBatchCheck[] | undefined;
+  readonly checks?: readonly AtomicBatchCheck<K>[] | undefined;
 }
 
 /** The result of one item of an atomic batch. All items have succeeded. */

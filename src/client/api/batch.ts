@@ -15,10 +15,10 @@ import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
 
 /** One write in a {@link Bucket.batch}. `context` has the same meaning as in `put` and `delete`. */
-export type BatchItem<V> =
+export type BatchItem<V, K extends UserKey = UserKey> =
   | {
       readonly type: "put";
-      readonly key: UserKey;
+      readonly key: K;
       readonly value: V;
       /** Overrides the `ttlMs` of the batch. */
       readonly ttlMs?: number | undefined;
@@ -26,7 +26,7 @@ export type BatchItem<V> =
     }
   | {
       readonly type: "delete";
-      readonly key: UserKey;
+      readonly key: K;
       readonly context?: Context | undefined;
     };
 

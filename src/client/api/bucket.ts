@@ -20,6 +20,13 @@ import {
   toAtomicBatch,
   readAtomicResults,
 } from "./atomic-batch.ts";
+import type {
+  ForMode,
+  ForPutMode,
+  PutFields,
+  SelectedKey,
+  TuplePrefix,
+} from "./type-parameters.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
@@ -64,7 +71,7 @@ import {
   type ScanOptions,
   type ScanPages,
 } from "./scan.ts";
-import type { Siblings, SingleKeyOps, PutResult, Versioned } from "./single-key.ts";
+import type { Siblings, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
 import { hasPlainValuesOnly } from "./context-update.ts";
@@ -104,25 +111,25 @@ import { Transaction } from "./transaction.ts";
  * Without a mode, the bucket uses the mode that is declared on the server, or else `overwrite`.
  * Passing `merge` implies the mode `merge`, which requires a resolver.
  */
-export type BucketOptions<V> =
+export type BucketOptions<V, M extends BucketMode = BucketMode> =
   | {
-      readonly mode?: Exclude<BucketMode, "merge"> | undefined;
+      readonly mode?: (M & Exclude<BucketMode, "merge">) | undefined;
       readonly merge?: undefined;
     }
   | { readonly mode?: "merge" | undefined; readonly merge: Resolver<V> };
 
 /** A key and its value, as returned by {@link Bucket.scan}. */
-export interface ScanEntry<V> {
+export interface ScanEntry<V, K extends UserKey = UserKey> {
   /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
-  readonly key: UserKey;
+  readonly key: K;
   /** The value that `get` returns for the key. */
   readonly value: V;
 }
 
 /** A key and its type, as returned by {@link Bucket.entries}. */
-export interface TypedEntry<V> {
+export interface TypedEntry<V, K extends UserKey = UserKey> {
   /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
-  readonly key: UserKey;
+  readonly key: K;
   /** What the key holds. Only Redis clients create lists. */
   readonly type: KeyType;
   /** The value of a plain value or counter, if `values` was set. */
@@ -175,7 +182,9 @@ export interface StoreScope extends CallScope {
 }
 
 /**
- * A named set of keys whose values have type `V`. Get one from {@link Buckets.bucket}.
+ * A named set of keys of type `K`, whose values have type `V`. Writes take values of type `Input`,
+ * which differs from `V` if a schema has defaults. `M` is the mode, if it was given when the bucket
+ * was opened. Get one from {@link Buckets.bucket}.
  *
  * You need not create a bucket on the server. Every program that uses it must open it with the same
  * codec, and with the same mode unless {@link Bucket.configure} has declared one.
@@ -189,15 +198,15 @@ export interface StoreScope extends CallScope {
  * const ada = await users.get("ada"); // { name: "Ada" }
  * ```
  */
-export class Bucket<V> implements SingleKeyOps<V> {
+export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketMode = BucketMode> {
   /** The name of the bucket. */
   readonly name: string;
   readonly #statedMode: BucketMode | undefined;
   readonly #scope: StoreScope;
-  readonly #codec: Codec<V>;
+  readonly #codec: Codec<V, unknown>;
   readonly #merge: Resolver<V> | undefined;
 
-  constructor(scope: StoreScope, name: string, codec: Codec<V>, options: BucketOptions<V>) {
+  constructor(scope: StoreScope, name: string, codec: Codec<V, Input>, options: BucketOptions<V>) {
     this.name = name;
     this.#statedMode = options.mode ?? (options.merge === undefined ? undefined : "merge");
     this.#scope = scope;
@@ -208,6 +217,24 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /** How the bucket handles concurrent writes. See {@link BucketOptions}. */
   get mode(): BucketMode {
     return this.#statedMode ?? defaultMode(this.#scope.backend, this.name);
+  }
+
+  /**
+   * Returns this bucket with another key type. Like the type of `json<V>()`, it is not checked at
+   * run time, so it must cover every key that the bucket has.
+   *
+   * @example
+   * ```ts
+   * const orders = db.bucket("orders", json(schema)).withKeys<[customer: string, id: number]>();
+   * ```
+   */
+  withKeys<Keys extends UserKey>(): Bucket<V, Keys, Input, M> {
+    return this as unknown as Bucket<V, Keys, Input, M>;
+  }
+
+  /** This bucket, for calls with keys and options that the caller's types have already covered. */
+  get #untyped(): Bucket<V, UserKey, unknown> {
+    return this as unknown as Bucket<V, UserKey, unknown>;
   }
 
   /** Returns the bucket's settings, without a request. They are empty if none are declared. */
@@ -247,7 +274,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const user = await users.get("ada", { consistency: "all", timeoutMs: 200 });
    * ```
    */
-  get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
+  get(key: K, options?: GetOptions & ForMode<M>): Promise<V | undefined> {
     const local = options === undefined ? this.#getLocal(key) : undefined;
     return local ?? this.#get(key, options, this.#readValue);
   }
@@ -262,7 +289,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * await tags.put("post", [...new Set(values.flat())], { context });
    * ```
    */
-  getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
+  getSiblings(key: K, options?: GetOptions & ForMode<M>): Promise<Siblings<V>> {
     return this.#get(key, options, this.#readSiblings);
   }
 
@@ -276,7 +303,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * await stock.put("tea", value + 1, { ifVersion: version }); // CONFLICT if it has changed
    * ```
    */
-  async getVersioned(key: UserKey, options?: GetOptions): Promise<Versioned<V>> {
+  async getVersioned(key: K, options?: GetOptions & ForMode<M>): Promise<Versioned<V>> {
     const { values, version, fencingToken } = await this.getSiblings(key, options);
     if (version === undefined) {
       const hint = "Use getSiblings and its context";
@@ -300,13 +327,17 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * await users.put("ada", { name: "Ada" }, { w: "all", ttlMs: 60_000 });
    * ```
    */
-  put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult> {
+  put(
+    key: K,
+    value: Input,
+    options?: PutOptions & ForPutMode<M>,
+  ): Promise<PutResult & PutFields<M>> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
       const request = keyRequest(this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
       new Call(this.#scope, withCondition(request, checked), checked, {
-        read: readStored,
+        read: readStored as (outcome: SuccessOutcome) => PutResult & PutFields<M>,
         resolve,
         reject,
       }).start();
@@ -317,7 +348,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * Deletes a key and returns whether it had a value. The result can also be false after a retry,
    * if the first attempt deleted the key and its response was lost.
    */
-  delete(key: UserKey, options?: DeleteOptions): Promise<boolean> {
+  delete(key: K, options?: DeleteOptions & ForMode<M>): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
       const request = keyRequest(
@@ -351,9 +382,9 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async update(
-    key: UserKey,
-    change: Updater<V>,
-    options?: UpdateOptions<V>,
+    key: K,
+    change: Updater<V, Input>,
+    options?: UpdateOptions<V> & ForMode<M>,
   ): Promise<V | undefined> {
     const rules = { codec: this.#codec, resolver: this.#merge };
     return runUpdate(
@@ -386,11 +417,12 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async transaction<Result>(
-    body: (tx: Transaction<V>) => Result | PromiseLike<Result>,
-    given: TransactionOptions<V> = {},
+    body: (tx: Transaction<V, K, Input>) => Result | PromiseLike<Result>,
+    options?: TransactionOptions<V> & ForMode<M>,
   ): Promise<Result> {
+    const given: TransactionOptions<V> = options ?? {};
     const { timeoutMs } = checkOptions("transaction", given);
-    const { merge, ...options } = given;
+    const { merge, ...levels } = given;
     if (typeof body !== "function" || typeof (merge ?? body) !== "function") {
       throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
     }
@@ -403,14 +435,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const budget = new TimeBudget(timeoutMs, clockOf(this.#scope));
     return runTransaction({
       bucket,
-      options,
+      options: levels,
       budget,
       run: (attempt) => body(new Transaction(attempt, rules)),
     });
   }
 
   /** Returns whether the key holds a value or a collection. */
-  async has(key: UserKey, options?: GetOptions): Promise<boolean> {
+  async has(key: K, options?: GetOptions & ForMode<M>): Promise<boolean> {
     return hasKey(this.#ref(key), checkOptions("get", options));
   }
 
@@ -418,7 +450,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * Returns the milliseconds until the key expires, `Infinity` if it has no expiry, or undefined if
    * it does not exist. The result is measured with this process's clock, and is at least 1.
    */
-  async ttl(key: UserKey, options?: GetOptions): Promise<number | undefined> {
+  async ttl(key: K, options?: GetOptions & ForMode<M>): Promise<number | undefined> {
     return readTtl(this.#ref(key), checkOptions("get", options));
   }
 
@@ -431,7 +463,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const isLoggedIn = await sessions.touch(token, 30 * 60_000);
    * ```
    */
-  async touch(key: UserKey, ttlMs: number, options?: ReadWriteOptions): Promise<boolean> {
+  async touch(key: K, ttlMs: number, options?: ReadWriteOptions & ForMode<M>): Promise<boolean> {
     return touchKey(this.#ref(key), ttlMs, checkOptions("touch", options));
   }
 
@@ -444,15 +476,15 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const [ada, bob] = await users.getMany(["ada", "bob"]);
    * ```
    */
-  async getMany<const Keys extends readonly UserKey[]>(
+  async getMany<const Keys extends readonly K[]>(
     keys: Keys,
-    options?: GetOptions,
+    options?: GetOptions & ForMode<M>,
   ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
     const checked = checkOptions("get", options);
     if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
     const budget = new TimeBudget(checked.timeoutMs, clockOf(this.#scope));
     const values = await mapConcurrent<UserKey, V | undefined>(keys, async (key) =>
-      this.get(key, budget.withRemaining(checked)),
+      this.#untyped.get(key, budget.withRemaining(checked)),
     );
     return values as { -readonly [Index in keyof Keys]: V | undefined };
   }
@@ -471,8 +503,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const failed = results.filter((result) => !result.ok);
    * ```
    */
-  batch(items: readonly BatchItem<V>[], options?: BatchOptions): Promise<BatchResult[]> {
-    return runBatch(this, items, options, clockOf(this.#scope));
+  batch(
+    items: readonly BatchItem<Input, K>[],
+    options?: BatchOptions & ForMode<M>,
+  ): Promise<BatchResult[]> {
+    return runBatch(this.#untyped, items, options, clockOf(this.#scope));
   }
 
   /**
@@ -492,43 +527,43 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   async atomicBatch(
-    items: readonly AtomicBatchItem<V>[],
-    options: AtomicBatchOptions = {},
+    items: readonly AtomicBatchItem<Input, K>[],
+    options?: AtomicBatchOptions<K> & ForMode<M>,
   ): Promise<AtomicBatchResult[]> {
     const checked = checkOptions("atomicBatch", options);
-    const batch = toAtomicBatch(this.name, this.#codec, items, options.checks);
+    const batch = toAtomicBatch(this.name, this.#codec, items, options?.checks);
     const types = items.map(({ type }) => type);
     const bucket = { scope: this.#scope, mode: this.mode };
     return sendBatch(bucket, batch, checked, (done) => readAtomicResults(types, done));
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
-  counter(key: UserKey): Counter {
+  counter(key: K): Counter {
     return new Counter(this.#collection("text", key));
   }
 
   /** Returns a handle to the set of strings at this key. It sends no request. */
-  memberSet(key: UserKey): MemberSet {
+  memberSet(key: K): MemberSet {
     return new MemberSet(this.#collection("set", key));
   }
 
   /** Returns a handle to the map at this key. Field values use the bucket's codec. */
-  fieldMap(key: UserKey): FieldMap<V> {
-    return new FieldMap(this.#collection("hash", key), this.#codec);
+  fieldMap(key: K): FieldMap<V> {
+    return new FieldMap<V>(this.#collection("hash", key), this.#codec);
   }
 
   /** Returns a handle to the sorted set at this key. It sends no request. */
-  sortedSet(key: UserKey): SortedSet {
+  sortedSet(key: K): SortedSet {
     return new SortedSet(this.#collection("sorted-set", key));
   }
 
   /** Returns a handle to the list at this key. Its values use the bucket's codec. */
-  valueList(key: UserKey): ValueList<V> {
-    return new ValueList(this.#collection("list", key), this.#codec);
+  valueList(key: K): ValueList<V> {
+    return new ValueList<V>(this.#collection("list", key), this.#codec);
   }
 
   /** Returns a handle that reads the set, map, sorted set or list at this key, as bytes. */
-  collection(key: UserKey): CollectionReader {
+  collection(key: K): CollectionReader {
     return new CollectionReader(this.#collection(undefined, key));
   }
 
@@ -545,8 +580,10 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const newest = await orders.range({ prefix: ["ada"], reverse: true, limit: 20 }).toArray();
    * ```
    */
-  range(options: RangeOptions): TupleRange<V> {
-    return new TupleRange<V>(
+  range<const Prefix extends TuplePrefix<K> = TuplePrefix<K>>(
+    options: RangeOptions<K, Prefix> & ForMode<M>,
+  ): TupleRange<V, SelectedKey<K, Prefix>> {
+    return new TupleRange(
       {
         bucket: this.name,
         page: (key, query, getOptions) => {
@@ -580,19 +617,19 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * for await (const { key, value } of users.scan({ prefix: "a" })) console.log(key, value);
    * ```
    */
-  scan(options: ScanOptions & GetOptions = {}): Scan<ScanEntry<V>> {
-    const { prefix, limit, cursor, ...readOptions } = options;
+  scan(options?: ScanOptions & GetOptions & ForMode<M>): Scan<ScanEntry<V, K>> {
+    const { prefix, limit, cursor, ...readOptions }: ScanOptions & GetOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
     return this.#scan({ prefix, limit, cursor, signal, r }, async (key) => {
       const value = await this.#valueOf(key, getOptions);
-      return value === GONE ? GONE : { key: toUserKey(key), value };
+      return value === GONE ? GONE : { key: toUserKey(key) as K, value };
     });
   }
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
-  keys(options: ScanOptions = {}): Scan<UserKey> {
-    return this.#scan(options, (key) => Promise.resolve(toUserKey(key)));
+  keys(options: ScanOptions = {}): Scan<K> {
+    return this.#scan(options, (key) => Promise.resolve(toUserKey(key) as K));
   }
 
   /**
@@ -604,18 +641,18 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * for await (const { key, type } of db.entries()) console.log(key, type); // tags set
    * ```
    */
-  entries(options: EntriesOptions = {}): Scan<TypedEntry<V>> {
-    const { prefix, limit, cursor, values = false, ...readOptions } = options;
+  entries(options?: EntriesOptions & ForMode<M>): Scan<TypedEntry<V, K>> {
+    const { prefix, limit, cursor, values = false, ...readOptions }: EntriesOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
     const read = async (listed: Key, type: KeyType = "value") => {
-      const entry = { key: toUserKey(listed), type };
+      const entry = { key: toUserKey(listed) as K, type };
       const hasValue = type === "value" || type === "counter";
       if (!hasValue || !values) return entry;
       const value = await this.#valueOf(listed, getOptions);
       return value === GONE ? GONE : { ...entry, value };
     };
-    return this.#scan<TypedEntry<V>>({ prefix, limit, cursor, signal, r }, read, true);
+    return this.#scan<TypedEntry<V, K>>({ prefix, limit, cursor, signal, r }, read, true);
   }
 
   /**
@@ -633,7 +670,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     let count = 0;
     const r = this.#localLevel(deleteOptions);
     const cleared = this.#scan({ prefix, signal, r }, async (key) => {
-      return (await this.delete(toUserKey(key), deleteOptions)) ? key : GONE;
+      return (await this.#untyped.delete(toUserKey(key), deleteOptions)) ? key : GONE;
     });
     for await (const _key of cleared) count++;
     return count;
@@ -702,7 +739,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * }
    * ```
    */
-  changes(options: ChangesOptions = {}): Changes<V> {
+  changes(options: ChangesOptions = {}): Changes<V, K> {
     checkNames("changes", options, CHANGES_OPTIONS);
     const { cursor, consumer, autoCommit } = options;
     if (autoCommit !== undefined && (typeof autoCommit !== "boolean" || consumer === undefined)) {
@@ -752,7 +789,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.name, name);
   }
 
-  #changes(options: ChangesOptions, leaseMs: number): Changes<V> {
+  #changes(options: ChangesOptions, leaseMs: number): Changes<V, K> {
     const { cursor = "", snapshot = false, prefix } = options;
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
@@ -770,7 +807,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
       return readParts(change, handle, { signal, r });
     };
     const source = { ...journals, bucket: this.name, rules, leaseMs, consumer, contents };
-    return new Changes({ ...source, readParts: read }, options);
+    return new Changes<V, K>({ ...source, readParts: read }, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
@@ -798,7 +835,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * }
    * ```
    */
-  async watch(options: WatchOptions = {}): Promise<Changes<V>> {
+  async watch(options: WatchOptions = {}): Promise<Changes<V, K>> {
     checkNames("watch", options, WATCH_OPTIONS);
     const feed = this.#changes(options, WATCH_LEASE_MS);
     await feed.start();
@@ -809,12 +846,12 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * Returns the key as it appears in errors and events: "bucket/key", with one character (0 to 255)
    * per byte of the key.
    */
-  fullKey(key: UserKey): string {
+  fullKey(key: K): string {
     return toFullKey(this.name, key);
   }
 
   /** Returns the IDs of the key's replicas, starting with the preferred coordinator. */
-  ownersOf(key: UserKey): readonly string[] {
+  ownersOf(key: K): readonly string[] {
     return this.#scope.ownersOf(toFullKey(this.name, key));
   }
 

@@ -5,6 +5,7 @@
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
 import { KeyPages } from "../scan/key-pages.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";
@@ -17,7 +18,7 @@ import type { RequestBackend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
-import { toFullKey } from "../request/user-key.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { OpenFeeds } from "./open-feeds.ts";
 
 export const BUCKET_DEFAULT = "default";
@@ -69,14 +70,15 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    * @example
    * ```ts
    * const users = db.bucket("users", json<User>());
+   * const orders = db.bucket("orders", json(orderSchema)).withKeys<[string, number]>();
    * const locks = db.bucket("locks", text, { mode: "linearizable" });
    * ```
    */
-  bucket<V = unknown>(
+  bucket<V = unknown, K extends UserKey = UserKey, Input = V, M extends BucketMode = BucketMode>(
     name: string,
-    codec: Codec<V> = name === BUCKET_DEFAULT ? (JSON_OR_TEXT as Codec<V>) : json<V>(),
-    options: BucketOptions<V> = {},
-  ): Bucket<V> {
+    codec: Codec<V, Input> = (name === BUCKET_DEFAULT ? JSON_OR_TEXT : json()) as Codec<V, Input>,
+    options: BucketOptions<V, M> = {},
+  ): Bucket<V, K, Input, M> {
     toFullKey(name, "any");
     if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
       throw invalid(
@@ -85,7 +87,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
       );
     }
     checkBucketOptions(options as BucketOptions<unknown>);
-    const bucket = new Bucket(this.#scope, name, codec, options);
+    const bucket = new Bucket<V, K, Input, M>(this.#scope, name, codec, options);
     this.#scope.registerRule(
       name,
       options.merge === undefined ? options.mode : `merge by ${options.merge.name}`,

@@ -9,11 +9,11 @@ import { toUserKey, type UserKey } from "../request/user-key.ts";
 import type { CollectionType } from "./collections/collection-reader.ts";
 
 /** The fields of every change of a key. */
-export interface ChangeOfKey {
+export interface ChangeOfKey<K extends UserKey = UserKey> {
   /** Identifies the write of this key. A change that is delivered again has the same ID. */
   readonly id: string;
   /** The key that has changed. */
-  readonly key: UserKey;
+  readonly key: K;
   /** Resumes the feed after this change, or before it if `endsWrite` is false. */
   readonly cursor: string;
   /** False if the next change belongs to the same transaction. */
@@ -23,7 +23,7 @@ export interface ChangeOfKey {
 }
 
 /** A key has a new value. A counter has its total. */
-export interface PutChange<V> extends ChangeOfKey {
+export interface PutChange<V, K extends UserKey = UserKey> extends ChangeOfKey<K> {
   /** The kind of change. */
   readonly type: "put";
   /** What `get` returns after the write. Reading it throws if the codec rejects the value. */
@@ -35,7 +35,7 @@ export interface PutChange<V> extends ChangeOfKey {
 }
 
 /** A key's value or counter no longer exists. A collection ends with a {@link MembersChange}. */
-export interface DeleteChange extends ChangeOfKey {
+export interface DeleteChange<K extends UserKey = UserKey> extends ChangeOfKey<K> {
   /** An expiry is reported when the value is removed, some seconds after its time. */
   readonly type: "delete" | "expire";
   /** A deleted key has no value. */
@@ -61,7 +61,7 @@ export interface ChangedMember<V> {
  * Members of a set, map, sorted set, list or stream have changed. When a collection is deleted,
  * replaced or has expired, all of its members are removed.
  */
-export interface MembersChange<V> extends ChangeOfKey {
+export interface MembersChange<V, K extends UserKey = UserKey> extends ChangeOfKey<K> {
   /** The kind of change. */
   readonly type: "collection";
   /** The type of the collection. */
@@ -85,7 +85,11 @@ export interface Gap {
 }
 
 /** An item of a change feed. */
-export type Change<V> = PutChange<V> | DeleteChange | MembersChange<V> | Gap;
+export type Change<V, K extends UserKey = UserKey> =
+  | PutChange<V, K>
+  | DeleteChange<K>
+  | MembersChange<V, K>
+  | Gap;
 
 export interface ValueDecoding<V> {
   readonly codec: Codec<V>;

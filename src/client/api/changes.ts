@@ -1,7 +1,7 @@
 /** Implements `Bucket.changes` and `Bucket.watch`: the life of a feed, and its consumer's lease. */
 import type { JournalReader } from "../journal/journal-reader.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { toFullKey } from "../request/user-key.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
 import type { ChangeReader } from "./change-reader.ts";
 import type { Change } from "./change.ts";
 import type { Lease, NamedConsumer } from "./named-consumer.ts";
@@ -9,7 +9,9 @@ import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract
 import type { OpenFeed } from "./open-feeds.ts";
 
 /** An async iterator over the changes of a bucket. Get one from {@link Bucket.changes}. */
-export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
+export class Changes<V, K extends UserKey = UserKey>
+  implements AsyncIterable<Change<V, K>>, Disposable
+{
   readonly #source: ChangesSource<V>;
   readonly #options: ChangesOptions;
   readonly #stop: AbortController = new AbortController();
@@ -48,7 +50,7 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   }
 
   /** Yields the changes in batches, at least one per second. Leaving the loop closes the feed. */
-  async *batches(): AsyncGenerator<ChangeBatch<V>, void> {
+  async *batches(): AsyncGenerator<ChangeBatch<V, K>, void> {
     if (this.#isRead) {
       const hint = "Call changes() again, with the last cursor";
       throw new GrammeError("INVALID_ARGUMENT", "a feed can be iterated only once", { hint });
@@ -58,7 +60,9 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
       const cursor = await this.start();
       const { consumer } = this.#source;
       const changes = await this.#reader();
-      yield* consumer === undefined ? changes.follow(cursor) : this.#consume(consumer, changes);
+      const batches =
+        consumer === undefined ? changes.follow(cursor) : this.#consume(consumer, changes);
+      yield* batches as AsyncGenerator<ChangeBatch<V, K>, void>;
     } catch (error) {
       if (!this.#stop.signal.aborted) throw error;
     } finally {
@@ -68,7 +72,7 @@ export class Changes<V> implements AsyncIterable<Change<V>>, Disposable {
   }
 
   /** Yields changes until the feed ends. Leaving the loop closes the feed. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Change<V>, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<Change<V, K>, void> {
     for await (const { changes } of this.batches()) {
       const lease = this.#lease;
       let isBetweenWrites = true;

@@ -1,6 +1,6 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
-import type { PlainKey } from "../request/user-key.ts";
+import type { PlainKey, UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
 import type { NamedConsumer } from "./named-consumer.ts";
@@ -32,9 +32,9 @@ export interface ChangesOptions {
 export type WatchOptions = Pick<ChangesOptions, "cursor" | "prefix" | "signal">;
 
 /** Changes that were read together. A transaction is never split between two batches. */
-export interface ChangeBatch<V> {
+export interface ChangeBatch<V, K extends UserKey = UserKey> {
   /** It is empty if nothing has changed for a second. */
-  readonly changes: readonly Change<V>[];
+  readonly changes: readonly Change<V, K>[];
   /** Resumes the feed after this batch. It advances even while no selected key changes. */
   readonly cursor: string;
   /** The unreachable members for which the feed waits, because only they may have some writes. */

@@ -18,22 +18,26 @@ import {
   invalidOption,
 } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { isTupleKey, toFullKey, type TupleKey } from "../request/user-key.ts";
+import { isTupleKey, toFullKey, type TupleKey, type UserKey } from "../request/user-key.ts";
+import type { TuplePrefix } from "./type-parameters.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 import { GONE } from "./scan.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 
 /** Options for {@link Bucket.range}. Read options apply to each page. */
-export interface RangeOptions extends Omit<GetOptions, "session"> {
+export interface RangeOptions<
+  K extends UserKey = UserKey,
+  Prefix extends TupleKey = TuplePrefix<K>,
+> extends Omit<GetOptions, "session"> {
   /**
    * Selects the keys that start with these whole parts, including this key itself. The default is
    * the first part of `start` or `end`.
    */
-  readonly prefix?: TupleKey | undefined;
+  readonly prefix?: Prefix | undefined;
   /** The lowest key to include, in either direction. It must start with the prefix. */
-  readonly start?: TupleKey | undefined;
+  readonly start?: TuplePrefix<K> | undefined;
   /** The lowest key to exclude, in either direction. It must start with the prefix. */
-  readonly end?: TupleKey | undefined;
+  readonly end?: TuplePrefix<K> | undefined;
   /** Returns the highest key first. */
   readonly reverse?: boolean | undefined;
   /** The maximum number of entries to return. */
@@ -45,9 +49,9 @@ export interface RangeOptions extends Omit<GetOptions, "session"> {
 }
 
 /** A key and its value, as returned by {@link Bucket.range}. */
-export interface RangeEntry<V> {
+export interface RangeEntry<V, K extends UserKey = TupleKey> {
   /** All parts of the key, including the prefix. */
-  readonly key: TupleKey;
+  readonly key: K;
   /** The value that `get` returns for the key. */
   readonly value: V;
   /** The version of the key, if `versions` was set. */
@@ -102,7 +106,9 @@ const PAGE_KEYS = 256;
  * const nextCursor = page.isDone ? undefined : page.cursor;
  * ```
  */
-export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
+export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterable<
+  RangeEntry<V, K>
+> {
   readonly #deps: RangeDeps<V>;
   readonly #hasVersions: boolean;
   readonly #prefixKey: Key;
@@ -149,7 +155,7 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
   }
 
   /** Yields the remaining entries. Iterating again continues from the current position. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<RangeEntry<V>, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<RangeEntry<V, K>, void> {
     const { resolve, get } = this.#deps;
     // After a short page, request more than is missing, because a stale replica may have a long
     // run of keys that were deleted.
@@ -168,9 +174,8 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
         this.#isDone = next === undefined && entry === entries.at(-1);
         if (read === GONE) continue;
         this.#remaining--;
-        yield this.#hasVersions
-          ? { key: tupleOf(key), ...read }
-          : { key: tupleOf(key), value: read.value };
+        const tuple = tupleOf(key) as UserKey as K;
+        yield this.#hasVersions ? { key: tuple, ...read } : { key: tuple, value: read.value };
       }
       this.#isDone = next === undefined;
       if (this.#remaining > 0) this.#after = next;
@@ -178,8 +183,8 @@ export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
   }
 
   /** Collects the remaining entries, up to the `limit`, in an array. */
-  async toArray(): Promise<RangeEntry<V>[]> {
-    const entries: RangeEntry<V>[] = [];
+  async toArray(): Promise<RangeEntry<V, K>[]> {
+    const entries: RangeEntry<V, K>[] = [];
     for await (const entry of this) entries.push(entry);
     return entries;
   }

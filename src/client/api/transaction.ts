@@ -27,6 +27,7 @@ import {
   type TransactionSet,
   type TransactionSortedSet,
 } from "./collections/transaction-collections.ts";
+import type { SelectedKey, TuplePrefix } from "./type-parameters.ts";
 import { GONE } from "./scan.ts";
 import { type RangeOptions, TupleRange } from "./range.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
@@ -42,7 +43,7 @@ export interface TransactionPutOptions {
 /** How the values of a bucket are encoded, and how its siblings are merged. */
 export interface ValueRules<V> {
   readonly name: string;
-  readonly codec: Codec<V>;
+  readonly codec: Codec<V, unknown>;
   readonly resolver: Resolver<V> | undefined;
   readonly merge: TransactionOptions<V>["merge"];
 }
@@ -61,7 +62,7 @@ const NO_ANSWER = {
  * the earlier writes of the transaction. Writes return nothing, and are sent when the callback
  * ends.
  */
-export class Transaction<V> {
+export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   readonly #attempt: TransactionAttempt;
   readonly #rules: ValueRules<V>;
 
@@ -75,22 +76,22 @@ export class Transaction<V> {
    * Returns the value of a key, or undefined if it has none. Siblings are merged by the `merge`
    * option or the bucket's rule. Without either, it fails with `UNMERGED_SIBLINGS`.
    */
-  async get(key: UserKey): Promise<V | undefined> {
+  async get(key: K): Promise<V | undefined> {
     const at = this.#key(key);
     return mergedValue(this.#rules, await this.#attempt.values(at), at);
   }
 
   /** Reads several keys concurrently, and returns their values in the order of `keys`. */
-  async getMany<const Keys extends readonly UserKey[]>(
+  async getMany<const Keys extends readonly K[]>(
     keys: Keys,
   ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
     if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
-    const values = await mapConcurrent<UserKey, V | undefined>(keys, (key) => this.get(key));
+    const values = await mapConcurrent<K, V | undefined>(keys, (key) => this.get(key));
     return values as { -readonly [Index in keyof Keys]: V | undefined };
   }
 
   /** Returns whether the key holds a value or a collection. */
-  async has(key: UserKey): Promise<boolean> {
+  async has(key: K): Promise<boolean> {
     const { summary } = await this.#attempt.query(this.#key(key), SUMMARY_QUERY, {});
     return summary.dataType !== undefined;
   }
@@ -100,7 +101,9 @@ export class Transaction<V> {
    * is added to, changed in or deleted from the pages that it has read, so set `limit` if you need
    * only the first entries.
    */
-  range(options: Omit<RangeOptions, "versions">): TupleRange<V> {
+  range<const Prefix extends TuplePrefix<K> = TuplePrefix<K>>(
+    options: Omit<RangeOptions<K, Prefix>, "versions">,
+  ): TupleRange<V, SelectedKey<K, Prefix>> {
     const attempt = this.#attempt;
     if ((options as RangeOptions | undefined)?.versions !== undefined) {
       throw invalidOption(
@@ -109,7 +112,7 @@ export class Transaction<V> {
         (options as RangeOptions).versions,
       );
     }
-    return new TupleRange<V>(
+    return new TupleRange(
       {
         bucket: this.#rules.name,
         page: (...request) => attempt.page(...request),
@@ -124,7 +127,7 @@ export class Transaction<V> {
   }
 
   /** Replaces whatever the key holds with a value, in every bucket mode. */
-  put(key: UserKey, value: V, options: TransactionPutOptions = {}): void {
+  put(key: K, value: Input, options: TransactionPutOptions = {}): void {
     checkNames("a put in a transaction", options, PUT_OPTIONS);
     const { ttlMs, keepTtl = false } = options;
     if (ttlMs !== undefined) checkTtl(ttlMs);
@@ -138,33 +141,33 @@ export class Transaction<V> {
   }
 
   /** Deletes a value or a collection. */
-  delete(key: UserKey): void {
+  delete(key: K): void {
     this.#attempt.replace(this.#key(key), { kind: "clear" });
   }
 
   /** Returns a handle to the counter at this key. */
-  counter(key: UserKey): TransactionCounter {
+  counter(key: K): TransactionCounter {
     return deferredCounter(this.#collection("text", key));
   }
 
   /** Returns a handle to the set of strings at this key. */
-  memberSet(key: UserKey): TransactionSet {
+  memberSet(key: K): TransactionSet {
     return deferredSet(this.#collection("set", key));
   }
 
   /** Returns a handle to the map at this key. */
-  fieldMap(key: UserKey): TransactionMap<V> {
-    return deferredMap(this.#collection("hash", key), this.#rules.codec);
+  fieldMap(key: K): TransactionMap<V> {
+    return deferredMap<V>(this.#collection("hash", key), this.#rules.codec);
   }
 
   /** Returns a handle to the sorted set at this key. */
-  sortedSet(key: UserKey): TransactionSortedSet {
+  sortedSet(key: K): TransactionSortedSet {
     return deferredSortedSet(this.#collection("sorted-set", key));
   }
 
   /** Returns a handle to the list at this key. */
-  valueList(key: UserKey): TransactionList<V> {
-    return deferredList(this.#collection("list", key), this.#rules.codec);
+  valueList(key: K): TransactionList<V> {
+    return deferredList<V>(this.#collection("list", key), this.#rules.codec);
   }
 
   #key(key: UserKey): Key {

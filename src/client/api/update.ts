@@ -4,7 +4,7 @@
  */
 import { type UpdateOptions, checkOptions } from "../request/call-options.ts";
 import { aborted, clockOf } from "../request/call.ts";
-import { encodeWith } from "../request/codec.ts";
+import { decodeWith, encodeWith } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { KeyRef } from "./key-request.ts";
@@ -26,12 +26,12 @@ export const DELETE: unique symbol = Symbol.for("gramme.delete");
  * @param current The key's value, or undefined if it has none.
  * @returns The new value, or {@link DELETE}. It may return undefined only if the key has no value.
  */
-export type Updater<V> = (current: V | undefined) => V | typeof DELETE | undefined;
+export type Updater<V, Input = V> = (current: V | undefined) => Input | typeof DELETE | undefined;
 
 export interface UpdateJob<V> extends Pick<ValueRules<V>, "codec" | "resolver"> {
   readonly ref: KeyRef;
   readonly queue: KeyQueue;
-  readonly change: Updater<V>;
+  readonly change: Updater<V, unknown>;
 }
 
 export async function runUpdate<V>(
@@ -54,8 +54,10 @@ export async function runUpdate<V>(
     const current = mergedValue({ name, codec, resolver, merge }, values, key);
     const changed = synchronous(change(current), "update");
     if (changed !== undefined && changed !== DELETE) {
-      attempt.replace(key, { kind: "replace", value: encodeWith(codec, changed, key), ttlMs });
-      return changed;
+      const value = encodeWith(codec, changed, key);
+      attempt.replace(key, { kind: "replace", value, ttlMs });
+      // A schema may have added defaults to the callback's result.
+      return decodeWith(codec, value, key);
     }
     if (values.length === 0) return undefined;
     // A forgotten `return` must not delete the key.

@@ -5,7 +5,7 @@
 import { GrammeError } from "./gramme-error.ts";
 
 /**
- * Converts the values of a bucket to and from bytes.
+ * Converts the values of a bucket to and from bytes. Reads return `V`, and writes take `Input`.
  *
  * The codec is not stored, so you must open a bucket with the codec that wrote its values. Either
  * method may throw to reject a value. The call then fails with `CODEC_FAILED`, and the thrown error
@@ -20,11 +20,11 @@ import { GrammeError } from "./gramme-error.ts";
  * };
  * ```
  */
-export interface Codec<V> {
+export interface Codec<V, Input = V> {
   /** Identifies the codec in error messages. */
   readonly name: string;
   /** Encodes a value. The returned bytes must not be modified until the put has settled. */
-  encode(value: V): Uint8Array;
+  encode(value: Input): Uint8Array;
   /** Decodes a value. The store owns the bytes: do not retain or modify them, but make a copy. */
   decode(bytes: Uint8Array): V;
 }
@@ -84,7 +84,11 @@ export function kindOf(value: unknown): string {
   return Array.isArray(value) ? "array" : typeof value;
 }
 
-export function encodeWith<V>(codec: Codec<V>, value: V, key: string): Uint8Array {
+export function encodeWith<Input>(
+  codec: Codec<unknown, Input>,
+  value: Input,
+  key: string,
+): Uint8Array {
   let encoded: unknown;
   try {
     encoded = codec.encode(value);
@@ -105,7 +109,7 @@ function plain(encoded: Uint8Array): Uint8Array {
   return new Uint8Array(encoded.buffer, encoded.byteOffset, encoded.length);
 }
 
-export function decodeWith<V>(codec: Codec<V>, stored: Uint8Array, key: string): V {
+export function decodeWith<V>(codec: Codec<V, never>, stored: Uint8Array, key: string): V {
   try {
     return codec.decode(stored);
   } catch (error) {
@@ -114,8 +118,8 @@ export function decodeWith<V>(codec: Codec<V>, stored: Uint8Array, key: string):
 }
 
 /** Wraps a codec's error in `CODEC_FAILED`. A GrammeError is passed through unchanged. */
-function codecFailure<V>(
-  codec: Codec<V>,
+function codecFailure(
+  codec: Codec<unknown, never>,
   attempt: "encode" | "decode",
   key: string,
   cause: unknown,

@@ -37,6 +37,11 @@ export type OutputOf<Schema extends StandardSchema> = NonNullable<
   Schema["~standard"]["types"]
 >["output"];
 
+/** The type of the values that a schema accepts. */
+export type InputOf<Schema extends StandardSchema> = NonNullable<
+  Schema["~standard"]["types"]
+>["input"];
+
 const ENCODER = new TextEncoder();
 const PATHS_SHOWN_MAX = 3;
 
@@ -61,7 +66,9 @@ export function json<V = unknown>(): Codec<V>;
  * const users = db.bucket("users", json(z.object({ name: z.string() })));
  * ```
  */
-export function json<Schema extends StandardSchema>(schema: Schema): Codec<OutputOf<Schema>>;
+export function json<Schema extends StandardSchema>(
+  schema: Schema,
+): Codec<OutputOf<Schema>, InputOf<Schema>>;
 export function json(schema?: StandardSchema): Codec<unknown> {
   if (schema === undefined) return PLAIN;
   const standard = (schema as Partial<StandardSchema> | null)?.["~standard"];

@@ -1,0 +1,63 @@
+/** The types that follow from the key type and the mode of a bucket. They have no run-time form. */
+import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { PlainKey, TupleKey, UserKey } from "../request/user-key.ts";
+
+/** The first parts of a tuple key of type `K`, from one part to all of them. */
+export type TuplePrefix<K> = K extends TupleKey ? FirstParts<K> & TupleKey : never;
+
+type FirstParts<K> = K extends readonly [infer First, ...infer Rest]
+  ? readonly [First] | readonly [First, ...Extract<FirstParts<Rest>, readonly unknown[]>]
+  : K extends readonly []
+    ? never
+    : Readonly<K>;
+
+/** The members of the key type `K` that a prefix can select. */
+export type SelectedKey<K extends UserKey, Prefix> = K extends TupleKey
+  ? true extends MayStartWith<K, Prefix>
+    ? K
+    : never
+  : Prefix extends PlainKey
+    ? K
+    : never;
+
+type MayStartWith<K, Prefix> = Prefix extends readonly [infer Wanted, ...infer WantedRest]
+  ? K extends readonly [infer Part, ...infer Rest]
+    ? [Wanted & Part] extends [never]
+      ? false
+      : MayStartWith<Rest, WantedRest>
+    : K extends readonly []
+      ? false
+      : true
+  : Prefix extends PlainKey
+    ? false
+    : true;
+
+/** A linearizable bucket always uses a majority of the replicas, and has no siblings to merge. */
+interface NoLevels {
+  readonly consistency?: undefined;
+  readonly r?: undefined;
+  readonly w?: undefined;
+  readonly pr?: undefined;
+  readonly pw?: undefined;
+  readonly session?: undefined;
+  readonly merge?: undefined;
+}
+
+type IfLinearizable<M extends BucketMode, Type> = {
+  readonly [Mode in BucketMode]: Mode extends "linearizable" ? Type : unknown;
+}[M];
+
+/** Excludes the options that the mode `M` rejects. It excludes none if the mode is not known. */
+export type ForMode<M extends BucketMode> = IfLinearizable<M, NoLevels>;
+
+/** Like {@link ForMode}, for a put. */
+export type ForPutMode<M extends BucketMode> = IfLinearizable<
+  M,
+  NoLevels & { readonly context?: undefined }
+>;
+
+/** The fields that a put always returns in the mode `M`. */
+export type PutFields<M extends BucketMode> = IfLinearizable<
+  M,
+  { readonly version: string; readonly fencingToken: number }
+>;
