@@ -148,7 +148,7 @@ export class PartitionDemo {
       getJson<HintReport>(`${throughNode(id)}v1/hints`, OBSERVE),
     ]);
     const siblings = copies.find(({ node }) => node === id)?.contents?.siblings ?? [];
-    const values = siblings.map(({ value }) => (typeof value === "string" ? value : value.base64));
+    const values = siblings.map((shown) => ("text" in shown ? shown.text : shown.base64));
     const hinted = targets.filter(({ target }) =>
       this.#replicas.some((each) => each.id === target),
     );

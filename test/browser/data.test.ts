@@ -25,7 +25,7 @@ async function inspect(path: string): Promise<InspectedKey> {
 }
 
 async function valuesOf(path: string): Promise<unknown[]> {
-  return (await inspect(path)).siblings.map(({ value }) => value);
+  return (await inspect(path)).siblings.map((shown) => ("text" in shown ? shown.text : shown));
 }
 
 function click(scope: Page | Locator, name: string): Promise<void> {

@@ -30,7 +30,7 @@ test("watch: prints the writes and deletes that match, and ends at --count or Ct
   });
 
   await dev.run(["compare-and-set", "job", "ada"]);
-  const line = /^{"type":"put","key":"job","value":"ada","id":"\w{16}","endsWrite":true,/;
+  const line = /^{"type":"put","key":"job","text":"ada","id":"\w{16}","endsWrite":true,/;
   await eventually("the change is printed", async () => assert.match(json.stdout, line));
   assert.equal(await json.stop("SIGINT"), 0);
 });

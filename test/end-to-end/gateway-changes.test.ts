@@ -117,7 +117,7 @@ test("http: a feed begins with a snapshot, and resumes by Last-Event-ID", async 
   const path = "changes/carts?prefix=a&snapshot=true";
   await using first = new EventStream(await send(path));
   const { id, data } = await first.next("change");
-  const fields = { type: "put", key: "ada", value: "tea", endsWrite: true, isSnapshot: true };
+  const fields = { type: "put", key: "ada", text: "tea", endsWrite: true, isSnapshot: true };
   assert.deepEqual(data, { ...fields, id: data["id"], cursor: id });
   const heartbeat = await first.next("heartbeat");
   assert.notEqual((await first.next("heartbeat")).id, heartbeat.id);
@@ -129,7 +129,7 @@ test("http: a feed begins with a snapshot, and resumes by Last-Event-ID", async 
   );
   const changes = [await resumed.next("change"), await resumed.next("change")];
   assert.deepEqual(
-    changes.map((each) => [each.data["type"], each.data["key"], each.data["value"]]),
+    changes.map((each) => [each.data["type"], each.data["key"], each.data["text"]]),
     [
       ["put", "ada", "ink"],
       ["delete", "ada", undefined],
@@ -154,7 +154,7 @@ test("http: a feed needs read for its prefix, ignores the rate, and ends with it
   await using revoked = new EventStream(await send("changes/orders", as("revoked")));
   for (let count = 0; count < 20; count++) {
     await put("orders/a", `${count}`);
-    assert.equal((await limited.next("change")).data["value"], `${count}`);
+    assert.equal((await limited.next("change")).data["value"], count);
   }
   writeTokens(
     file,

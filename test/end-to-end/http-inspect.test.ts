@@ -1,7 +1,7 @@
 /** Tests the HTTP routes that list buckets, read keys of any type and compare replicas. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CopyDocument, InspectedKey } from "#src/gateway/http/key-documents.ts";
+import type { CopyDocument, InspectedKey, ValueDocument } from "#src/gateway/http/key-documents.ts";
 import { connect } from "#src/index.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
@@ -51,10 +51,10 @@ test("http: inspecting data", async (t) => {
     }
     assert.deepEqual(lines.sort(), [
       '{"key":"tags","type":"set"}',
-      '{"key":"text","value":"a"}',
+      '{"key":"text","text":"a"}',
       '{"key":"top","type":"sorted-set"}',
       '{"key":"user","type":"map"}',
-      '{"key":"visits","type":"counter","value":"2"}',
+      '{"key":"visits","type":"counter","value":2}',
     ]);
     const plain = await send("kv/default/tags");
     assert.equal(plain.status, 409);
@@ -63,7 +63,10 @@ test("http: inspecting data", async (t) => {
     assert.equal((await db.scan().toArray()).length, 2);
     const top = await json<InspectedKey>("inspect/default/top");
     assert.deepEqual([top.type, top.memberCount, top.members.length], ["sorted-set", 101, 100]);
-    assert.deepEqual([top.members[10]?.name?.value, top.members[10]?.value?.value], ["m10", "10"]);
+    assert.deepEqual(top.members[10], {
+      name: { text: "m10", bytes: 3 },
+      value: { value: 10, text: "10", bytes: 2 },
+    });
     assert.ok((await json<InspectedKey>("inspect/default/tags")).ttlMs! > 500_000);
     assert.equal((await json<InspectedKey>("inspect/default/missing")).type, null);
   });
@@ -72,7 +75,7 @@ test("http: inspecting data", async (t) => {
     const { next } = await json<InspectedKey>("inspect/default/top");
     const rest = await json<InspectedKey>(`inspect/default/top?cursor=${next}`);
     assert.deepEqual(
-      [rest.members.map(({ name }) => name?.value), rest.next],
+      [rest.members.map(({ name }) => textOf(name)), rest.next],
       [["m100"], undefined],
     );
     assert.deepEqual(await json("collections/default/top?min=99&max=inf&reverse=true&offset=1"), {
@@ -88,7 +91,7 @@ test("http: inspecting data", async (t) => {
       return (await send("collections/default/jobs", init)).text();
     };
     assert.match(
-      await change({ op: "list.push", values: ["a", { base64: "/w==" }] }),
+      await change({ op: "list.push", values: [{ value: "a" }, { base64: "/w==" }] }),
       /"result":2/,
     );
     assert.match(await change({ op: "list.pop" }), /"result":\{"base64":"\/w=="/);
@@ -121,14 +124,17 @@ test("http: inspecting data", async (t) => {
     assert.deepEqual([type, memberCount], ["stream", 101]);
     const rest = await json<InspectedKey>(`inspect/default/log?cursor=${next}`);
     assert.deepEqual(
-      [rest.members.map(({ name }) => name?.value), rest.next],
+      [rest.members.map(({ name }) => textOf(name)), rest.next],
       [["101-0"], undefined],
     );
-    assert.equal((await replicas("default/log"))[0]!.contents!.members[0]!.value!.value, value);
+    assert.deepEqual(
+      (await replicas("default/log"))[0]!.contents!.members[0]!.value!.value,
+      JSON.parse(value),
+    );
     assert.deepEqual(await json("collections/default/log?member=7"), {
       type: "stream",
       size: 101,
-      members: [{ name: "7-0", value }],
+      members: [{ name: "7-0", value: JSON.parse(value) as unknown }],
       rank: 6,
       next: null,
     });
@@ -170,7 +176,7 @@ test("http: inspecting data", async (t) => {
       await put("carts/bob?mode=siblings&w=all", value);
     }
     const { siblings } = (await replicas("carts/bob"))[1]!.contents!;
-    const previews = new Set(siblings.map(({ value }) => value));
+    const previews = new Set(siblings.map(textOf));
     assert.deepEqual(previews, new Set([`a${"é".repeat(511)}`, "book"]));
     assert.equal(new Set(siblings.map(({ version }) => version)).size, 2);
     assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
@@ -179,7 +185,7 @@ test("http: inspecting data", async (t) => {
       assert.equal(await states("stock/tea?mode=linearizable"), "live live live");
     });
     assert.equal(
-      (await replicas("stock/tea?mode=linearizable"))[2]!.contents!.siblings[0]!.value,
+      textOf((await replicas("stock/tea?mode=linearizable"))[2]!.contents!.siblings[0]),
       "7",
     );
     await dev.killNode("n2");
@@ -187,3 +193,7 @@ test("http: inspecting data", async (t) => {
     assert.equal((await json<{ buckets: string[] }>("buckets")).buckets.length, 3);
   });
 });
+
+function textOf(shown: ValueDocument | undefined): string | undefined {
+  return shown && "text" in shown ? shown.text : undefined;
+}

@@ -64,16 +64,16 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
   const batch = output.splice(-2, 1)[0]!;
   assert.deepEqual(output, [
     ...["204", "200 book, ink", "204", "204"],
-    ...["204", "204", '300 ["cGVu","Ym9vaw=="]', "204"],
-    ...["204", "204", '200 {"key":"bob","value":"book, pen"}\n{"next":null}'],
-    ...["204", '200 {"tuple":["ada",17],"value":"tea"}\n{"next":null}'],
+    ...["204", "204", '300 [{"text":"pen"},{"text":"book"}]', "204"],
+    ...["204", "204", '200 {"key":"bob","text":"book, pen"}\n{"next":null}'],
+    ...["204", '200 {"tuple":["ada",17],"text":"tea"}\n{"next":null}'],
     ...['200 {"ready":true,"reasons":[]}'],
   ]);
   assert.match(batch, /^200 \{"results":\[\{"ok":true,.*\{"ok":true,"existed":false\}\]\}$/);
   const values = ["carts/bob", "stock/shoes?mode=linearizable", "users/ada"].map(async (path) => {
     return (await fetch(`http://${http}/v1/kv/${path}`)).text();
   });
-  assert.deepEqual(await Promise.all(values), ["book, pen", "6", "1815"]);
+  assert.deepEqual(await Promise.all(values), ["book, pen", "6", '{ "born": 1815 }']);
   assert.equal(await node.stop(), 0);
 });
 

@@ -117,7 +117,7 @@ test("ranges: HTTP", async () => {
       .map((line) => JSON.parse(line) as Record<string, unknown>);
   };
   const [first, last] = await lines("reverse=true&limit=1");
-  assert.deepEqual(first, { tuple: tuples[2], value: "v" });
+  assert.deepEqual(first, { tuple: tuples[2], text: "v" });
   const rest = await lines(`reverse=true&values=false&cursor=${last!["next"] as string}`);
   assert.deepEqual(rest, [{ tuple: tuples[1] }, { next: null }]);
 });

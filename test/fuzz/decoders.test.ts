@@ -87,9 +87,9 @@ fuzz("http paths", ["/v1/kv/a/b%2F%00?r=2&session=true", "/v1/watch/a?prefix=%c3
 
 fuzz(
   "http bodies",
-  ['{"items":[{"type":"put","key":"a\\"b","value":{"base64":"AAEC"},"context":"AA"}]}'],
+  ['{"items":[{"type":"put","key":"a\\"b","value":{"a":[1e9,"\\n"]},"context":"AA"}]}'],
   (input) => {
-    return parseJsonBody(input, BATCH_BODY).items.length > 0;
+    return parseJsonBody(input, BATCH_BODY, { hasValues: true }).items.length > 0;
   },
 );
 

@@ -1,5 +1,5 @@
 /** Converts keys and values, which are arbitrary bytes, to and from text. */
-import type { KeyFields, TextOrBytes } from "#src/gateway/http/key-documents.ts";
+import type { KeyFields, TextOrBase64, TextOrBytes } from "#src/gateway/http/key-documents.ts";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -14,6 +14,11 @@ const AMBIGUOUS_BYTE = /[^ -~]|^[ []| $|\\(?=x[\da-f]{2})/g;
 export function bytesOf(encoded: TextOrBytes): Bytes {
   if (typeof encoded === "string") return ENCODER.encode(encoded);
   return Uint8Array.from(atob(encoded.base64), (char) => char.charCodeAt(0));
+}
+
+/** Returns the exact bytes of an inspected value, or of its beginning. */
+export function storedOf(shown: TextOrBase64): TextOrBytes {
+  return "text" in shown ? shown.text : { base64: shown.base64 };
 }
 
 /** Returns text that identifies a key, with `\xff` for each byte that would be unreadable. */

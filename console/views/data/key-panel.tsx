@@ -9,7 +9,7 @@ import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { formatDateTime, formatDuration, plural } from "../../components/format.ts";
 import { EmptyState, ErrorState, Loading, Notice } from "../../components/states.tsx";
-import { type Bytes, bytesOf, grantSubjectOf } from "./bytes.ts";
+import { type Bytes, bytesOf, grantSubjectOf, storedOf } from "./bytes.ts";
 import { MemberPages } from "./member-pages.tsx";
 import { ReplicaCopies } from "./replica-copies.tsx";
 import {
@@ -111,7 +111,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
       )}
       {step === "edit" && (
         <ValueEditor
-          initial={newest?.value ?? ""}
+          initial={newest ? storedOf(newest) : ""}
           siblingCount={siblings.length}
           hasTtl={read!.ttlMs !== null}
           onSave={save}
@@ -132,7 +132,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
         <ConfirmDialog
           title="Keep only this value?"
           confirmLabel="Resolve siblings"
-          onConfirm={() => action.run(() => save(bytesOf(step.value)))}
+          onConfirm={() => action.run(() => save(bytesOf(storedOf(step))))}
           onClose={close}
         >
           This discards {plural(siblings.length - 1, "other sibling")}. You cannot undo it.
@@ -182,7 +182,8 @@ function summaryOf({ type, ttlMs, memberCount }: KeyRead, isEditable: boolean): 
 }
 
 /** The type prevents a browser from opening the value as a page of this origin. */
-function download({ value }: SiblingDocument): void {
+function download(sibling: SiblingDocument): void {
+  const value = storedOf(sibling);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([bytesOf(value)], { type: "application/octet-stream" }));
   link.download = "value.bin";

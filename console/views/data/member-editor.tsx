@@ -25,8 +25,8 @@ export function MemberEditor({ target, contents, onChange }: MemberEditorProps) 
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     if (type === "set") send({ op: "set.add", members: [name] });
-    else if (type === "map") send({ op: "map.set", field: name, value });
-    else if (type === "list") send({ op: "list.push", values: [value] });
+    else if (type === "map") send({ op: "map.set", field: name, text: value });
+    else if (type === "list") send({ op: "list.push", values: [{ text: value }] });
     else send({ op: "sorted-set.set", member: name, score: Number(value) });
   };
   const removeButton = (label: string, subject: string, change: object) => (
@@ -120,6 +120,6 @@ function MemberFields({ type, draft: { name, value }, onInput }: MemberFieldsPro
 
 /** Returns undefined unless the whole value was received, and an input field would preserve it. */
 function lineOf(shown: ValueDocument | undefined): string | undefined {
-  if (typeof shown?.value !== "string" || /\p{Cc}/u.test(shown.value)) return undefined;
-  return bytesOf(shown.value).length === shown.bytes ? shown.value : undefined;
+  if (shown === undefined || !("text" in shown) || /\p{Cc}/u.test(shown.text)) return undefined;
+  return bytesOf(shown.text).length === shown.bytes ? shown.text : undefined;
 }

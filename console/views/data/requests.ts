@@ -120,7 +120,7 @@ export async function writeAtomicBatch(
   const level = consistency === "" ? "" : `?consistency=${consistency}`;
   const items = writes.map(({ type, tuple, value }, index) => {
     try {
-      return { type, tuple: JSON.parse(tuple) as unknown, ...(type === "put" && { value }) };
+      return { type, tuple: JSON.parse(tuple) as unknown, ...(type === "put" && { text: value }) };
     } catch {
       throw new Error(`tuple ${index + 1} must be a JSON array, such as ["ada",17]`);
     }

@@ -4,7 +4,7 @@ import { useMemo } from "preact/hooks";
 import type { KeyContents, PartDocument, ValueDocument } from "#src/gateway/http/key-documents.ts";
 import { formatBytes, formatCount } from "../../components/format.ts";
 import { Table } from "../../components/table.tsx";
-import { bytesOf, escapeKey, isPlainText, toHex } from "./bytes.ts";
+import { bytesOf, escapeKey, isPlainText, storedOf, toHex } from "./bytes.ts";
 
 interface ValueProps {
   readonly shown: ValueDocument;
@@ -51,7 +51,7 @@ export function Members({
   const column = (header: string, part: keyof PartDocument) => ({
     header,
     cell: (member: PartDocument) => {
-      const { value, bytes } = member[part]!;
+      const [value, { bytes }] = [storedOf(member[part]!), member[part]!];
       return (
         <code>
           {escapeKey(value)}
@@ -88,7 +88,8 @@ export function commonLines(values: readonly ValueDocument[]): ReadonlySet<strin
   return new Set([...all[0]!].filter((line) => all.every((lines) => lines.has(line))));
 }
 
-function displayOf({ value, bytes }: ValueDocument): DisplayedValue {
+function displayOf(document: ValueDocument): DisplayedValue {
+  const [value, { bytes }] = [storedOf(document), document];
   const received = bytesOf(value);
   // A carriage return prevents editing as text, but not reading.
   const text =

@@ -10,6 +10,7 @@ import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { changeDocument } from "../../gateway/http/change-document.ts";
+import { stringify } from "../../gateway/http/json-text.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
@@ -103,7 +104,7 @@ async function follow(
     printStderr(`following ${flags.bucket}/${flags.prefix ?? ""}* from cursor ${cursor}`);
     let count = 0;
     for await (const change of feed) {
-      await write(flags.json ? `${JSON.stringify(changeDocument(change))}\n` : textOf(change));
+      await write(flags.json ? `${stringify(changeDocument(change))}\n` : textOf(change));
       if (change.type === "gap") printStderr("warning: changes were lost; read the keys again");
       else if (++count === flags.count) feed.close();
     }
@@ -115,7 +116,7 @@ function textOf(change: Change<Uint8Array>): string | Uint8Array {
   let value = change.value;
   if (change.type === "collection") {
     const { members, removed } = changeDocument(change);
-    value = utf8Encode(JSON.stringify({ members, removed }));
+    value = utf8Encode(stringify({ members, removed }));
   }
   return Buffer.concat([utf8Encode(`${change.type}\t`), lineOf(change.key, value)]);
 }

@@ -8,8 +8,8 @@ import type { Member, MemberPage } from "../../client/api/collections/collection
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { parseScore } from "../../core/model/crdt/score.ts";
-import { memberPageDocument } from "../../gateway/http/member-page.ts";
-import { textOrBytes } from "../../gateway/http/response.ts";
+import { memberPageDocument, resultDocument } from "../../gateway/http/member-page.ts";
+import { stringify } from "../../gateway/http/json-text.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
@@ -19,7 +19,7 @@ import {
   integerIn,
   parseLevel,
 } from "../shared/flags.ts";
-import { print, printJson, printStderr } from "../shared/output.ts";
+import { print, printStderr } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
 import { bucketFlag } from "./request-flags.ts";
 import { bucketOf, lineOf, write } from "./scan.ts";
@@ -109,7 +109,7 @@ function show(key: string, flags: ShowFlags): Promise<void> {
       const isMissing =
         page.type === undefined || (member !== undefined && page.rank === undefined);
       if (isMissing && cursor === undefined) process.exitCode = EXIT.notFound;
-      if (flags.json) await write(`${JSON.stringify(memberPageDocument(page))}\n`);
+      if (flags.json) await write(`${stringify(memberPageDocument(page))}\n`);
       else {
         if (cursor === undefined) printStderr(isMissing ? "not found" : headingOf(page));
         for (const item of page.items) await write(memberLine(item));
@@ -161,9 +161,8 @@ async function change(
   });
   const isEmpty = result === undefined && (op === "list.pop" || op === "list.shift");
   if (isEmpty) process.exitCode = EXIT.notFound;
-  if (flags.json) {
-    printJson({ result: result instanceof Uint8Array ? textOrBytes(result) : (result ?? null) });
-  } else if (isEmpty) printStderr("the list is empty");
+  if (flags.json) print(stringify(resultDocument(result)));
+  else if (isEmpty) printStderr("the list is empty");
   else if (result instanceof Uint8Array) await write(lineOf(result));
   else print(String(result ?? "done"));
 }

@@ -3,8 +3,8 @@
  * body with optional checks, and stores all items or none.
  *
  *     { "bucket": "users", "items": [
- *         { "type": "put", "key": "ada", "value": "text" },
- *         { "type": "put", "key": { "base64": "AP8=" }, "value": { "base64": "AAEC" } },
+ *         { "type": "put", "key": "ada", "value": { "born": 1815 } },
+ *         { "type": "put", "key": { "base64": "AP8=" }, "base64": "AAEC" },
  *         { "type": "delete", "tuple": ["bob", 7], "context": "…" } ] }
  *
  *     "checks": [ { "key": "ada", "ifVersion": "…" }, { "tuple": ["bob", 7], "ifAbsent": true },
@@ -19,7 +19,7 @@ import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import { errorDocument, HttpError } from "./http-error.ts";
-import { bodySchemaOf, BYTES, readJsonBody } from "./json-body.ts";
+import { bodySchemaOf, BYTES, readJsonBody, withValue } from "./json-body.ts";
 import {
   COMMON_PARAMETERS,
   parseCallOptions,
@@ -50,17 +50,13 @@ const TUPLE = v.pipe(
   v.description('A tuple key, such as ["ada", 17, { "base64": "AP8=" }]'),
   v.transform((parts) => tupleFromJson(parts)),
 );
-const PUT = { type: v.literal("put"), value: BYTES, context: CONTEXT };
 const DELETE = { type: v.literal("delete"), context: CONTEXT };
 const ANY_KEY = { key: v.exactOptional(BYTES), tuple: v.exactOptional(TUPLE) };
+const PUT = withValue({ type: v.literal("put"), context: CONTEXT, ...ANY_KEY });
 const expectedItem = ({ expected }: v.VariantIssue): string =>
   expected === "Object" ? "an object" : '"put" or "delete"';
 const ITEM = v.pipe(
-  v.variant(
-    "type",
-    [v.strictObject({ ...PUT, ...ANY_KEY }), v.strictObject({ ...DELETE, ...ANY_KEY })],
-    expectedItem,
-  ),
+  v.variant("type", [PUT, v.strictObject({ ...DELETE, ...ANY_KEY })], expectedItem),
   v.transform((item) => withKey(item)),
 );
 
@@ -69,11 +65,7 @@ const ADD = { type: v.literal("add"), amount: v.number("a number") };
 const ATOMIC_ITEM = v.pipe(
   v.variant(
     "type",
-    [
-      v.strictObject({ ...PUT, ...ANY_KEY }),
-      v.strictObject({ ...DELETE, ...ANY_KEY }),
-      v.strictObject({ ...ADD, ...ANY_KEY }),
-    ],
+    [PUT, v.strictObject({ ...DELETE, ...ANY_KEY }), v.strictObject({ ...ADD, ...ANY_KEY })],
     ({ expected }) => (expected === "Object" ? "an object" : '"put", "delete" or "add"'),
   ),
   v.transform((item) => withKey(item)),
@@ -176,14 +168,16 @@ export const BATCH_ROUTES: readonly Route[] = [
 
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseBatchOptions(request);
-  const { bucket, items } = await readJsonBody(request, BATCH_BODY);
+  const { bucket, items } = await readJsonBody(request, BATCH_BODY, { hasValues: true });
   const results = await ctx.bucket(bucket, mode).batch(items, options);
   return jsonResponse({ results: results.map(resultDocument) });
 }
 
 async function atomicBatch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseBatchOptions(request);
-  const { bucket, checks, items } = await readJsonBody(request, ATOMIC_BATCH_BODY);
+  const { bucket, checks, items } = await readJsonBody(request, ATOMIC_BATCH_BODY, {
+    hasValues: true,
+  });
   const results = await ctx.bucket(bucket, mode).atomicBatch(items, { ...options, checks });
   return jsonResponse({ results: results.map(resultDocument) });
 }

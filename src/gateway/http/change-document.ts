@@ -1,6 +1,6 @@
 /** The JSON form of a change, which server-sent events and `gramme changes --json` share. */
 import type { Change, ChangedMember } from "../../client/api/change.ts";
-import { keyFields, textOrBytes } from "./response.ts";
+import { keyFields, textOrBytes, valueFields } from "./response.ts";
 
 /** The fields depend on `type`. Those that are undefined do not appear in JSON. */
 export function changeDocument(change: Change<Uint8Array>): Readonly<Record<string, unknown>> {
@@ -12,7 +12,7 @@ export function changeDocument(change: Change<Uint8Array>): Readonly<Record<stri
 function contentsOf(change: Change<Uint8Array>): object {
   if (change.type === "put") {
     const { value, siblings, expiresAt } = change;
-    return { value: textOrBytes(value), siblings: siblings?.map(textOrBytes), expiresAt };
+    return { ...valueFields(value), siblings: siblings?.map(valueFields), expiresAt };
   }
   if (change.type !== "collection") return {};
   const { collection, members, removed, expiresAt } = change;
@@ -27,7 +27,7 @@ function contentsOf(change: Change<Uint8Array>): object {
 function memberDocument({ name, bytes, value = bytes, score }: ChangedMember<Uint8Array>): object {
   return {
     name: textOrBytes(name),
-    value: value && textOrBytes(value),
+    ...(value && valueFields(value)),
     // JSON has no infinite numbers.
     score: score === undefined || Number.isFinite(score) ? score : String(score),
   };

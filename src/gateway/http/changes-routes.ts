@@ -21,6 +21,7 @@ import type { WireMode } from "../backend/gateway-backend.ts";
 import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
+import { stringify } from "./json-text.ts";
 import { BUCKET, bucketParam, MODE, PREFIX, query } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
@@ -152,7 +153,7 @@ async function* events(
   const eventOf = (name: string, document: Readonly<Record<string, unknown>>): string => {
     const { cursor } = document;
     const id = hasIds && typeof cursor === "string" ? `id: ${cursor}\n` : "";
-    return `event: ${name}\n${id}data: ${JSON.stringify(document)}\n\n`;
+    return `event: ${name}\n${id}data: ${stringify(document)}\n\n`;
   };
   yield eventOf("ready", { cursor: start });
   let announced: string | null = null;

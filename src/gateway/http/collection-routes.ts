@@ -4,11 +4,11 @@ import {
   changeCollection,
   type CollectionChange,
 } from "../../client/api/collections/collection-change.ts";
-import { memberPageDocument } from "./member-page.ts";
+import { memberPageDocument, resultDocument } from "./member-page.ts";
 import { parseScore } from "../../core/model/crdt/score.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { HttpError } from "./http-error.ts";
-import { bodySchemaOf, BYTES, readJsonBody } from "./json-body.ts";
+import { bodySchemaOf, readJsonBody, withValue } from "./json-body.ts";
 import {
   bucketParam,
   COMMON_PARAMETERS,
@@ -18,7 +18,7 @@ import {
   READ_PARAMETERS,
   WRITE_QUORUM,
 } from "./request-options.ts";
-import { type HttpResponse, JSON_TYPE, jsonResponse, textOrBytes } from "./response.ts";
+import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const PATH = "/v1/collections/{bucket}/{key}";
@@ -38,18 +38,22 @@ const SELECTION: readonly RouteParameter[] = (
 const NUMBER = v.number("a number");
 const INDEX = v.pipe(v.number(), v.safeInteger());
 const MEMBERS = v.array(v.string());
+const VALUE = v.pipe(
+  withValue({}),
+  v.transform(({ value }) => value),
+);
 const CHANGE: v.GenericSchema<unknown, CollectionChange> = v.variant("op", [
   v.strictObject({ op: v.literal("counter.add"), amount: NUMBER }),
   v.strictObject({ op: v.literal("set.add"), members: MEMBERS }),
   v.strictObject({ op: v.literal("set.delete"), members: MEMBERS }),
-  v.strictObject({ op: v.literal("map.set"), field: v.string(), value: BYTES }),
+  withValue({ op: v.literal("map.set"), field: v.string() }),
   v.strictObject({ op: v.literal("map.add"), field: v.string(), amount: NUMBER }),
   v.strictObject({ op: v.literal("map.delete"), field: v.string() }),
   v.strictObject({ op: v.literal("sorted-set.set"), member: v.string(), score: NUMBER }),
   v.strictObject({ op: v.literal("sorted-set.add"), member: v.string(), amount: NUMBER }),
   v.strictObject({ op: v.literal("sorted-set.delete"), member: v.string() }),
-  v.strictObject({ op: v.literal("list.push"), values: v.array(BYTES) }),
-  v.strictObject({ op: v.literal("list.unshift"), value: BYTES }),
+  v.strictObject({ op: v.literal("list.push"), values: v.array(VALUE) }),
+  withValue({ op: v.literal("list.unshift") }),
   v.strictObject({ op: v.literal("list.pop") }),
   v.strictObject({ op: v.literal("list.shift") }),
   v.strictObject({ op: v.literal("list.trim"), start: INDEX, end: v.exactOptional(INDEX) }),
@@ -77,12 +81,10 @@ export const COLLECTION_ROUTES: readonly Route[] = [
     responses: okResponse("The result of the operation, or null if it has none"),
     handle: async (request, ctx) => {
       const { mode, options } = parseCallOptions(request);
-      const change = await readJsonBody(request, CHANGE);
+      const change = await readJsonBody(request, CHANGE, { hasValues: true });
       const bucket = ctx.bucket(bucketParam(request), mode);
       const result = await changeCollection(bucket, keyParam(request), change, options);
-      return jsonResponse({
-        result: result instanceof Uint8Array ? textOrBytes(result) : (result ?? null),
-      });
+      return jsonResponse(resultDocument(result));
     },
   },
 ];

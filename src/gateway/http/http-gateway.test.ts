@@ -76,11 +76,7 @@ test("http: a get returns all siblings, and a put with its context replaces them
   }
   const several = await request(path);
   assert.equal(several.status, 300);
-  const values = (await several.json()) as string[];
-  assert.deepEqual(
-    values.map((value) => Buffer.from(value, "base64").toString()),
-    ["eggs", "milk"],
-  );
+  assert.deepEqual(await several.json(), [{ text: "eggs" }, { text: "milk" }]);
   assert.equal(await (await request(`${path}?siblings=newest`)).text(), "eggs");
   const headers = { "gramme-context": several.headers.get("gramme-context")! };
   await request(`${path}?mode=siblings`, { method: "PUT", body: "milk, eggs", headers });
@@ -123,7 +119,7 @@ test("http: a batch returns a result for each item, and a malformed batch is rej
     request("/v1/batch", { method: "POST", headers, body: JSON.stringify(document) });
   const items = [
     { type: "put", key: "a", value: "text" },
-    { type: "put", key: { base64: "AP8=" }, value: { base64: "AAEC" } },
+    { type: "put", key: { base64: "AP8=" }, base64: "AAEC" },
     { type: "delete", key: "none" },
     { type: "put", key: "bad", value: "", context: "AAAA" },
   ];
@@ -206,7 +202,7 @@ test("http: an atomic batch succeeds or fails as a whole", async () => {
       body: JSON.stringify({ bucket: "atomic", items }),
     });
   const read = (): Promise<Response> => request('/v1/kv/atomic/["ada",1]?tuple=true');
-  const put = { type: "put", tuple: ["ada", 1], value: "tea" };
+  const put = { type: "put", tuple: ["ada", 1], text: "tea" };
   const other = { type: "delete", tuple: ["ada", { base64: "AP8=" }] };
   assert.equal(
     (await codeOf(await post(put, { ...other, context: "AAAA" })))[1],
@@ -223,9 +219,43 @@ test("http: an atomic batch succeeds or fails as a whole", async () => {
   assert.equal(await (await read()).text(), "tea");
 });
 
+test("http: JSON, text and bytes are distinct in documents, and numbers keep their digits", async () => {
+  const large = '{"value":12345678901234567890,"n":[1.10,1e999,[[[[[[[[[]]]]]]]]]]}';
+  const cases = [
+    ['"value":42', "42"],
+    ['"value":"42"', '"42"'],
+    ['"value":null', "null"],
+    ['"value":{"base64":"AA=="}', '{"base64":"AA=="}'],
+    [`"value":${large}`, large],
+    ['"text":"4 2"', "4 2"],
+    ['"text":""', ""],
+    ['"base64":"/w=="', "\ufffd"],
+  ] as const;
+  const lines = cases.map(([field], n) => `{"tuple":["a",${n}],${field}}`);
+  const items = lines.map((line) => `{"type":"put",${line.slice(1)}`);
+  const body = `{"bucket":"forms","items":[${items.join()}]}`;
+  await request("/v1/batch", {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body,
+  });
+  const textOf = async (path: string): Promise<string> => (await request(`/v1/${path}`)).text();
+  for (const [n, [, stored]] of cases.entries()) {
+    assert.equal(await textOf(`kv/forms/["a",${n}]?tuple=true`), stored);
+  }
+  const expected = [...lines, '{"next":null}', ""];
+  assert.deepEqual((await textOf('range/forms?prefix=["a"]')).split("\n"), expected);
+  assert.deepEqual((await textOf("kv/forms")).split("\n").sort(), expected.sort());
+  assert.ok(
+    (await textOf('inspect/forms/["a",4]?tuple=true')).includes(`"value":${large},"text":`),
+  );
+  await request("/v1/kv/indented/a", { method: "PUT", body: '{\r\n  "a": " 1"\n}\n' });
+  assert.equal(await textOf("kv/indented"), '{"key":"a","value":{"a": " 1"}}\n{"next":null}\n');
+});
+
 interface Line {
   readonly key?: unknown;
-  readonly value?: unknown;
+  readonly text?: unknown;
   readonly next?: string | null;
 }
 
@@ -250,7 +280,7 @@ test("http: a scan returns one line per key and ends with a cursor", async () =>
     new Set(all.slice(0, -1).map(({ key }) => JSON.stringify(key))),
     new Set(['"a1"', '"a2"', '"a3"', '{"base64":"Yv8="}']),
   );
-  assert.equal(all.find(({ key }) => key === "a2")?.value, "of a2");
+  assert.equal(all.find(({ key }) => key === "a2")?.text, "of a2");
   const some = await linesOf("/v1/kv/list?prefix=a&limit=2&values=false");
   assert.equal(some.length, 3);
   const rest = await linesOf(`/v1/kv/list?prefix=a&values=false&cursor=${some.at(-1)!.next}`);

@@ -5,7 +5,7 @@ import { BATCH_BODY } from "./batch-route.ts";
 import { bodySchemaOf, parseJsonBody } from "./json-body.ts";
 
 function parse<Body>(document: unknown, schema: v.GenericSchema<unknown, Body>): Body {
-  return parseJsonBody(Buffer.from(JSON.stringify(document)), schema);
+  return parseJsonBody(Buffer.from(JSON.stringify(document)), schema, { hasValues: true });
 }
 
 test("json body: an error names the invalid field", () => {
@@ -20,6 +20,15 @@ test("json body: an error names the invalid field", () => {
     [{ items: [put, 1] }, "body.items[1] must be an object"],
     [{ items: [{ ...put, type: "drop" }] }, 'body.items[0].type must be "put" or "delete"'],
     [{ items: [{ ...put, type: "delete" }] }, 'body.items[0] has no field "value"'],
+    [
+      { items: [{ ...put, text: "v" }] },
+      "a write must have exactly one of the fields value, text and base64",
+    ],
+    [
+      { items: [{ type: "put", key: "k", base64: "A" }] },
+      "body.items[0].base64 must be padded base64",
+    ],
+    [{ items: [{ ...put, key: "\ud800" }] }, "body has a lone surrogate, which is not text"],
     [{ items: [{ ...put, key: 1 }] }, 'body.items[0].key must be a string or { "base64": "…" }'],
     [
       { items: [{ ...put, key: { base64: "AAA" } }] },
@@ -36,7 +45,7 @@ test("json body: an array is not accepted as an object without required fields",
 });
 
 test("json body: a base64 value of 16 MB is decoded", () => {
-  const item = { type: "put", key: "k", value: { base64: "AAAA".repeat(4_000_000) } };
+  const item = { type: "put", key: "k", base64: "AAAA".repeat(4_000_000) };
   const [parsed] = parse({ items: [item] }, BATCH_BODY).items;
   assert.equal(parsed?.type === "put" && parsed.value.length, 12_000_000);
 });

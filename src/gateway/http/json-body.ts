@@ -1,7 +1,10 @@
 /** Reads and validates JSON request bodies. One valibot schema checks a body and documents it. */
+import { isUtf8 } from "node:buffer";
 import { type JsonSchema, toJsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
+import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { HttpError } from "./http-error.ts";
+import { endOfJson, INVALID, skipSpace, unquote, VALUE_DEPTH_MAX } from "./json-text.ts";
 import type { RouteRequest } from "./route.ts";
 
 const DEPTH_MAX = 8;
@@ -18,42 +21,87 @@ const EXPECTED: Readonly<Record<string, string>> = {
   strict_object: "an object",
   number: "an integer",
   safe_integer: "an integer",
+  base64: "padded base64",
 };
 
-/** A key or value: UTF-8 text, or base64. */
+interface BodyOptions {
+  /** Whether the schema uses `withValue`. Each field named `value` is then read as JSON text. */
+  readonly hasValues?: boolean;
+}
+
+const TEXT = v.pipe(v.string(), v.description("UTF-8 text"));
+const BASE64 = v.pipe(v.string(), v.base64());
+
+/** A key: UTF-8 text, or base64. */
 export const BYTES: v.GenericSchema<unknown, Uint8Array> = v.pipe(
-  v.union(
-    [
-      v.pipe(v.string(), v.description("UTF-8 text")),
-      v.strictObject({ base64: v.pipe(v.string(), v.base64()) }),
-    ],
-    'a string or { "base64": "…" }',
-  ),
-  v.transform((input) =>
-    typeof input === "string"
-      ? new TextEncoder().encode(input)
-      : new Uint8Array(Buffer.from(input.base64, "base64")),
-  ),
+  v.union([TEXT, v.strictObject({ base64: BASE64 })], 'a string or { "base64": "…" }'),
+  v.transform((input) => (typeof input === "string" ? fromText(input) : fromBase64(input.base64))),
 );
+
+const VALUE_FIELDS = {
+  value: v.exactOptional(
+    v.pipe(v.unknown(), v.description("Any JSON. Set exactly one of value, text and base64")),
+  ),
+  text: v.exactOptional(TEXT),
+  base64: v.exactOptional(BASE64),
+};
+
+type WithValue<Entries extends v.ObjectEntries> = v.SchemaWithPipe<
+  readonly [
+    v.StrictObjectSchema<Entries, undefined>,
+    v.TransformAction<
+      v.InferOutput<v.StrictObjectSchema<Entries, undefined>>,
+      v.InferOutput<v.StrictObjectSchema<Entries, undefined>> & { value: Uint8Array }
+    >,
+  ]
+>;
+
+/** An object with `entries` and one of `value`, `text` and `base64`, whose bytes become `value`. */
+export function withValue<Entries extends v.ObjectEntries>(entries: Entries): WithValue<Entries> {
+  const fields: v.ObjectEntries = { ...entries, ...VALUE_FIELDS };
+  return v.pipe(
+    v.strictObject(fields),
+    v.transform(({ value, text, base64, ...rest }) => {
+      const [given, other] = [value, text, base64].filter((each) => each !== undefined) as string[];
+      if (given === undefined || other !== undefined) {
+        const hint = "Use value for JSON, text for plain text, or base64 for bytes";
+        const problem = "a write must have exactly one of the fields value, text and base64";
+        throw new HttpError("MALFORMED", problem, hint);
+      }
+      return { ...rest, value: base64 === undefined ? fromText(given) : fromBase64(given) };
+    }),
+  ) as never;
+}
+
+function fromText(text: string): Uint8Array {
+  if (LONE_SURROGATE.test(text)) throw malformed("body has a lone surrogate, which is not text");
+  return new TextEncoder().encode(text);
+}
+
+function fromBase64(text: string): Uint8Array {
+  return new Uint8Array(Buffer.from(text, "base64"));
+}
 
 export async function readJsonBody<Body>(
   request: RouteRequest,
   schema: v.GenericSchema<unknown, Body>,
+  options: BodyOptions = {},
 ): Promise<Body> {
   const type = request.header("content-type") ?? "";
   if (!/^application\/json *(;|$)/i.test(type)) {
     const hint = "Set the header Content-Type: application/json";
     throw new HttpError("NOT_JSON", "the content type must be application/json", hint);
   }
-  return parseJsonBody(await request.body(), schema);
+  return parseJsonBody(await request.body(), schema, options);
 }
 
 /** Throws a MALFORMED error that names the first invalid field. */
 export function parseJsonBody<Body>(
   bytes: Uint8Array,
   schema: v.GenericSchema<unknown, Body>,
+  { hasValues = false }: BodyOptions = {},
 ): Body {
-  const document = parseJson(bytes);
+  const document = parseJson(bytes, hasValues);
   // Valibot accepts an array in place of an object that has no required fields.
   if (Array.isArray(document)) throw malformed("body must be an object");
   const result = v.safeParse(schema, document, {
@@ -74,32 +122,53 @@ export function bodySchemaOf(schema: v.GenericSchema): JsonSchema {
   return jsonSchema;
 }
 
-function parseJson({ buffer, byteOffset, length }: Uint8Array): unknown {
-  const text = Buffer.from(buffer, byteOffset, length).toString("utf8");
-  assertJsonLimits(text);
+function parseJson(bytes: Uint8Array, hasValues: boolean): unknown {
+  if (!isUtf8(bytes)) throw malformed("body is not valid UTF-8");
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
+  const prepared = prepareJson(text, hasValues);
   try {
-    return JSON.parse(text) as unknown;
+    return JSON.parse(prepared) as unknown;
   } catch {
     throw malformed("body is not valid JSON");
   }
 }
 
-/** Checks the nesting depth and container count before parsing. */
-function assertJsonLimits(text: string): void {
-  let [depth, containers, isQuoted] = [0, 0, false];
+/**
+ * Checks the nesting depth and container count before parsing. With `hasValues`, it replaces the
+ * JSON of each field named `value` with a string that holds it.
+ */
+function prepareJson(text: string, hasValues: boolean): string {
+  let [depth, containers, copied, prepared] = [0, 0, 0, ""];
   for (let at = 0; at < text.length; at++) {
     const character = text[at];
-    if (character === '"') isQuoted = !isQuoted;
-    else if (isQuoted) at += character === "\\" ? 1 : 0;
-    else if (character === "]" || character === "}") depth--;
+    if (character === '"') {
+      let end = endOfJson(text, at);
+      if (end === INVALID) throw malformed("body is not valid JSON");
+      const colon = skipSpace(text, end);
+      if (hasValues && text[colon] === ":" && unquote(text.slice(at, end)) === "value") {
+        const start = skipSpace(text, colon + 1);
+        end = endOfJson(text, start);
+        if (end === INVALID) {
+          throw malformed(`a value must be valid JSON, nested at most ${VALUE_DEPTH_MAX} deep`);
+        }
+        prepared += text.slice(copied, start) + JSON.stringify(text.slice(start, end));
+        copied = end;
+        // The pieces of `prepared` take about as much memory as a container.
+        containers++;
+      }
+      at = end - 1;
+    } else if (character === "]" || character === "}") depth--;
     else if (character === "[" || character === "{") {
-      if (++depth <= DEPTH_MAX && ++containers <= CONTAINERS_MAX) continue;
-      throw malformed(
-        `body may contain at most ${CONTAINERS_MAX} arrays and objects, nested at most ` +
-          `${DEPTH_MAX} deep`,
-      );
+      depth++;
+      containers++;
     }
+    if (depth <= DEPTH_MAX && containers <= CONTAINERS_MAX) continue;
+    throw malformed(
+      `body may contain at most ${CONTAINERS_MAX} arrays, objects and values, nested at most ` +
+        `${DEPTH_MAX} deep`,
+    );
   }
+  return prepared + text.slice(copied);
 }
 
 function formatIssue({ path, input, expected, message }: v.GenericIssue): string {

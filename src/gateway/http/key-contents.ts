@@ -16,7 +16,7 @@ import {
 } from "../../core/model/crdt/data-type.ts";
 import { effectiveExpiryOf, orderedParts } from "../../core/model/crdt/stored-parts.ts";
 import type { KeyContents, PartDocument, SiblingDocument, ValueDocument } from "./key-documents.ts";
-import { textOrBytes } from "./response.ts";
+import { textOrBase64, valueFields } from "./response.ts";
 
 export const PREVIEW_BYTES = 1_024;
 export const MEMBERS_MAX = 100;
@@ -80,16 +80,20 @@ export function pageContents({ parts, summary }: PartsPage): KeyContents {
 
 function partDocuments(dataType: DataType, parts: readonly Part[]): readonly PartDocument[] {
   return parts.map(([name, value]) => ({
-    ...(dataType !== "list" && { name: valueDocument(binaryToBytes(name), PREVIEW_BYTES) }),
+    ...(dataType !== "list" && { name: firstBytes(binaryToBytes(name), PREVIEW_BYTES) }),
     ...(dataType !== "set" && { value: valueDocument(value, PREVIEW_BYTES) }),
   }));
 }
 
 function valueDocument(value: Uint8Array, bytesMax: number): ValueDocument {
+  return { ...(value.length <= bytesMax && valueFields(value)), ...firstBytes(value, bytesMax) };
+}
+
+function firstBytes(value: Uint8Array, bytesMax: number): ValueDocument {
   let end = Math.min(value.length, bytesMax);
   // Text that is cut inside a character would no longer be valid UTF-8.
   while (end > bytesMax - 3 && ((value[end] ?? 0) & 0xc0) === 0x80) end--;
-  return { value: textOrBytes(value.subarray(0, end)), bytes: value.length };
+  return { ...textOrBase64(value.subarray(0, end)), bytes: value.length };
 }
 
 function ttlUntil(expiresAtMs: number): number | null {

@@ -1,8 +1,14 @@
 /** The responses of the routes that inspect data. The console imports these types. */
 import type { ReplicaCopy } from "../../client/scan/compare-copies.ts";
 
-/** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
+/** A key or name in a JSON document: a string if it is valid UTF-8, otherwise base64. */
 export type TextOrBytes = string | { readonly base64: string };
+
+/** The exact bytes of a value. */
+export type TextOrBase64 = { readonly text: string } | { readonly base64: string };
+
+/** A value in a listing, a change, a sibling or a write. `value` is any JSON. */
+export type ValueFields = { readonly value: unknown } | TextOrBase64;
 
 /** A listed key: a plain key, or the parts of a tuple key. */
 export type KeyFields =
@@ -17,18 +23,19 @@ export interface BucketsDocument {
 }
 
 /** A value, or its first bytes if the document limits its size. */
-export interface ValueDocument {
-  readonly value: TextOrBytes;
+export type ValueDocument = TextOrBase64 & {
+  /** Set in addition to `text` if that is the whole value and is JSON. */
+  readonly value?: unknown;
   /** The size of the whole value. */
   readonly bytes: number;
-}
+};
 
-export interface SiblingDocument extends ValueDocument {
+export type SiblingDocument = ValueDocument & {
   /** The dot that identifies the write. A counter has none. */
   readonly version?: string;
   /** Unix milliseconds. A counter has no write time. */
   readonly writtenMs?: number;
-}
+};
 
 /** A map has names and values, a set only names, and a list only values. A score is a value. */
 export interface PartDocument {

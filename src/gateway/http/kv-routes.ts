@@ -16,7 +16,7 @@ import {
   TTL,
   WRITE_PARAMETERS,
 } from "./request-options.ts";
-import { base64Of, BYTES_TYPE, jsonResponse, type HttpResponse } from "./response.ts";
+import { BYTES_TYPE, jsonResponse, type HttpResponse, valueFields } from "./response.ts";
 import type { RouteRequest, BodySpec, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/kv/{bucket}/{key}";
@@ -32,7 +32,7 @@ const SIBLING_VALUES: BodySpec = {
   type: "application/json",
   description:
     "Siblings, newest first; to resolve them, put a value with this response's Gramme-Context",
-  schema: { type: "array", items: { type: "string", contentEncoding: "base64" } },
+  schema: { type: "array", items: { type: "object" } },
 };
 
 export const KV_ROUTES: readonly Route[] = [
@@ -85,7 +85,7 @@ async function get(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
   if (values.length === 1 || request.query["siblings"] === "newest") {
     return { status: 200, type: BYTES_TYPE, headers, body: newest };
   }
-  return { ...jsonResponse(values.map(base64Of), 300), headers };
+  return { ...jsonResponse(values.map(valueFields), 300), headers };
 }
 
 async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {

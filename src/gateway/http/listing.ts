@@ -7,6 +7,7 @@
 import type { Scan } from "../../client/api/scan.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { errorDocument } from "./http-error.ts";
+import { stringify } from "./json-text.ts";
 import type { HttpResponse } from "./response.ts";
 import type { BodySpec } from "./route.ts";
 
@@ -53,5 +54,5 @@ async function* withFirst(
 }
 
 function lineOf(document: object): string {
-  return `${JSON.stringify(document)}\n`;
+  return `${stringify(document)}\n`;
 }

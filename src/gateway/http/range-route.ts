@@ -9,7 +9,7 @@ import {
   query,
   READ_PARAMETERS,
 } from "./request-options.ts";
-import { keyFields, textOrBytes } from "./response.ts";
+import { keyFields, valueFields } from "./response.ts";
 import type { Route } from "./route.ts";
 
 export const RANGE_ROUTE: Route = {
@@ -42,7 +42,7 @@ export const RANGE_ROUTE: Route = {
     const range = ctx.bucket(bucketParam(request), mode).range(rangeOptions);
     return listingResponse(range, ({ key, value, version }) => ({
       ...keyFields(key),
-      value: values === true ? textOrBytes(value) : undefined,
+      ...(values === true && valueFields(value)),
       version,
     }));
   },

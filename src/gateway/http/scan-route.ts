@@ -1,10 +1,10 @@
 /**
  * `GET /v1/kv/{bucket}`: streams one JSON line per key, and a final line with the cursor.
  *
- *     {"key":"ada","value":"1815"}
- *     {"key":{"base64":"AP8="},"value":{"base64":"AAEC"}}
+ *     {"key":"ada","value":{"born":1815}}
+ *     {"key":{"base64":"AP8="},"base64":"AAEC"}
  *     {"key":"tags","type":"set"}
- *     {"tuple":["ada",17],"value":"tea"}
+ *     {"tuple":["ada",17],"text":"tea"}
  *     {"next":null}
  */
 import {
@@ -16,7 +16,7 @@ import {
   READ_PARAMETERS,
 } from "./request-options.ts";
 import { LISTING, listingResponse } from "./listing.ts";
-import { type HttpResponse, keyFields, textOrBytes } from "./response.ts";
+import { type HttpResponse, keyFields, valueFields } from "./response.ts";
 import type { RouteRequest, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PARAMETERS: readonly RouteParameter[] = [
@@ -55,6 +55,6 @@ async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpRespo
   return listingResponse(found, ({ key, type, value }) => ({
     ...keyFields(key),
     type: type === "value" ? undefined : type,
-    value: value && textOrBytes(value),
+    ...(value && valueFields(value)),
   }));
 }
