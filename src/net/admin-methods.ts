@@ -77,9 +77,12 @@ export interface ClientsResult {
   readonly next: number;
 }
 
-/** The plain keys of a bucket in some partitions. */
+/** The keys of a keyspace in some partitions. */
 export interface KeyCounts {
+  readonly keyspace: string;
   readonly keys: number;
+  /** If false, the share of the rows that are deleted or expired is an estimate. */
+  readonly isExact: boolean;
   /** The keys that have a TTL, and the sum of their remaining lifetimes. */
   readonly expiring: number;
   readonly ttlMs: number;
@@ -121,11 +124,12 @@ interface AdminApi {
     readonly slowRequests: number;
   }) => MemberTopReport;
   "slow-requests.reset": (params: NoParams) => NoParams;
-  /** Returns the counts by bucket, or none unless the member has all rows of the partitions. */
+  /** Counts the keyspaces that have rows. The result is null if the member lacks a partition. */
   "keys.count": (params: {
-    readonly buckets: readonly string[];
+    /** The default is every keyspace of plain or tuple keys. */
+    readonly keyspaces?: readonly string[] | undefined;
     readonly partitions: readonly number[];
-  }) => { readonly counts: readonly KeyCounts[] };
+  }) => { readonly counts: readonly KeyCounts[] | null };
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
   "hints.drop": (params: { readonly target: NodeId }) => HintReport;
@@ -261,6 +265,14 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
   maxKeys: v.nullish(COUNT),
   policy: v.nullish(v.picklist(LIMIT_POLICIES)),
   journal: v.nullish(v.strictObject({ retentionMs: COUNT, maxBytes: v.exactOptional(COUNT) })),
+});
+
+const KEY_COUNTS = v.object({
+  keyspace: v.string(),
+  keys: COUNT,
+  isExact: v.boolean(),
+  expiring: COUNT,
+  ttlMs: v.pipe(v.number(), v.minValue(0)),
 });
 
 const HINT_REPORT = v.object({
@@ -428,12 +440,12 @@ const METHODS: {
   },
   "slow-requests.reset": { permission: "admin", params: NO_PARAMS, result: v.object({}) },
   "keys.count": {
-    permission: "admin",
+    permission: "read",
     params: v.strictObject({
-      buckets: list(v.string()),
+      keyspaces: v.optional(list(v.string())),
       partitions: list(COUNT, PARTITION_COUNT_MAX),
     }),
-    result: v.object({ counts: list(v.object({ keys: COUNT, expiring: COUNT, ttlMs: AMOUNT })) }),
+    result: v.object({ counts: v.nullable(list(KEY_COUNTS)) }),
   },
   "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
   "hints.deliver": {

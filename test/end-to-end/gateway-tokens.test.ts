@@ -87,10 +87,12 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     for (const key of ["carts/admin", "secrets/a"]) await status("root", `/v1/kv/${key}`, put);
     const buckets = async (caller: Caller): Promise<string[]> => {
       const response = await fetch(`${base}/v1/buckets`, authHeaders(caller));
-      return [...((await response.json()) as BucketsDocument).buckets];
+      return ((await response.json()) as BucketsDocument).buckets.map(({ name, keys }) =>
+        keys === undefined ? `${name} without a count` : name,
+      );
     };
     assert.deepEqual(await buckets("root"), ["carts", "secrets"]);
-    assert.deepEqual(await buckets("shop"), ["carts"]);
+    assert.deepEqual(await buckets("shop"), ["carts without a count"]);
     assert.deepEqual([await buckets("writer"), await buckets("monitor")], [[], []]);
     assert.equal(await status(undefined, "/v1/buckets"), 401);
     assert.equal(await status("shop", "/v1/inspect/carts/user:ada"), 200);

@@ -165,9 +165,14 @@ test("http: inspecting data", async (t) => {
     await put("stock/tea?mode=linearizable", "7");
     await put("empty/key", "");
     await db.bucket("empty").delete("key", { w: "all" });
-    assert.deepEqual(await json("buckets"), {
-      buckets: ["carts", "default", "stock"],
-      isComplete: true,
+    await put('stock/["ada",1]?tuple=true&mode=linearizable', "7");
+    const buckets = await Promise.all(
+      ["carts", "default", "stock"].map(async (name) => {
+        return { name, keys: await db.bucket(name).count(), isExact: true };
+      }),
+    );
+    await eventually("the counts are exact", async () => {
+      assert.deepEqual(await json("buckets"), { buckets, isComplete: true });
     });
   });
 

@@ -466,7 +466,7 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
     "top.report": (values) => ({ keys: values.unsigned(), slowRequests: values.unsigned() }),
     "keys.count": (values) => ({
-      buckets: values.list(() => values.text()),
+      keyspaces: values.list(() => values.text()),
       partitions: values.list(() => values.unsigned()),
     }),
     "subscribers.report": (values) => ({

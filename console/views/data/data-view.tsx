@@ -98,7 +98,7 @@ interface BucketListProps {
 function BucketList({ selected, revision }: BucketListProps) {
   const { bucket } = selected;
   const { data, error } = useLoad(() => getJson<BucketsDocument>("v1/buckets"), [revision]);
-  const buckets = [...(data?.buckets ?? [])];
+  const buckets = data?.buckets.map(({ name }) => name) ?? [];
   if (bucket !== "" && !buckets.includes(bucket)) buckets.push(bucket);
   return (
     <>

@@ -1,7 +1,7 @@
 /** `gramme bucket`: lists buckets, and shows and changes their settings. */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { KeyPages } from "../../client/scan/key-pages.ts";
+import { type BucketCount, listBuckets } from "../../client/api/key-counts.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
@@ -36,8 +36,7 @@ interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs" | "journal
   readonly journalMaxBytes?: number;
 }
 
-interface ListedBucket {
-  readonly name: string;
+interface ListedBucket extends BucketCount {
   readonly settings: BucketSettings;
   /** Only a bucket with a size limit has this, and only if the token may read the status. */
   readonly usage: { readonly keys: number; readonly bytes: number } | undefined;
@@ -72,7 +71,7 @@ export function defineBucket(command: Command): void {
 function defineList(command: Command): void {
   addExamples(clusterFlags(command), [["gramme bucket list --json", ""]]);
   command.action(async (flags: ClusterFlags) => {
-    const { buckets, isComplete } = await withCluster(flags, listBuckets);
+    const { buckets, isComplete } = await withCluster(flags, describeBuckets);
     if (flags.json) return printJson({ buckets, isComplete });
     if (!isComplete) printStderr("warning: buckets without settings may be missing from the list");
     if (buckets.length === 0) return printStderr("no bucket has keys or settings");
@@ -82,8 +81,8 @@ function defineList(command: Command): void {
       "KEYS",
       "SIZE",
     ];
-    const rows = buckets.map(({ name, settings, usage }) => {
-      const size = usage ? [String(usage.keys), formatBytes(usage.bytes)] : ["-", "-"];
+    const rows = buckets.map(({ name, keys, isExact, settings, usage }) => {
+      const size = [`${isExact ? "" : "~"}${keys}`, usage ? formatBytes(usage.bytes) : "-"];
       return [name, ...SETTING_NAMES.map((setting) => formatSetting(settings, setting)), ...size];
     });
     print(formatTable({ head, rows }));
@@ -203,23 +202,21 @@ async function changeSettings(
   printSettings(bucket, settings, flags);
 }
 
-async function listBuckets(client: RemoteClient): Promise<{
+async function describeBuckets(client: RemoteClient): Promise<{
   readonly buckets: readonly ListedBucket[];
   readonly isComplete: boolean;
 }> {
-  const pages = new KeyPages(client);
-  const listing = await pages.buckets();
+  const { buckets, isComplete } = await listBuckets(client);
   const status = await client.status();
   const limited = "buckets" in status ? status.buckets : [];
   const usage = new Map(limited.map(({ bucket, keys, bytes }) => [bucket, { keys, bytes }]));
   const { catalogue } = client.layout();
-  const declared = catalogue.entries.map(([name]) => name);
-  const names = new Set([...declared, ...listing.names]);
   return {
-    buckets: [...names]
-      .sort()
-      .map((name) => ({ name, settings: catalogue.get(name) ?? {}, usage: usage.get(name) })),
-    isComplete: listing.isComplete,
+    buckets: buckets.map((bucket) => {
+      const { name } = bucket;
+      return { ...bucket, settings: catalogue.get(name) ?? {}, usage: usage.get(name) };
+    }),
+    isComplete,
   };
 }
 

@@ -3,7 +3,6 @@ import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
-import { unavailable } from "../../core/retry/call-outcome.ts";
 import { type KeyPage, KeyPages } from "./key-pages.ts";
 import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
 import { OWNERS, FakeRows } from "./fake-rows.test.ts";
@@ -115,33 +114,6 @@ test("key pages: counts keys", async () => {
     ).count,
     0,
   );
-});
-
-test("key pages: concurrent bucket listings share their requests", async () => {
-  const { rows } = rowsWith(5);
-  const pages = new KeyPages(rows);
-  await pages.buckets();
-  const requestsOfOne = rows.requests.splice(0).length;
-  const both = await Promise.all([[""], ["a/", ""]].map((each) => pages.buckets(each)));
-  assert.deepEqual(
-    both.map(({ names }) => names),
-    [["b"], ["b"]],
-  );
-  assert.equal(rows.requests.length, requestsOfOne);
-  assert.deepEqual(await pages.buckets(["a/", "b/"]), { names: ["b"], isComplete: true });
-  assert.deepEqual(await pages.buckets(["b/none"]), { names: [], isComplete: true });
-});
-
-test("key pages: a bucket listing continues after an unavailable partition", async () => {
-  const rows = new FakeRows();
-  const keys = Array.from({ length: 50 }, (_, index) => `b${index}/k` as Key);
-  for (const key of keys) rows.put(key, OWNERS);
-  const copy = rows.copy.bind(rows);
-  rows.copy = async (node, request) =>
-    "partition" in request && request.partition === 0 ? unavailable("down") : copy(node, request);
-  const { names, isComplete } = await new KeyPages(rows).buckets();
-  const reachable = keys.filter((key) => rows.layout().partitioner.of(key) !== 0);
-  assert.deepEqual([names.length, isComplete], [reachable.length, false]);
 });
 
 test("key union: keeps the lowest hashes when full, and reports where to resume", () => {

@@ -14,7 +14,7 @@
  * key after which it continues.
  */
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
-import { bucketOf, isOrdered, type Key } from "../../core/model/ring/key.ts";
+import { isOrdered, type Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { KeyUnion, HASH_END, hashOf, type ListingStart } from "./key-union.ts";
@@ -22,7 +22,6 @@ import { type KeyLister, type KeyRange, PartitionKeys } from "./partition-keys.t
 import { RetryingCalls } from "./retrying-calls.ts";
 import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { RowBackend } from "./row-backend.ts";
-import { ScanFailure } from "./scan-failure.ts";
 
 export interface KeyQuery {
   readonly bucket: string;
@@ -63,12 +62,6 @@ export interface KeyCount {
   readonly isExact: boolean;
 }
 
-export interface BucketListing {
-  readonly names: readonly string[];
-  /** If false, some partitions were not read, so small buckets may be missing. */
-  readonly isComplete: boolean;
-}
-
 type ListKeys = (partition: number, start: ListingStart) => Promise<KeyUnion>;
 
 const CURSOR_NONCES = 2 ** 15;
@@ -88,8 +81,6 @@ export class KeyPages {
   readonly #calls: RetryingCalls;
   readonly #partitions: PartitionKeys;
   readonly #readAhead: ReadAheadCache = new ReadAheadCache();
-  /** The running listing of all buckets. */
-  #bucketListing: Promise<BucketListing> | undefined = undefined;
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
@@ -142,18 +133,6 @@ export class KeyPages {
     return { count: Math.round(count / share), isExact: share === 1 };
   }
 
-  /**
-   * Lists the buckets that have a key with one of the prefixes, from whichever replicas respond. A
-   * prefix is empty or starts with a bucket name and a slash. Nodes return about one key per bucket
-   * and partition.
-   */
-  async buckets(prefixes: readonly string[] = [""]): Promise<BucketListing> {
-    if (!prefixes.includes("")) return this.#listBuckets(prefixes);
-    return (this.#bucketListing ??= this.#listBuckets([""]).finally(() => {
-      this.#bucketListing = undefined;
-    }));
-  }
-
   /** Returns the cursor that resumes at this key and the other keys with its hash. */
   cursorAt(key: Key): number {
     return (this.#backend.layout().partitioner.of(key) * HASH_END + hashOf(key)) * CURSOR_NONCES;
@@ -161,33 +140,6 @@ export class KeyPages {
 
   get #end(): number {
     return this.#backend.layout().partitionCount * HASH_END;
-  }
-
-  /** Skips the partitions that cannot be listed, and stops after a bounded time. */
-  async #listBuckets(prefixes: readonly string[]): Promise<BucketListing> {
-    const endsAt = performance.now() + SAMPLE_MS_MAX;
-    const names = new Set<string>();
-    let isComplete = true;
-    for (const keyPrefix of prefixes) {
-      const isFound = (): boolean => keyPrefix !== "" && names.has(bucketOf(keyPrefix));
-      const listOrSkip: ListKeys = (partition, start) =>
-        this.#partitions
-          .list({ ...start, partition, keyPrefix, withTuples: true, r: "one", isFirstOnly: true })
-          .catch((error: unknown) => {
-            if (!(error instanceof ScanFailure)) throw error;
-            isComplete = false;
-            return new KeyUnion(start);
-          });
-      const share = await this.#sample(
-        listOrSkip,
-        () => isFound() || performance.now() > endsAt,
-        (union) => {
-          for (const { key } of union.present()) names.add(bucketOf(key));
-        },
-      );
-      if (share < 1 && !isFound()) isComplete = false;
-    }
-    return { names: [...names].sort(), isComplete };
   }
 
   /** Visits partitions until `isEnough`, and returns the fraction of them that it read. */

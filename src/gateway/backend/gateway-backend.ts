@@ -19,6 +19,7 @@ import type { Host } from "../../server/runtime/host.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
+import { type BucketListing, listBuckets, nearestReplica } from "../../client/api/key-counts.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { ClusterMonitor } from "./cluster-monitor.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
@@ -71,7 +72,7 @@ export class GatewayBackend {
   #overlay: OverlayHost | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
   #monitor: ClusterMonitor | undefined = undefined;
-  #pages: KeyPages | undefined = undefined;
+  #buckets: Promise<BucketListing> | undefined = undefined;
   #scope: StoreScope | undefined = undefined;
 
   serve(node: ServedNode): void {
@@ -79,14 +80,13 @@ export class GatewayBackend {
     this.#node = node;
     this.buffers = host.memory.buffers;
     this.#rows = new MemberRows(node);
-    this.#pages = new KeyPages(this.#rows);
     const ownersOf: StoreScope["ownersOf"] = (key) => host.layout().ownersOf(key);
     const feeds = new OpenFeeds();
     this.readiness.leaving.addEventListener("abort", () => void feeds.close());
     this.#scope = createScope({
       backend: host,
       ownersOf,
-      pages: this.#pages,
+      pages: new KeyPages(this.#rows),
       catalogue: new CatalogueClient(this.#rows),
       admin: this.#rows,
       journals: { rows: this.#rows, feeds },
@@ -152,9 +152,13 @@ export class GatewayBackend {
     return this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
   }
 
-  /** Lists keys. It bypasses grants, so the caller must check them. */
-  get pages(): KeyPages {
-    return this.#pages ?? this.#throwUnavailable(NEEDS_MEMBER);
+  /** Concurrent calls share one listing. It bypasses grants, so the caller must check them. */
+  buckets(): Promise<BucketListing> {
+    const members = this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
+    this.#buckets ??= listBuckets(members, nearestReplica(this.node.host)).finally(() => {
+      this.#buckets = undefined;
+    });
+    return this.#buckets;
   }
 
   /** Closes the connections used to read rows from other nodes. */

@@ -11,7 +11,7 @@ import { Context } from "../../client/request/context.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { formatVersion, valueVersionOf } from "../../core/model/crdt/key-version.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
@@ -44,7 +44,9 @@ export const INSPECT_ROUTES: readonly Route[] = [
     name: "listBuckets",
     description: "Lists the buckets that the token may read and that have keys or settings",
     parameters: [],
-    responses: okResponse("The buckets, and whether the list is complete"),
+    responses: okResponse(
+      "The buckets with their numbers of keys, and whether the list is complete",
+    ),
     handle: async (_request, ctx) => jsonResponse(await listBuckets(ctx)),
   },
   {
@@ -79,18 +81,23 @@ export const INSPECT_ROUTES: readonly Route[] = [
 ];
 
 async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
-  const { access, pages } = ctx;
+  const { access } = ctx;
   if (access !== undefined) assertWithinRate(access);
   const prefixes = ctx.grants().grants.flatMap((text) => {
     const grant = parseGrant(text);
     return "permission" in grant && grant.permission === "read" ? [grant.prefix] : [];
   });
-  const { names, isComplete } = await pages.buckets(prefixes);
-  const declared = ctx.node
-    .layout()
-    .catalogue.entries.map(([name]) => name)
-    .filter((name) => prefixes.some((prefix) => `${name}/`.startsWith(prefix)));
-  return { buckets: [...new Set([...names, ...declared])].sort(), isComplete };
+  const isReadable = (name: string): boolean =>
+    prefixes.some((each) => `${name}/`.startsWith(each));
+  const hasWholeBucket = prefixes.some((each) => each === "" || isReadable(bucketOf(each)));
+  const listing = hasWholeBucket ? await ctx.buckets() : { buckets: [], isComplete: true };
+  // A count would reveal keys that the token may not read. Its grants already name these buckets.
+  const partial = new Set(prefixes.filter((each) => each !== "").map(bucketOf));
+  const buckets = [
+    ...listing.buckets.filter(({ name }) => isReadable(name)),
+    ...[...partial].filter((name) => !isReadable(name)).map((name) => ({ name })),
+  ];
+  return { ...listing, buckets: buckets.sort((one, other) => (one.name < other.name ? -1 : 1)) };
 }
 
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {

@@ -17,8 +17,14 @@ export type KeyFields =
 
 /** The response of `GET /v1/buckets`. */
 export interface BucketsDocument {
-  readonly buckets: readonly string[];
-  /** False if only some partitions were read, so that small buckets may be missing. */
+  readonly buckets: readonly {
+    readonly name: string;
+    /** Absent if the token may read only some keys of the bucket. */
+    readonly keys?: number;
+    /** If false, `keys` is an estimate. */
+    readonly isExact?: boolean;
+  }[];
+  /** False if a partition was not reported, so that buckets without settings may be missing. */
   readonly isComplete: boolean;
 }
 

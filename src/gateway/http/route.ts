@@ -4,7 +4,7 @@
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket, StoreScope } from "../../client/api/bucket.ts";
-import type { KeyPages } from "../../client/scan/key-pages.ts";
+import type { BucketListing } from "../../client/api/key-counts.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
@@ -135,8 +135,8 @@ export class RouteContext {
   }
 
   /** Bypasses the caller's grants, like `rows`. */
-  get pages(): KeyPages {
-    return this.#backend.pages;
+  buckets(): Promise<BucketListing> {
+    return this.#backend.buckets();
   }
 
   grants(): GrantsView {

@@ -93,8 +93,10 @@ function createHandlers(host: Host): AdminHandlers {
       host.slowRequests.reset();
       return counted({});
     },
-    "keys.count": async ({ buckets, partitions }) => ({
-      counts: hasAllRows(host, partitions) ? await host.keySurveys.count(buckets, partitions) : [],
+    "keys.count": async ({ keyspaces, partitions }) => ({
+      counts: hasAllRows(host, partitions)
+        ? await host.keySurveys.count(keyspaces, partitions)
+        : null,
     }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),
@@ -150,7 +152,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "history.list": () => ({ readings: [] }),
     "top.report": () => NO_TOP_REPORT,
     "slow-requests.reset": () => ({}),
-    "keys.count": () => ({ counts: [] }),
+    "keys.count": () => ({ counts: null }),
     "hints.list": hints,
     "hints.deliver": hints,
     "hints.drop": hints,

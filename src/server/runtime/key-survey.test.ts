@@ -40,6 +40,32 @@ test("key survey: under load, it reads for a short burst and then waits for its 
 test("key survey: a count looks up each partition once, however many buckets it has", async (t) => {
   const keyspaces = t.mock.fn(() => new Map());
   const surveys = new KeySurveys({ rows: { keyspaces } } as unknown as SurveyedNode);
-  const counts = await surveys.count(["a", "b", "c"], [0, 1]);
-  assert.deepEqual([counts.map(({ keys }) => keys), keyspaces.mock.callCount()], [[0, 0, 0], 2]);
+  const counts = await surveys.count(["a/", "b/", "c/"], [0, 1]);
+  assert.deepEqual([counts, keyspaces.mock.callCount()], [[], 2]);
+});
+
+test("key survey: a count is exact until the rows differ from those of the survey", async (t) => {
+  let now = 1e6;
+  t.mock.method(performance, "now", () => now);
+  const id = nodeId("n0");
+  const totals = { keys: 1, bytes: 10 };
+  const rows = {
+    keyspaces: () => new Map([["b/", totals]]),
+    scan: () => {
+      // The survey takes so long that the next one must wait.
+      now += 1_000;
+      return { entries: [{ key: keyOf("b", "k"), row: new Uint8Array(1) }] };
+    },
+  } as unknown as EngineReader;
+  const surveys = new KeySurveys({
+    id,
+    rows,
+    background: { job: () => ({ isThrottled: () => false }) },
+    layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+  });
+  const one = { keyspace: "b/", keys: 1, expiring: 0, ttlMs: 0 };
+  assert.deepEqual(await surveys.count(undefined, [0]), [{ ...one, isExact: true }]);
+  assert.deepEqual(await surveys.count(undefined, [0]), [{ ...one, isExact: true }]);
+  totals.bytes++;
+  assert.deepEqual(await surveys.count(undefined, [0]), [{ ...one, isExact: false }]);
 });

@@ -8,7 +8,7 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
-import { type Key, keyspace, kindOf, plainKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, kindOf, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import {
@@ -18,8 +18,13 @@ import {
   TOP_ENTRIES_MAX,
 } from "../../core/node/top-report.ts";
 import { isDeadRow, isMarkedRow, rowDeadFromMs } from "../../core/storage/row.ts";
-import type { EngineReader, RowEntry, ScanPosition } from "../../core/storage/engine.ts";
-import type { KeyCounts } from "../../net/admin-methods.ts";
+import type {
+  EngineReader,
+  EngineStats,
+  RowEntry,
+  ScanPosition,
+} from "../../core/storage/engine.ts";
+import { type KeyCounts, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
 
 const TIME_SHARE = 0.01;
 const BURST_MS = 200;
@@ -39,8 +44,12 @@ export interface SurveyedNode {
   layout(): Layout;
 }
 
-/** What a survey has found in the plain keys of one bucket in one partition. */
+/** What a survey has found in one keyspace of one partition. */
 interface Tally {
+  /** The totals of the engine at the start of the survey. */
+  readonly totals: EngineStats;
+  /** The Unix time in milliseconds at which the first of the live keys expires. */
+  firstExpiryMs: number;
   rows: number;
   live: number;
   expiring: number;
@@ -88,35 +97,39 @@ export class KeySurveys {
   }
 
   /**
-   * Counts the plain keys of each bucket. The engine knows the current number of rows, and the
-   * survey knows which share of them is deleted, expired or expiring.
+   * Counts the keys of these keyspaces, or of all that have plain or tuple keys. The engine knows
+   * the current number of rows, and the survey knows which share of them is deleted, expired or
+   * expiring.
    */
   async count(
-    buckets: readonly string[],
+    keyspaces: readonly string[] | undefined,
     partitions: readonly number[],
   ): Promise<readonly KeyCounts[]> {
-    const names = buckets.map((bucket) => keyspace(bucket, "plain"));
-    const stored = names.map((): [partition: number, rows: number][] => []);
-    for (const partition of partitions) {
-      const spaces = this.#node.rows?.keyspaces(partition);
-      for (let at = 0; at < names.length; at++) {
-        const rows = spaces?.get(names[at]!)?.keys ?? 0;
-        if (rows > 0) stored[at]!.push([partition, rows]);
+    const wanted = keyspaces && new Set(keyspaces);
+    const stored: [partition: number, keyspace: string][] = [];
+    for (const partition of new Set(partitions)) {
+      for (const name of this.#node.rows?.keyspaces(partition).keys() ?? []) {
+        if (wanted?.has(name) ?? hasUserKeys(name)) stored.push([partition, name]);
       }
     }
-    const survey = stored.some(({ length }) => length > 0) ? await this.#latest() : undefined;
-    return names.map((name, at) => {
-      const counts = { keys: 0, expiring: 0, ttlMs: 0 };
-      for (const [partition, rows] of stored[at]!) {
-        const found = survey?.tallies.get(tallyName(partition, name));
-        const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
-        const scale = rows / tally.rows;
-        counts.keys += Math.round(tally.live * scale);
-        counts.expiring += Math.round(tally.expiring * scale);
-        counts.ttlMs += tally.ttlMs * scale;
-      }
-      return counts;
-    });
+    const survey = stored.length > 0 ? await this.#latest() : undefined;
+    const counts = new Map<string, KeyCounts>();
+    for (const [partition, keyspace] of stored) {
+      const totals = this.#node.rows?.keyspaces(partition).get(keyspace);
+      if (totals === undefined) continue;
+      const found = survey?.tallies.get(tallyName(partition, keyspace));
+      const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
+      const scale = totals.keys / tally.rows;
+      const sum = counts.get(keyspace) ?? { keys: 0, isExact: true, expiring: 0, ttlMs: 0 };
+      counts.set(keyspace, {
+        keyspace,
+        keys: sum.keys + Math.round(tally.live * scale),
+        isExact: sum.isExact && found !== undefined && isCurrent(found, totals),
+        expiring: sum.expiring + Math.round(tally.expiring * scale),
+        ttlMs: sum.ttlMs + tally.ttlMs * scale,
+      });
+    }
+    return [...counts.values()].slice(0, RESULT_ITEMS_MAX);
   }
 
   /** Starts a survey if one is due. Returns the last complete one, or else the first one. */
@@ -181,6 +194,8 @@ class Survey {
       for (const [name, { keys, bytes }] of rows.keyspaces(partition)) {
         this.#spaces.push({ partition, name, meanBytes: bytes / keys });
         this.#rowsTotal += keys;
+        const found = { rows: 0, live: 0, expiring: 0, ttlMs: 0, firstExpiryMs: Infinity };
+        this.tallies.set(tallyName(partition, name), { totals: { keys, bytes }, ...found });
       }
     }
     this.#spaces.sort((one, other) => one.meanBytes - other.meanBytes);
@@ -205,8 +220,7 @@ class Survey {
   }
 
   #onKeys(name: string, entries: readonly RowEntry[]): void {
-    const tally = this.tallies.get(name) ?? { rows: 0, live: 0, expiring: 0, ttlMs: 0 };
-    this.tallies.set(name, tally);
+    const tally = this.tallies.get(name)!;
     const wallMs = Date.now();
     for (const { key, row } of entries) {
       const ttlMs = rowDeadFromMs(row) - wallMs;
@@ -216,6 +230,7 @@ class Survey {
       if (ttlMs !== Infinity) {
         tally.expiring++;
         tally.ttlMs += ttlMs;
+        tally.firstExpiryMs = Math.min(tally.firstExpiryMs, wallMs + ttlMs);
       }
       // The header of a large collection counts together with its chunks.
       if (!isMarkedRow(row)) this.#offer(key, row.length);
@@ -247,6 +262,16 @@ class Survey {
     this.largest = new Map(kept);
     this.#floorBytes = kept.at(-1)![1];
   }
+}
+
+/** Whether all rows were read, and no key has been added, deleted or has expired since. */
+function isCurrent({ rows, totals, firstExpiryMs }: Tally, { keys, bytes }: EngineStats): boolean {
+  const isUnchanged = totals.keys === keys && totals.bytes === bytes;
+  return rows === keys && isUnchanged && Date.now() < firstExpiryMs;
+}
+
+function hasUserKeys(keyspace: string): boolean {
+  return keyspace !== "" && (kindOf(keyspace) === "plain" || kindOf(keyspace) === "tuple");
 }
 
 function ownedPartitions(layout: Layout, id: NodeId): readonly number[] {

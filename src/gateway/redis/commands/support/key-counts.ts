@@ -1,8 +1,9 @@
 /**
- * Counts the keys of databases for `INFO`. One replica counts each partition, without listing its
- * keys, because client libraries send `INFO` on every new connection.
+ * Counts the keys of databases for `INFO`. It lists no keys, because client libraries send `INFO`
+ * on every new connection.
  */
-import type { NodeId } from "../../../../core/model/ring/node-id.ts";
+import { countKeyspaces, nearestReplica } from "../../../../client/api/key-counts.ts";
+import { bucketOf, keyspace } from "../../../../core/model/ring/key.ts";
 import type { KeyCounts } from "../../../../net/admin-methods.ts";
 import type { RespServerState } from "../../session/session.ts";
 
@@ -15,60 +16,28 @@ const NODE_TIMEOUT_MS = 500;
 export async function countKeys(
   server: RespServerState,
   buckets: readonly string[],
-): Promise<ReadonlyMap<string, KeyCounts>> {
+): Promise<ReadonlyMap<string, Pick<KeyCounts, "keys" | "expiring" | "ttlMs">>> {
+  const totals = new Map(buckets.map((bucket) => [bucket, { keys: 0, expiring: 0, ttlMs: 0 }]));
+  if (buckets.length === 0) return totals;
   const isCoordinated = await server.slots?.preferredCoordinatorRule(false);
   const layout = server.layout();
-  const totals = new Map(buckets.map((bucket) => [bucket, { keys: 0, expiring: 0, ttlMs: 0 }]));
-
-  const omit = (partitions: readonly number[]): void => {
-    for (const bucket of buckets) {
-      const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
-      if (only === undefined || partitions.includes(only)) totals.delete(bucket);
-    }
-  };
-  const count = async (partitions: readonly number[], failed: readonly NodeId[]): Promise<void> => {
-    const assigned = assignReplicas(server, partitions, failed);
-    await Promise.all(
-      Array.from(assigned, async ([replica, its]) =>
-        replica === undefined ? omit(its) : ask(replica, its, failed),
-      ),
-    );
-  };
-  const ask = async (
-    replica: NodeId,
-    partitions: readonly number[],
-    failed: readonly NodeId[],
-  ): Promise<void> => {
-    const params = { buckets, partitions };
-    const result = await server.members.admin(replica, "keys.count", params, NODE_TIMEOUT_MS);
-    const counts = "counts" in result ? result.counts : [];
-    if (counts.length !== buckets.length) return count(partitions, [...failed, replica]);
-    for (const [at, { keys, expiring, ttlMs }] of counts.entries()) {
-      const total = totals.get(buckets[at]!);
-      if (total === undefined) continue;
-      total.keys += keys;
-      total.expiring += expiring;
-      total.ttlMs += ttlMs;
-    }
-  };
   const all = [...Array(layout.partitionCount).keys()];
-  const counted = all.filter((partition) => isCoordinated?.(layout, partition) ?? true);
-  if (buckets.length > 0) await count(counted, []);
-  return totals;
-}
-
-/** Chooses a connected replica for each partition, and prefers this node. */
-function assignReplicas(
-  { host, nodeId }: RespServerState,
-  partitions: readonly number[],
-  failed: readonly NodeId[],
-): ReadonlyMap<NodeId | undefined, readonly number[]> {
-  const assigned = new Map<NodeId | undefined, number[]>();
-  for (const partition of partitions) {
-    const owners = host.layout().owners(partition);
-    const usable = owners.filter((id) => !failed.includes(id));
-    const replica = usable.includes(nodeId) ? nodeId : usable.find((id) => host.isConnected(id));
-    if (assigned.get(replica)?.push(partition) === undefined) assigned.set(replica, [partition]);
+  const { counts, missing } = await countKeyspaces(server.members, {
+    keyspaces: buckets.map((bucket) => keyspace(bucket, "plain")),
+    partitions: all.filter((partition) => isCoordinated?.(layout, partition) ?? true),
+    choose: nearestReplica({ id: server.nodeId, isConnected: (id) => server.host.isConnected(id) }),
+    timeoutMs: NODE_TIMEOUT_MS,
+  });
+  for (const bucket of buckets) {
+    const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
+    if (only === undefined ? missing.length > 0 : missing.includes(only)) totals.delete(bucket);
   }
-  return assigned;
+  for (const count of counts) {
+    const total = totals.get(bucketOf(count.keyspace));
+    if (total === undefined) continue;
+    total.keys += count.keys;
+    total.expiring += count.expiring;
+    total.ttlMs += count.ttlMs;
+  }
+  return totals;
 }
