@@ -105,6 +105,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "collection change --w",
     ],
   ],
+  [
+    "test/end-to-end/tuple-collections",
+    "tuple collections: HTTP",
+    ["collection show|change --tuple"],
+  ],
   ["test/end-to-end/cli-replica", "get --replica: ", ["get --replica"]],
   ["test/end-to-end/cli-dev-server", "dev server: ", ["dev --console-port"]],
   ["test/end-to-end/cli-dev", "dev: a detached cluster", ["dev --detach --stop"]],

@@ -89,7 +89,6 @@ test("ranges: invalid input is rejected with its reason", async () => {
     [{ prefix: ["ada"], session: true }, /unknown option session/],
   ];
   for (const [options, message] of cases) assert.throws(() => bucket.range(options), message);
-  assert.throws(() => bucket.memberSet(["ada", 1]), /cannot have a tuple key/);
   const locks = db.bucket("locks", text, { mode: "linearizable" });
   await locks.put(["ada", 1], "v", { ifAbsent: true });
   assert.equal(await locks.get(["ada", 1]), "v");

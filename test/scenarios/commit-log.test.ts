@@ -7,7 +7,7 @@ import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { plainOrOwnKey } from "#src/core/model/ring/key.ts";
+import { headerKeyOf } from "#src/core/model/ring/key.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
@@ -169,7 +169,7 @@ test("commit log: a damaged collection does not count after a lagging leader has
   sim.runFor(1_000);
   sim.node(third).crash();
   for (const row of sim.node(second).rows) {
-    if (plainOrOwnKey(row.key) === client.keyOf(key)) assert.ok(sim.node(second).damage(row.key));
+    if (headerKeyOf(row.key) === client.keyOf(key)) assert.ok(sim.node(second).damage(row.key));
   }
   sim.node(first).restart();
   const size = () => run(first, { kind: "query", key, type: "hash" }).reply?.size;

@@ -21,11 +21,12 @@ import {
 } from "../shared/flags.ts";
 import { print, printStderr } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
-import { bucketFlag } from "./request-flags.ts";
+import { bucketFlag, keyArgument, parseKey } from "./request-flags.ts";
 import { bucketOf, lineOf, write } from "./scan.ts";
 
 interface CollectionFlags extends ClusterFlags {
   readonly bucket: string;
+  readonly tuple?: true;
 }
 
 interface ShowFlags extends CollectionFlags {
@@ -70,7 +71,7 @@ export function defineCollection(command: Command): void {
 }
 
 function defineShow(command: Command): void {
-  bucketFlag(clusterFlags(command.argument("<key>")))
+  bucketFlag(clusterFlags(keyArgument(command)))
     .option("-r, --r <level>", "replicas that must respond", parseLevel)
     .option("-l, --limit <count>", "stop after this many members", COUNT)
     .option("--offset <count>", "skip this many members", COUNT)
@@ -97,7 +98,7 @@ function defineShow(command: Command): void {
 function show(key: string, flags: ShowFlags): Promise<void> {
   const { member, reverse, min, max, r, timeout: timeoutMs } = flags;
   return withCluster(flags, async (client) => {
-    const collection = bucketOf(client, flags).collection(key);
+    const collection = bucketOf(client, flags).collection(parseKey(key, flags));
     let remaining = flags.limit ?? Infinity;
     let cursor: string | undefined = undefined;
     do {
@@ -136,7 +137,7 @@ function parseBound(text: string): number {
 }
 
 function defineChange(command: Command): void {
-  command.argument("<key>").argument("<operation>").argument("[arguments...]");
+  keyArgument(command).argument("<operation>").argument("[arguments...]");
   bucketFlag(clusterFlags(command));
   command.option("-w, --w <level>", "replicas that must acknowledge", parseLevel);
   const usages = Object.entries(OPERATIONS).map(([op, names]) => `  ${op} ${names}`.trimEnd());
@@ -157,7 +158,10 @@ async function change(
   const parsed = parseChange(op, args);
   const result = await withCluster(flags, (client) => {
     const bucket = bucketOf(client, flags);
-    return changeCollection(bucket, key, parsed, { w: flags.w, timeoutMs: flags.timeout });
+    return changeCollection(bucket, parseKey(key, flags), parsed, {
+      w: flags.w,
+      timeoutMs: flags.timeout,
+    });
   });
   const isEmpty = result === undefined && (op === "list.pop" || op === "list.shift");
   if (isEmpty) process.exitCode = EXIT.notFound;

@@ -46,7 +46,6 @@ import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
 import {
-  checkCollectionKey,
   type CollectionHandle,
   RECORD_QUERY,
   requestHandle,
@@ -860,7 +859,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   #collection(shape: DataType | undefined, key: UserKey): CollectionHandle {
-    checkCollectionKey(shape, key);
     return requestHandle(this.#ref(key), shape);
   }
 

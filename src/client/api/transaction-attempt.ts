@@ -7,10 +7,10 @@
  *     a range        one check for each page
  */
 import { assert } from "../../core/base/assert.ts";
-import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { ByteReader, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { type Answer, valuesOf } from "../../core/model/crdt/answer.ts";
 import { ABSENT_VERSION, addVersions, type KeyVersion } from "../../core/model/crdt/key-version.ts";
-import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
+import { encodeMutation, type MutationStep, readDataType } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { boundAfter, type Key } from "../../core/model/ring/key.ts";
 import {
@@ -19,7 +19,7 @@ import {
   decodeConflict,
   decodePreviewResult,
 } from "../../core/protocol/atomic-batch.ts";
-import type { RangeQuery, RangeResult } from "../../core/protocol/range.ts";
+import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
 import { readsNewest } from "../../core/protocol/requests.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -109,7 +109,10 @@ export class TransactionAttempt {
     });
   }
 
-  /** Reads a page of a range. The keys that this attempt has written are listed without values. */
+  /**
+   * Reads a page of a range. The keys that this attempt has written are listed without values,
+   * unless they are collections.
+   */
   page(prefix: Key, query: RangeQuery, options: GetOptions, needed: number): Promise<RangeResult> {
     return this.#request(options, async (merged) => {
       const read = await readRangePage({ ...this.bucket, key: prefix }, query, merged);
@@ -119,17 +122,21 @@ export class TransactionAttempt {
       const from = next !== undefined && query.reverse ? next : query.from;
       const to = next !== undefined && !query.reverse ? boundAfter(next) : query.to;
       let version = ABSENT_VERSION;
+      const bySuffix = new Map<string, RangeResultEntry>();
       for (const entry of entries) {
+        const key = (prefix + entry.suffix) as Key;
         const stored =
-          entry.values.length > 0 ? entry : await this.#read((prefix + entry.suffix) as Key);
+          entry.values.length > 0 ? entry : await this.#get(key, merged).catch(ignoreCollection);
+        if (stored === undefined) continue;
         version = addVersions(version, stored.version);
+        bySuffix.set(entry.suffix, entry);
       }
       this.#addCheck({ key: prefix, bounds: { from, to }, version });
-      const bySuffix = new Map(entries.map((entry) => [entry.suffix, entry]));
-      for (const key of this.#writes.keys()) {
+      for (const [key, { items }] of this.#writes) {
         if (key < prefix + from || key >= prefix + to) continue;
         const suffix = key.slice(prefix.length);
-        bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION });
+        if (changesCollection(items.at(-1)!)) bySuffix.delete(suffix);
+        else bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION });
       }
       const ascending = [...bySuffix.keys()].sort().map((suffix) => bySuffix.get(suffix)!);
       return { entries: query.reverse ? ascending.reverse() : ascending, next };
@@ -255,4 +262,13 @@ export class TransactionAttempt {
     const hint = "Await every read in the callback, and do not keep tx after it returns";
     throw new GrammeError("INVALID_ARGUMENT", "the transaction has already ended", { hint });
   }
+}
+
+function changesCollection({ value }: AtomicItem): boolean {
+  const dataType = readDataType(new ByteReader(value));
+  return dataType !== "any" && dataType !== "text";
+}
+
+function ignoreCollection(error: unknown): undefined {
+  if (!GrammeError.is(error) || error.code !== "WRONG_TYPE") throw error;
 }

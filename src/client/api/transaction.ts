@@ -13,7 +13,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
-import { checkCollectionKey, CollectionHandle } from "./collections/collection-handle.ts";
+import { CollectionHandle } from "./collections/collection-handle.ts";
 import {
   deferredCounter,
   deferredList,
@@ -175,7 +175,6 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   #collection(shape: DataType, key: UserKey): DeferredHandle {
-    checkCollectionKey(shape, key);
     const [attempt, at] = [this.#attempt, this.#key(key)];
     const handle = new CollectionHandle(shape, async (operation, value, options) => {
       if (operation === "query") return attempt.query(at, value, options);

@@ -11,7 +11,7 @@ import {
   partName,
 } from "../model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
-import { type Key, kindOf, plainOrOwnKey } from "../model/ring/key.ts";
+import { type Key, kindOf, headerKeyOf } from "../model/ring/key.ts";
 import type { FeedRow } from "./change-filter.ts";
 
 interface OfKey {
@@ -86,7 +86,7 @@ function addParts(
   changes: KeyChange[],
   collections: Map<string, PartsChange>,
 ): void {
-  const key = plainOrOwnKey(rowKey);
+  const key = headerKeyOf(rowKey);
   const changeOf = (dataType: DataType): PartsChange => {
     let change = collections.get(`${dataType} ${key}`);
     if (change !== undefined) return change;

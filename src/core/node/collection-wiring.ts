@@ -81,7 +81,7 @@ export function onCollectionRow(
   if (collections.isTracked(key)) {
     const recordBefore = typeof before === "object" ? recordBytesOf(before) : before;
     collections.onRow(now, partition, key, recordBefore, row && recordBytesOf(row));
-  } else if (isMarked(before) || isMarked(row) || (before === DAMAGED && kindOf(key) === "plain")) {
+  } else if (isMarked(before) || isMarked(row) || before === DAMAGED) {
     // The repair of a damaged header may restore a version without the marker.
     collections.checkMarker(now, partition, key);
   }

@@ -16,7 +16,7 @@ import {
   where,
 } from "./schema.ts";
 
-const key = where(anyKey, (value) => kindOf(value) === "plain");
+const key = where(anyKey, (value) => kindOf(value) !== "chunk");
 const digests = list(varint, struct<NumberedDigest>({ number: u32, high: u32, low: u32 }), 12);
 const rows = list(varint, struct<NumberedRecord>({ number: u32, record: blob }), 5);
 

@@ -4,6 +4,7 @@ import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import { keyFrom } from "./keys.ts";
 import { bucketFor, type GrpcCallContext, toCallOptions } from "./request-options.ts";
 import type { RequestOptions } from "./generated/gramme/v1/call_pb.ts";
 import type {
@@ -29,12 +30,12 @@ function resolveLocation(
 ): { readonly bucket: Bucket<Uint8Array>; readonly key: UserKey } {
   if (location === undefined) {
     throw new GrammeError("INVALID_ARGUMENT", "location is required", {
-      hint: "Set location.key, and location.bucket unless you use the default bucket",
+      hint: "Set location.key or location.tuple, and location.bucket for a named bucket",
     });
   }
   return {
     bucket: bucketFor(backend, { bucket: location.bucket, options }, scope),
-    key: location.key,
+    key: keyFrom(location.key, location.tuple),
   };
 }
 

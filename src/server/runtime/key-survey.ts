@@ -8,7 +8,7 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
-import { type Key, kindOf, plainKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import {
@@ -239,7 +239,7 @@ class Survey {
 
   #onChunks(partition: number, entries: readonly RowEntry[]): void {
     for (const { key: chunk, row } of entries) {
-      const key = plainKeyOf(chunk);
+      const key = headerKeyOf(chunk);
       if (key !== this.#collection?.key) this.#endCollection(partition);
       this.#collection ??= { key, bytes: 0 };
       if (!isDeadRow(row, 0)) this.#collection.bytes += row.length;

@@ -33,7 +33,7 @@ import {
 } from "../../core/model/causality/record.ts";
 import { registerValue } from "../../core/model/causality/register.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
-import { bucketOf, type Key, plainOrOwnKey } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { decodeRow } from "../../core/storage/row.ts";
@@ -125,7 +125,7 @@ class StoredEvidence {
     const rows = [...this.#records].filter(([rowKey, stored]) => {
       const hasPart = ([, { dots }]: (typeof stored)[number]): boolean =>
         dots.some((dot) => dot.path === path);
-      return plainOrOwnKey(rowKey) === key && stored.some(hasPart);
+      return headerKeyOf(rowKey) === key && stored.some(hasPart);
     });
     return rows.length > 1;
   }
@@ -154,7 +154,7 @@ class StoredEvidence {
   }
 
   #add(node: NodeId, key: Key, record: CausalRecord): void {
-    const owner = plainOrOwnKey(key);
+    const owner = headerKeyOf(key);
     if (!this.keyStoredAt.has(owner)) this.keyStoredAt.set(owner, this.#run.now);
     if (!this.#records.get(key)?.push([node, record])) this.#records.set(key, [[node, record]]);
     for (const dot of valueDots(record)) {
@@ -275,7 +275,7 @@ class FeedChecker extends BaseChecker {
     const mirror = mirrorOf(writes);
     const mayBeLost = evidence.lostNodes.size > 0 ? writes.flatMap(({ rows }) => rows) : [];
     const lost = mayBeLost.filter(({ key, record }) => !evidence.hasSurvivor(key, record));
-    const phantoms = new Set(lost.map(({ key }) => plainOrOwnKey(key)));
+    const phantoms = new Set(lost.map(({ key }) => headerKeyOf(key)));
     const areOrdered = bucket === "linearizable" || run.commandHistory.length > 0;
     for (const [key, storedAt] of evidence.keyStoredAt) {
       // The mirror starts empty.

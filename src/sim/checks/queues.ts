@@ -9,7 +9,7 @@
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { orderedParts } from "../../core/model/crdt/stored-parts.ts";
-import { chunkPrefix, type Key, plainKeyOf } from "../../core/model/ring/key.ts";
+import { chunkPrefix, type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -44,7 +44,7 @@ class QueuesChecker extends BaseChecker {
     this.observe({
       onPersist: (_node, writes) => {
         for (const { key } of writes) {
-          if (plainKeyOf(key) !== key) this.#chunked.add(plainKeyOf(key));
+          if (headerKeyOf(key) !== key) this.#chunked.add(headerKeyOf(key));
         }
       },
     });

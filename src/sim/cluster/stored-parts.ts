@@ -2,7 +2,7 @@
 import { CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import { isPartPath } from "../../core/model/crdt/data-type.ts";
-import { type Key, plainOrOwnKey } from "../../core/model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { RunView } from "./checker.ts";
@@ -15,7 +15,7 @@ export function storedParts(
 ): ReadonlyMap<string, readonly Uint8Array[]> {
   const rows = new Map<Key, CausalRecord>();
   for (const { key: rowKey, row } of nodes.flatMap((node) => run.contents(node))) {
-    if (plainOrOwnKey(rowKey) !== key) continue;
+    if (headerKeyOf(rowKey) !== key) continue;
     rows.set(rowKey, (rows.get(rowKey) ?? EMPTY_RECORD).join(decodeRow(row)!.record));
   }
   const dots = [...rows.values()].flatMap((record) => record.dots);

@@ -17,7 +17,7 @@ import {
 } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Selection } from "../../core/model/crdt/selection.ts";
-import { type Key, plainKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
@@ -119,7 +119,7 @@ export class CollectionWorkload {
   readDivergent(): void {
     const sim = this.#sim;
     // A hint waits for a read if its target has a damaged chunk that no other replica stores.
-    const hinted = new Set(sim.hints.map(({ key }) => plainKeyOf(key)));
+    const hinted = new Set(sim.hints.map(({ key }) => headerKeyOf(key)));
     for (const key of this.#types.keys()) {
       const isSettled = sim.isConverged(key) && findUnsettled(sim, key) === undefined;
       if (!isSettled || hinted.has(key)) this.#read(key);
@@ -224,8 +224,11 @@ export class CollectionWorkload {
     return { kind: "add", field, bit };
   }
 
+  /** Two seeds in five use keys with one partition key, of which each extends the previous one. */
   protected nameOf(number: number): string {
-    return `collection${number}`;
+    if (this.#sim.settings.seed % 5 < 3) return `collection${number}`;
+    const tuple = Array.from({ length: number }, (_, at) => (at % 2 === 0 ? "collection" : at));
+    return number === 0 ? "collection" : JSON.stringify(tuple);
   }
 
   protected submit(client: Client, node: string, drawn: DrawnRequest, levels: Levels): void {

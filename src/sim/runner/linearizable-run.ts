@@ -27,7 +27,7 @@ import { withCollections } from "./collection-run.ts";
 import { type RunOptions, withModel } from "./swarm.ts";
 import type { WorkloadOptions } from "./workload.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
-import { plainOrOwnKey } from "../../core/model/ring/key.ts";
+import { headerKeyOf } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 
 const PROBED_KEYS = 3;
@@ -121,7 +121,7 @@ export class LinearizableWorkload {
     const reader = sim.client("scrub", { bypassThrottle: true });
     const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
     for (const key of sim.keys.filter((each) => !sim.isConverged(each))) {
-      const read = { operation: "query", key: plainOrOwnKey(key), value, forwarded: true } as const;
+      const read = { operation: "query", key: headerKeyOf(key), value, forwarded: true } as const;
       for (const node of sim.replicas(key)) {
         for (const r of ["all", "one"] as const) reader.send(clientRequest({ ...read, r }), node);
       }

@@ -1,7 +1,7 @@
 /** Writes the records of a restore directly to their replicas. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RetryingCalls, NoResponse } from "../../../client/scan/retrying-calls.ts";
-import { plainOrOwnKey } from "../../../core/model/ring/key.ts";
+import { headerKeyOf } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { DEFAULT_CONFIG } from "../../../core/protocol/config.ts";
 import {
@@ -77,7 +77,7 @@ export class RecordWriter {
       } else {
         this.#count(storedCount, results);
         const isLost = lacksLeader || storedCount <= owners.length / 2;
-        if (isLost) this.#tally.fail(plainOrOwnKey(key), results[0]!);
+        if (isLost) this.#tally.fail(headerKeyOf(key), results[0]!);
         else if (write.counts !== undefined) this.#tally.add(key, write.counts);
       }
     };

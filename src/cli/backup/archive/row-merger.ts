@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { hash32OfString } from "../../../core/base/hash.ts";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { type Key, plainOrOwnKey } from "../../../core/model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { BackupError, withFileErrors } from "../storage/backup-error.ts";
 import { decodeObject, encodeObject, ENCRYPTION_KEY_BYTES } from "./object-codec.ts";
@@ -108,7 +108,7 @@ class SpillFile {
   async write(table: ReadonlyMap<Key, Uint8Array>): Promise<void> {
     const groups = Array.from({ length: GROUPS }, (): KeyRecord[] => []);
     for (const [key, record] of table) {
-      const hash = hash32OfString(plainOrOwnKey(key), this.#seed) >>> 0;
+      const hash = hash32OfString(headerKeyOf(key), this.#seed) >>> 0;
       groups[hash % GROUPS]!.push({ key, record });
     }
     for (const [group, rows] of groups.entries()) {

@@ -13,7 +13,7 @@ import {
   type Key,
   kindOf,
   partitionKeyOf,
-  plainKeyOf,
+  headerKeyOf,
 } from "../../../core/model/ring/key.ts";
 import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
@@ -191,8 +191,8 @@ function groupChunks(table: ReadonlyMap<Key, Uint8Array>): ReadonlyMap<Key, KeyR
   const chunksOf = new Map<Key, KeyRecord[]>();
   for (const [key, record] of table) {
     if (kindOf(key) !== "chunk" || isTombstoneRecord(record)) continue;
-    const chunks = chunksOf.get(plainKeyOf(key));
-    if (chunks === undefined) chunksOf.set(plainKeyOf(key), [{ key, record }]);
+    const chunks = chunksOf.get(headerKeyOf(key));
+    if (chunks === undefined) chunksOf.set(headerKeyOf(key), [{ key, record }]);
     else chunks.push({ key, record });
   }
   return chunksOf;

@@ -32,8 +32,6 @@ import {
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
 import { ENTRIES, readableEntries, section } from "./stream-entries.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
-import { isTupleKey, type UserKey } from "../../request/user-key.ts";
 import { type KeyRef, sendRequest } from "../key-request.ts";
 
 /** Sends an encoded query or mutation of one key. */
@@ -196,14 +194,6 @@ export function requestHandle(ref: KeyRef, shape: DataType | undefined): Collect
   return new CollectionHandle(shape, (operation, value, options) => {
     return sendRequest(ref, { operation, value }, options, answerOf);
   });
-}
-
-/** Throws unless the key can have this type. */
-export function checkCollectionKey(shape: DataType | undefined, key: UserKey): void {
-  if (shape !== "text" && isTupleKey(key)) {
-    const hint = "Use a plain key, or store each member under a tuple key and read them as a range";
-    throw new GrammeError("INVALID_ARGUMENT", "a collection cannot have a tuple key", { hint });
-  }
 }
 
 /** Returns the answer to a query or a mutation. */

@@ -12,7 +12,7 @@
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import { type Key, plainOrOwnKey } from "../../model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import type { LogProposal, LogTerm } from "../../protocol/log-term.ts";
@@ -144,7 +144,7 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   propose(proposal: LogProposal): void {
-    for (const { key } of proposal.rows) this.#pending.add(plainOrOwnKey(key));
+    for (const { key } of proposal.rows) this.#pending.add(headerKeyOf(key));
     this.#queue.push(proposal);
     if (this.#round === undefined) this.#defer();
   }
@@ -396,7 +396,7 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   #release({ rows }: LogProposal): void {
-    for (const { key } of rows) this.#pending.delete(plainOrOwnKey(key));
+    for (const { key } of rows) this.#pending.delete(headerKeyOf(key));
   }
 
   #resumeWaiters(now: Instant): void {

@@ -12,10 +12,13 @@
  *
  *     "orders/"  user key                                   plain keys
  *     "orders,/" length u16 | partition key | sort key      tuple keys (tuple.ts)
- *     "orders#/" length u16 | partition key | sort key      chunks of large collections
+ *     "orders#/" length u16 | partition key | chunk path    chunks of large collections
  *
  * The last two are ordered: engines return their rows in key order. Only the partition key decides
  * placement, and its length comes first so that the rows of one partition key are adjacent.
+ *
+ * A chunk path is `length u16 | sort key | chunk ID`, with the sort key of the collection, which is
+ * empty for a plain key. The length keeps the chunks of `"ada"`, `["ada"]` and `["ada", 1]` apart.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -26,9 +29,15 @@ export const USER_KEY_BYTES_MAX = 4096;
 export const CHUNK_ID_BYTES_MAX = 16;
 /** The size of the length that precedes the partition key of an ordered key. */
 export const PARTITION_KEY_LENGTH_BYTES = 2;
+const SORT_KEY_LENGTH_BYTES = 2;
 /** The longest key is a chunk of a collection with the longest bucket name and user key. */
 export const KEY_BYTES_MAX: number =
-  BUCKET_LENGTH_MAX + 2 + PARTITION_KEY_LENGTH_BYTES + USER_KEY_BYTES_MAX + CHUNK_ID_BYTES_MAX;
+  BUCKET_LENGTH_MAX +
+  2 +
+  PARTITION_KEY_LENGTH_BYTES +
+  USER_KEY_BYTES_MAX +
+  SORT_KEY_LENGTH_BYTES +
+  CHUNK_ID_BYTES_MAX;
 
 export type KeyKind = "plain" | "tuple" | "chunk";
 
@@ -76,7 +85,7 @@ export function bucketOf(key: string): string {
   return key.slice(0, isOrderedMark(key.charCodeAt(slash - 1)) ? slash - 1 : slash);
 }
 
-/** Returns the text after the keyspace. For ordered keys, see `partitionKeyOf` and `sortKeyOf`. */
+/** Returns the text after the keyspace. For ordered keys, see `partitionKeyOf`. */
 export function userKeyOf(key: Key): string {
   return key.slice(key.indexOf("/") + 1);
 }
@@ -112,14 +121,20 @@ export function orderedPrefix(
   kind: "tuple" | "chunk",
   partitionKey: string,
 ): string {
-  const { length } = partitionKey;
-  return keyspace(bucket, kind) + String.fromCharCode(length >>> 8, length & 0xff) + partitionKey;
+  return keyspace(bucket, kind) + withLength(partitionKey);
+}
+
+function withLength(text: string): string {
+  return String.fromCharCode(text.length >>> 8, text.length & 0xff) + text;
+}
+
+function lengthAt(key: string, at: number): number {
+  return (key.charCodeAt(at) << 8) | key.charCodeAt(at + 1);
 }
 
 /** Returns the index at which the sort key of an ordered key starts. */
 export function sortKeyStart(key: string, slash: number = key.indexOf("/")): number {
-  const length = (key.charCodeAt(slash + 1) << 8) | key.charCodeAt(slash + 2);
-  return slash + 1 + PARTITION_KEY_LENGTH_BYTES + length;
+  return slash + 1 + PARTITION_KEY_LENGTH_BYTES + lengthAt(key, slash + 1);
 }
 
 /** Returns the bytes that decide placement. For a plain key, they are the user key. */
@@ -129,14 +144,18 @@ export function partitionKeyOf(key: Key): string {
   return key.slice(slash + 1 + PARTITION_KEY_LENGTH_BYTES, sortKeyStart(key, slash));
 }
 
-/** Returns the sort key of an ordered key. For a chunk, it is the chunk ID. */
-export function sortKeyOf(key: Key): string {
-  return key.slice(sortKeyStart(key));
+export function chunkIdOf(chunk: Key): string {
+  return chunk.slice(chunkIdStart(chunk));
+}
+
+function chunkIdStart(chunk: Key): number {
+  const at = sortKeyStart(chunk);
+  return at + SORT_KEY_LENGTH_BYTES + lengthAt(chunk, at);
 }
 
 /**
- * Returns the plain key with the same bucket and partition key. It has the same replicas, access
- * rules apply to it, and for a chunk it is the key of the collection.
+ * Returns the plain key with the same bucket and partition key. It has the same replicas, and
+ * access rules apply to it.
  */
 export function plainKeyOf(key: Key): Key {
   return isOrdered(key) ? (`${bucketOf(key)}/${partitionKeyOf(key)}` as Key) : key;
@@ -144,7 +163,10 @@ export function plainKeyOf(key: Key): Key {
 
 /** Returns the text with which the keys of all chunks of a collection start. */
 export function chunkPrefix(collection: Key): string {
-  return orderedPrefix(bucketOf(collection), "chunk", userKeyOf(collection));
+  const sortKey = isOrdered(collection) ? collection.slice(sortKeyStart(collection)) : "";
+  return (
+    orderedPrefix(bucketOf(collection), "chunk", partitionKeyOf(collection)) + withLength(sortKey)
+  );
 }
 
 /** `id` is a binary string. Chunks sort by it. */
@@ -175,6 +197,9 @@ function bucketProblem(bucket: string): string {
 }
 
 /** Returns the key of the collection for a chunk, and any other key as it is. */
-export function plainOrOwnKey(key: Key): Key {
-  return kindOf(key) === "chunk" ? plainKeyOf(key) : key;
+export function headerKeyOf(key: Key): Key {
+  if (kindOf(key) !== "chunk") return key;
+  const sortKey = key.slice(sortKeyStart(key) + SORT_KEY_LENGTH_BYTES, chunkIdStart(key));
+  if (sortKey === "") return plainKeyOf(key);
+  return (orderedPrefix(bucketOf(key), "tuple", partitionKeyOf(key)) + sortKey) as Key;
 }

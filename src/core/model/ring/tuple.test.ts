@@ -10,7 +10,9 @@ import {
   kindOf,
   plainKeyOf,
   prefixBounds,
-  sortKeyOf,
+  chunkIdOf,
+  chunkPrefix,
+  headerKeyOf,
 } from "./key.ts";
 import { slotOf } from "./slot.ts";
 import type { Tuple, TuplePart } from "./tuple.ts";
@@ -70,7 +72,8 @@ test("tuple: the encoding is stable", () => {
     tupleKeyOf("orders", ["ada", 17, "a\x00", Uint8Array.of(1)]),
     "orders,/\x00\x03ada\x02\x01\xc0\x31\x00\x00\x00\x00\x00\x00\x02a\x01\x01\x00\x03\x01\x02\x00",
   );
-  assert.equal(chunkKeyOf(keyOf("b", "top"), "\x07"), "b#/\x00\x03top\x07");
+  assert.equal(chunkKeyOf(keyOf("b", "top"), "\x07"), "b#/\x00\x03top\x00\x00\x07");
+  assert.equal(chunkKeyOf(tupleKeyOf("b", ["top"]), "\x07"), "b#/\x00\x03top\x00\x01\x02\x07");
 });
 
 test("tuple: tuples and chunks have the slot of their partition key", () => {
@@ -85,8 +88,23 @@ test("tuple: tuples and chunks have the slot of their partition key", () => {
   assert.equal(slotOf(tupleKeyOf("b", [17])), slotOf(keyOf("b", "17")));
   const longest = chunkKeyOf(keyOf("b".repeat(64), "k".repeat(4096)), "i".repeat(16));
   assert.deepEqual([longest.length, kindOf(longest)], [KEY_BYTES_MAX, "chunk"]);
-  assert.equal(sortKeyOf(longest), "i".repeat(16));
+  assert.equal(chunkIdOf(longest), "i".repeat(16));
   assert.ok(isValidKey(longest));
+});
+
+test("tuple: the chunks of collections with one partition key are separate", () => {
+  const tuples = [["17"], [17], ["17", ""], ["17", "", 0], ["17", "a"], ["17", "a\x00"]];
+  const collections = [keyOf("b", "17"), ...tuples.map((each) => tupleKeyOf("b", each))];
+  for (const collection of collections) {
+    for (const id of ["\x00", "\x02a\x00", "\x00\x01\x02\x00"]) {
+      const chunk = chunkKeyOf(collection, id);
+      assert.ok(isValidKey(chunk));
+      assert.deepEqual([headerKeyOf(chunk), chunkIdOf(chunk)], [collection, id]);
+      assert.equal(slotOf(chunk), slotOf(collection));
+      const owners = collections.filter((each) => chunk.startsWith(chunkPrefix(each)));
+      assert.deepEqual(owners, [collection]);
+    }
+  }
 });
 
 test("tuple: invalid tuples and keys are rejected", () => {
@@ -114,6 +132,9 @@ test("tuple: invalid tuples and keys are rejected", () => {
     "b#/\x00\x01a",
     "b#/\x00\x09ab",
     "b#/\x00\x00a",
+    "b#/\x00\x01a\x00\x00",
+    "b#/\x00\x01a\x00\x09\x02i",
+    "b#/\x00\x01a\x00\x01\x04i",
   ]) {
     assert.ok(!isValidKey(key));
   }
@@ -122,5 +143,6 @@ test("tuple: invalid tuples and keys are rejected", () => {
 test("tuple: keys have a printable form", () => {
   assert.equal(formatUserKey(tupleKeyOf("b", ["é", 17, Uint8Array.of(0, 255)])), '["é",17,0x00ff]');
   assert.equal(formatUserKey(chunkKeyOf(keyOf("b", "top"), "\x0a")), "top (chunk 0a)");
+  assert.equal(formatUserKey(chunkKeyOf(tupleKeyOf("b", ["a", 1]), "\x0a")), '["a",1] (chunk 0a)');
   assert.equal(formatUserKey(keyOf("b", "user:7")), "user:7");
 });

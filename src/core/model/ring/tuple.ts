@@ -25,7 +25,8 @@ import {
   orderedPrefix,
   partitionKeyOf,
   plainKeyOf,
-  sortKeyOf,
+  chunkIdOf,
+  headerKeyOf,
   sortKeyStart,
   userKeyOf,
 } from "./key.ts";
@@ -90,8 +91,10 @@ export function isValidKey(text: string): text is Key {
   if (checkKey(bucketOf(key), partitionKeyOf(key)) !== undefined) return false;
   const kind = kindOf(key);
   if (kind === "plain") return true;
-  const sortKeyBytes = key.length - sortKeyStart(key);
-  if (kind === "chunk") return sortKeyBytes >= 1 && sortKeyBytes <= CHUNK_ID_BYTES_MAX;
+  if (kind === "chunk") {
+    const { length } = chunkIdOf(key);
+    return length >= 1 && length <= CHUNK_ID_BYTES_MAX && isValidKey(headerKeyOf(key));
+  }
   if (userKeyOf(key).length > TUPLE_BYTES_MAX) return false;
   const tuple = decode(key);
   return tuple !== undefined && encode(bucketOf(key), tuple) === key;
@@ -112,8 +115,8 @@ export function prefixSubject(text: string): string {
 export function formatUserKey(key: Key): string {
   const kind = kindOf(key);
   if (kind === "tuple") return `[${tupleOf(key).map(formatPart).join(",")}]`;
-  const name = fromBinary(partitionKeyOf(key));
-  return kind === "plain" ? name : `${name} (chunk ${hex(binaryToBytes(sortKeyOf(key)))})`;
+  if (kind === "plain") return fromBinary(userKeyOf(key));
+  return `${formatUserKey(headerKeyOf(key))} (chunk ${hex(binaryToBytes(chunkIdOf(key)))})`;
 }
 
 function formatPart(part: TuplePart): string {

@@ -9,7 +9,7 @@ import type { Random } from "../../base/random.ts";
 import { isMarkedRecord } from "../../model/causality/record-codec.ts";
 import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
 import { chunkNumberOf } from "../../model/ring/collection-row.ts";
-import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
+import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
@@ -68,7 +68,7 @@ export class Collections implements SyncRegistry {
    * marker is restored, reads and overwrites of the header must report this, or they miss parts.
    */
   hasUnmarkedChunks(partition: number, key: Key): boolean {
-    if (kindOf(key) !== "plain" || this.#liveChunks.find(partition, key) === "none") {
+    if (kindOf(key) === "chunk" || this.#liveChunks.find(partition, key) === "none") {
       return false;
     }
     const header = this.#env.store.record(partition, key);
@@ -116,7 +116,7 @@ export class Collections implements SyncRegistry {
   }
 
   onRow(now: Instant, partition: number, key: Key, before: RowRead, record: RowRead): void {
-    const header = plainKeyOf(key);
+    const header = headerKeyOf(key);
     const row = header === key ? HEADER_ROW : chunkNumberOf(key);
     if (row === undefined) return;
     if (row !== HEADER_ROW) this.#liveChunks.onChunk(header, record);
@@ -126,7 +126,7 @@ export class Collections implements SyncRegistry {
 
   /** Schedules a check of the marker. `key` is that of the header or of a chunk. */
   checkMarker(now: Instant, partition: number, key: Key): void {
-    this.#markers.schedule(now, partition, plainKeyOf(key));
+    this.#markers.schedule(now, partition, headerKeyOf(key));
   }
 
   /** Call this at startup and after every layout change. */

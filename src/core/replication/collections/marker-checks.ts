@@ -17,7 +17,7 @@ import type { Instant } from "../../base/instant.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { keyExpiryOf } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import { chunkPrefix, type Key, kindOf, plainKeyOf, prefixBounds } from "../../model/ring/key.ts";
+import { chunkPrefix, type Key, kindOf, headerKeyOf, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { LiveChunks } from "./live-chunks.ts";
 import type { CollectionsEnv } from "./env.ts";
@@ -93,7 +93,7 @@ export class MarkerChecks {
         this.#unsearched.pop();
         continue;
       }
-      const key = plainKeyOf(chunk.key);
+      const key = headerKeyOf(chunk.key);
       this.schedule(now, rest.partition, key);
       rest.from = prefixBounds(chunkPrefix(key)).to;
     }

@@ -17,7 +17,7 @@ import type { Instant } from "../../base/instant.ts";
 import { type HybridTime, laterTime, TIME_ZERO } from "../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
-import { nextTime } from "../../model/causality/register.ts";
+import { nextTime, siblingsOf } from "../../model/causality/register.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import { clientContextOf } from "../../model/crdt/client-context.ts";
 import {
@@ -253,6 +253,8 @@ function rangeVersionOf(
   const wallMs = planTimeOf(env, admitted);
   let version = ABSENT_VERSION;
   for (const record of records.values()) {
+    // A range does not return collections, so its version must not depend on them.
+    if (siblingsOf(record, wallMs).length === 0) continue;
     version = addVersions(version, valueVersionOf(record, wallMs));
   }
   return version;

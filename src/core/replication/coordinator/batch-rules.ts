@@ -14,7 +14,6 @@ import {
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { checkKeyKind } from "./key-rules.ts";
 import { mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import type { ValueItem } from "./value-plan.ts";
@@ -117,10 +116,9 @@ function openItem(
     return failed("CONTEXT_INVALID", detail);
   }
   const ttlMs = ownTtlMs || request.ttlMs || (env.layout().catalogue.of(key)?.ttlMs ?? 0);
-  const alone = { ...request, operation, key, value, ttlMs };
-  const mutation = mutationOf(alone);
+  const mutation = mutationOf({ ...request, operation, key, value, ttlMs });
   if (mutation === undefined) return UNDECODABLE_MUTATION;
-  return checkKeyKind(alone) ?? { operation, key, value, ttlMs, context, mutation };
+  return { operation, key, value, ttlMs, context, mutation };
 }
 
 function invalid(detail: string): Failed {

@@ -1,5 +1,4 @@
 /** The operations that each kind of key allows. */
-import { decodeMutation } from "../../model/crdt/mutation.ts";
 import { kindOf } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { decodeRangeQuery } from "../../protocol/range.ts";
@@ -13,17 +12,8 @@ export function checkKeyKind(request: ClientRequest): Failed | undefined {
 function problemOf({ operation, key, value, session }: ClientRequest): string | undefined {
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
-  if (operation === "range") {
-    if (kind !== "tuple") return "a range needs a tuple as its prefix";
-    if (session) return "a range does not support session; use quorum reads and writes";
-    return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
-  }
-  if (kind === "plain" || operation !== "mutate") return undefined;
-  // A mutation without a type can still name members.
-  const { dataType = "text", steps = [] } = decodeMutation(value) ?? {};
-  const hasMembers = steps.some((step) =>
-    "path" in step ? step.path !== "" : step.kind === "push",
-  );
-  if (dataType === "text" && !hasMembers) return undefined;
-  return "a tuple key holds a value or a counter; use a plain key for a set, map or list";
+  if (operation !== "range") return undefined;
+  if (kind !== "tuple") return "a range needs a tuple as its prefix";
+  if (session) return "a range does not support session; use quorum reads and writes";
+  return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
 }

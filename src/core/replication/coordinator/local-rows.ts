@@ -5,7 +5,7 @@ import type { Actor } from "../../model/causality/actor.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { isMarkedRecord } from "../../model/causality/record-codec.ts";
 import { readDataType } from "../../model/crdt/mutation.ts";
-import { type Key, isOrdered } from "../../model/ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { failed, type Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
@@ -19,7 +19,6 @@ export function isCollectionQuery({ operation, value }: ClientRequest): boolean 
 
 /** Whether the key is a large collection, according to the local rows. */
 export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: RowId): boolean {
-  if (isOrdered(key)) return false;
   const header = env.localReplica.recordBytes(partition, key);
   if (typeof header === "object" && isMarkedRecord(header)) return true;
   return env.collections.hasChunks(now, partition, key);

@@ -6,7 +6,7 @@
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
-import { kindOf, plainOrOwnKey, type Key, type KeyBounds } from "../../model/ring/key.ts";
+import { kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
 
 export class OpenKey {
   users = 0;
@@ -73,7 +73,7 @@ export class OpenKeys {
 
   /** Reports that a local row is about to change. Every write calls this. */
   onRow(key: Key): void {
-    const open = this.#keys.size === 0 ? undefined : this.#keys.get(plainOrOwnKey(key));
+    const open = this.#keys.size === 0 ? undefined : this.#keys.get(headerKeyOf(key));
     if (open !== undefined) open.version++;
   }
 }

@@ -13,7 +13,7 @@
 import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import { type Key, plainKeyOf } from "../../model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { WatchedKeyChanged } from "./events.ts";
@@ -78,7 +78,7 @@ export class KeyWatches {
   /** Called for every row that this node stores. */
   onWritten(row: Key): void {
     if (this.#watches.size === 0 && this.#leases.size === 0) return;
-    const key = plainKeyOf(row);
+    const key = headerKeyOf(row);
     const watch = this.#watches.get(key);
     if (watch !== undefined) this.#wake(key, watch);
     const lease = this.#leases.get(key);

@@ -10,7 +10,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
-import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
@@ -64,7 +64,7 @@ export class Evictor {
 
   onRow(key: Key): void {
     if (this.#unchanged.size === 0) return;
-    this.#unchanged.delete(kindOf(key) === "chunk" ? plainKeyOf(key) : key);
+    this.#unchanged.delete(headerKeyOf(key));
   }
 
   /** Ends the waits that have not timed out, because the bucket is within its limit again. */

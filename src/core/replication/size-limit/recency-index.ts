@@ -10,7 +10,7 @@
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import { PagedUint32Array } from "../../base/paged-array.ts";
-import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
+import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
 import { CHUNK_BYTES } from "../../storage/key-arena.ts";
 import { KeyTable, NO_KEY_ID } from "../../storage/key-table.ts";
 
@@ -91,7 +91,7 @@ export class RecencyIndex {
       if (before === 0) id = this.#table.add(partition, key);
       if (bytes === 0) this.#table.remove(partition, key);
       else this.#set(id, BYTES, bytes);
-      key = plainKeyOf(key);
+      key = headerKeyOf(key);
       id = this.#table.find(partition, key);
       if (id === NO_KEY_ID) id = this.#add(partition, key);
       this.#set(id, CHUNKS, this.#get(id, CHUNKS) + Math.sign(bytes) - Math.sign(before));
