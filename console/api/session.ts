@@ -8,14 +8,19 @@ import type { Polled } from "./use-poll.ts";
 export interface Grants {
   readonly canMonitor: boolean;
   readonly isAdmin: boolean;
-  /** `path` is "bucket/key", or a prefix of it. */
+  /** `path` is "bucket/key", or a prefix of it. A tuple is written as a JSON array. */
   readonly can: (permission: "read" | "write", path: string) => boolean;
+}
+
+function covers(grant: string, wanted: string): boolean {
+  if (grant.endsWith("]")) return wanted === grant || wanted.startsWith(`${grant.slice(0, -1)},`);
+  const isTuple = /^[^/]*\/\[/.test(wanted);
+  if (isTuple && !/^[^/]*\/?\*$/.test(grant)) return false;
+  return grant.endsWith("*") && wanted.startsWith(grant.slice(0, -1));
 }
 
 export function grantsOf({ isTokenRequired, grants }: GrantsView): Grants {
   const isAdmin = !isTokenRequired || grants.includes("admin");
-  const covers = (grant: string, wanted: string) =>
-    grant.endsWith("*") && wanted.startsWith(grant.slice(0, -1));
   return {
     isAdmin,
     canMonitor: isAdmin || grants.includes("monitor"),

@@ -199,7 +199,7 @@ class Sessions {
   }
 
   async clear(): Promise<void> {
-    await this.#bucket.clear();
+    await this.#bucket.clear({ all: true });
   }
 
   /** Changes the session if it exists, and takes its new expiry from the cookie of `source`. */

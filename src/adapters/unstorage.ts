@@ -77,7 +77,7 @@ export function grammeDriver(
       const keys = await bucket.keys({ prefix }).toArray();
       return keys.filter((key) => typeof key === "string");
     },
-    clear: async (prefix) => void (await bucket.clear({ prefix })),
+    clear: async (prefix) => void (await bucket.clear(prefix ? { prefix } : { all: true })),
   };
 }
 

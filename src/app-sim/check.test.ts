@@ -67,7 +67,7 @@ for (const kind of ["linearizable", "counter"] as const) {
 test("checkApplication: an error in an operation is a failure, with the error as its cause", async () => {
   const { message, cause, plan } = await failureOf(
     checkApplication({
-      operations: { list: ({ db }) => db.clear() },
+      operations: { list: ({ db }) => db.clear({ all: true }) },
       invariant: () => true,
     }),
   );

@@ -40,7 +40,7 @@ export type {
   ScanEntry,
   TypedEntry,
 } from "./api/bucket.ts";
-export type { SelectedKey, TuplePrefix } from "./api/type-parameters.ts";
+export type { KeyPrefix, SelectedKey, TuplePrefix } from "./api/type-parameters.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type {

@@ -198,6 +198,14 @@ test("the key type restricts the keys of every call", () => {
     await orders.transaction((tx) => tx.get(["ada", "invoice", 17]));
     // @ts-expect-error no key starts with these parts
     orders.range({ prefix: ["ada", 17] });
+    // @ts-expect-error a string selects no tuple keys
+    orders.keys({ prefix: "ada" });
+    // @ts-expect-error unknown option
+    orders.keys({ prefx: ["ada"] });
+    // @ts-expect-error a string selects no tuple keys
+    await orders.clear({ prefix: "ada" });
+    // @ts-expect-error clear needs a prefix or all
+    await orders.clear({ prefix: undefined });
     // @ts-expect-error a prefix needs a part
     orders.range({ prefix: [] });
     // @ts-expect-error plain keys have no ranges
@@ -222,6 +230,16 @@ test("results have the keys that their prefix can select", () => {
     expectTypeOf(notes[0]!.key).toEqualTypeOf<NoteKey>();
     for await (const { key } of users.range({ prefix: ["ada"] })) {
       expectTypeOf(key).toEqualTypeOf<TupleKey>();
+    }
+    expectTypeOf(await shop.keys({ prefix: ["ada", "note"] }).toArray()).toEqualTypeOf<NoteKey[]>();
+    for await (const { key } of shop.scan({ prefix: "set" })) {
+      expectTypeOf(key).toEqualTypeOf<`setting:${string}`>();
+    }
+    for await (const { key } of shop.entries({ prefix: customer || undefined })) {
+      expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey | `setting:${string}`>();
+    }
+    for await (const change of shop.changes({ prefix: [customer, "order"] })) {
+      if (change.type !== "gap") expectTypeOf(change.key).toEqualTypeOf<OrderKey>();
     }
     const orders = users.withKeys<OrderKey>();
     expectTypeOf(await orders.keys().toArray()).toEqualTypeOf<OrderKey[]>();

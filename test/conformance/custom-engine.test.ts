@@ -198,7 +198,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     // The row of a linearizable put is read from memory until the next write has been stored.
     await db.put("other", "v");
     isFailing = true;
-    await assert.rejects(bucket.clear(), { name: "GrammeError" });
+    await assert.rejects(bucket.clear({ all: true }), { name: "GrammeError" });
     assert.match((await failure).message, /range of rows is unreadable \(the device is gone\)/);
   });
 }

@@ -155,7 +155,7 @@ for (const access of ACCESS_MODES) {
         keys.filter((key) => typeof key !== "string"),
         [binary],
       );
-      assert.equal(await texts.clear(), keys.length);
+      assert.equal(await texts.clear({ all: true }), keys.length);
       assert.deepEqual(await texts.keys().toArray(), []);
       assert.throws(() => texts.keys({ limit: 0 }), { code: "INVALID_ARGUMENT" });
       assert.throws(() => texts.keys({ cursor: "there" }), { code: "INVALID_ARGUMENT" });

@@ -57,7 +57,8 @@ for (const engine of ["log", "lmdb", "rocksdb"] as const) {
         scan = bucket.keys({ limit: 7, cursor: scan.cursor });
       }
       assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
-      assert.equal(await bucket.count({ prefix: "k1" }), 13);
+      assert.equal(await bucket.count({ prefix: "k1" }), 3);
+      assert.equal(await bucket.count({ prefix: ["k1"] }), 10);
       assert.equal(await bucket.drop(), 30);
       assert.deepEqual([await bucket.count(), await store.bucket("ab").count()], [0, 30]);
       await assert.rejects(bucket.drop({ prefix: "k" } as never), { code: "INVALID_ARGUMENT" });
@@ -71,7 +72,7 @@ test("contents: the CLI counts a bucket, and drops its keys and settings once co
     (await dev.json(["bucket", "count", "cli", ...flags]))["count"];
   assert.deepEqual(
     [await count(), await count("--mode", "linearizable"), await count("--prefix", "a")],
-    [5, 5, 2],
+    [5, 5, 1],
   );
   await db.bucket("cli", text).configure({ mode: "lww", ttlMs: 60_000 });
   const unconfirmed = await dev.run(["bucket", "drop", "cli"]);
@@ -92,7 +93,7 @@ test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple key
     await redis.send("SELECT 1", "DBSIZE", "KEYS a*"),
     "+OK\r\n:3\r\n*1\r\n$3\r\nada\r\n",
   );
-  assert.deepEqual(await http("db1/count?prefix=a&r=all"), { count: 2 });
+  assert.deepEqual(await http("db1/count?prefix=a&r=all"), { count: 1 });
   assert.deepEqual(await http("db1", "DELETE"), { deleted: 5 });
   const catalogue = createClient(
     Catalogue,
@@ -110,7 +111,7 @@ test("contents: a backup of one bucket restores its keys of every kind, and no o
   assert.equal(bucket, "saved");
   for (const name of ["saved", "saved2"]) await db.bucket(name, text).drop();
   await dev.json(["restore", backup, "--overwrite", "--prefix", "a"]);
-  assert.equal(await db.bucket("saved", text).count(), 2);
+  assert.equal(await db.bucket("saved", text).count(), 1);
   await dev.json(["restore", backup, "--overwrite"]);
   assert.equal((await dev.json(["bucket", "count", "saved"]))["count"], 5);
   assert.equal(await db.bucket("saved2", text).count(), 0);

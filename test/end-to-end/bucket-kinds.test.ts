@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, connect, json } from "#src/index.ts";
+import { type Bucket, type Changes, connect, json } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
 
 const dev = await Dev.start(["--memory"]);
@@ -119,6 +119,40 @@ const CHECKS: Record<string, Check> = {
     assert.deepEqual(new Set(keys), new Set(["a1", "a2"]));
     assert.equal(await bucket.clear({ prefix: "a" }), 2);
     assert.equal(await bucket.drop(), 1);
+  },
+
+  async prefixes(bucket) {
+    const mine = [["ada"], ["ada", 1], ["ada", 1, "a"], ["ada", 2]];
+    const others = [["adam", 1], ["ad", "a"], "ada", "adam"];
+    using tuples = await bucket.watch({ prefix: ["ada"] });
+    using plain = await bucket.watch({ prefix: "" });
+    for (const key of [...others, ...mine]) await bucket.put(key, 1);
+    const firstKey = async (feed: Changes<unknown>): Promise<unknown> => {
+      for await (const change of feed) return change.type === "gap" ? change.type : change.key;
+      return undefined;
+    };
+    assert.equal(((await firstKey(tuples)) as unknown[])[0], "ada");
+    assert.match((await firstKey(plain)) as string, /^ada/);
+    assert.deepEqual(await bucket.keys({ prefix: ["ada"] }).toArray(), mine);
+    const page = bucket.keys({ prefix: ["ada"], limit: 3 });
+    await page.toArray();
+    const rest = await bucket.scan({ prefix: ["ada"], cursor: page.cursor }).toArray();
+    assert.deepEqual(rest, [{ key: ["ada", 2], value: 1 }]);
+    const counts = [["ada", 1], "ada", ""].map((prefix) => bucket.count({ prefix }));
+    assert.deepEqual(await Promise.all(counts), [2, 2, 2]);
+    const prefixes = [undefined, "", [], new Uint8Array(0), null].map((prefix) => ({ prefix }));
+    for (const options of [
+      undefined,
+      {},
+      { all: false },
+      { all: true, prefix: "a" },
+      ...prefixes,
+    ]) {
+      await assert.rejects(bucket.clear(options as never), { code: "INVALID_ARGUMENT" });
+    }
+    assert.equal(await bucket.clear({ prefix: "ada" }), 2);
+    assert.equal(await bucket.clear({ prefix: ["ada"] }), mine.length);
+    assert.equal(await bucket.clear({ all: true }), 2);
   },
 
   async watches(bucket, _kind, rival) {

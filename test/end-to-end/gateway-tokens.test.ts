@@ -26,6 +26,7 @@ import { at, freePorts } from "../support/ports.ts";
 import { Redis } from "ioredis";
 import { eventually } from "../support/eventually.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
+import { chunkKeyOf } from "#src/core/model/ring/key.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 
@@ -33,6 +34,7 @@ const GRANTS = {
   reader: ["read carts/*"],
   writer: ["write carts/*"],
   shop: ["read carts/user:*", "write carts/user:*"],
+  ada: ['read carts/["ada"]', 'write carts/["ada"]'],
   monitor: ["monitor"],
   operator: ["admin"],
   root: ["read *", "write *", "admin"],
@@ -77,12 +79,18 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("writer", ada), 403);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=user:"), 200);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
-    for (const [first, stored, read] of [
-      ["user:ada", 204, 200],
-      ["user", 403, 403],
+    for (const [caller, first, stored, read] of [
+      ["ada", "ada", 204, 200],
+      ["ada", "adam", 403, 403],
+      ["shop", "user:ada", 403, 403],
     ] as const) {
-      assert.equal(await status("shop", `/v1/kv/carts/["${first}",":"]?tuple=true`, put), stored);
-      assert.equal(await status("shop", `/v1/range/carts?prefix=["${first}"]`), read);
+      assert.equal(await status(caller, `/v1/kv/carts/["${first}",":"]?tuple=true`, put), stored);
+      for (const route of ["range/carts", "kv/carts", "buckets/carts/count"]) {
+        assert.equal(await status(caller, `/v1/${route}?prefix=["${first}"]`), read);
+      }
+    }
+    for (const path of ["kv/carts/ada", "kv/carts?prefix=ada", 'watch/carts?prefix=["adam"]']) {
+      assert.equal(await status("ada", `/v1/${path}`), 403, path);
     }
     for (const key of ["carts/admin", "secrets/a"]) await status("root", `/v1/kv/${key}`, put);
     const buckets = async (caller: Caller): Promise<string[]> => {
@@ -311,6 +319,25 @@ test("gateways: a grant matches the UTF-8 bytes of its pattern", () => {
     [true, false],
   );
   assert.equal(formatGrant(grant), "write a/é*");
+});
+
+test("gateways: a grant selects tuple keys by whole parts", () => {
+  const text = 'read a/["é",1,{"base64":"AP8="}]';
+  assert.equal(formatGrant(parseGrant(text) as Grant), text);
+  const keys = [["ada"], ["ada", 1], ["adam"], "ada", ["bob", "ada"]].map((key) =>
+    toFullKey("a", key),
+  );
+  const allowed = (grant: string, subjects: readonly string[] = keys): boolean[] =>
+    subjects.map((key) => allows([parseGrant(grant) as Grant], "read", key));
+  assert.deepEqual(allowed('read a/["ada"]'), [true, true, false, false, false]);
+  assert.deepEqual(allowed("read a/ada*"), [false, false, false, true, false]);
+  assert.deepEqual(allowed("read a/*"), [true, true, true, true, true]);
+  const chunk = chunkKeyOf(toFullKey("a", "ada"), "1");
+  assert.deepEqual(allowed("read a/ada*", [chunk]), [true]);
+  assert.deepEqual(allowed('read a/["ada"]', [chunk, "a/", "a,/"]), [false, false, false]);
+  for (const invalid of ["read a/[]", "read a/[ada]", "read a/[null]"]) {
+    assert.ok("problem" in parseGrant(invalid), invalid);
+  }
 });
 
 test("gateways: gRPC reads only a few bytes from an unauthenticated client", async (t) => {

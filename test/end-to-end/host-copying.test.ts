@@ -192,7 +192,8 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
   };
   const listing = { kind: "keys-request", isHinted: false, isFirstOnly: false, tuplesFrom: "" };
   assert.deepEqual(await read({ kind: "rows-request", bytesMax: 1, bucket: "small" }), keys);
-  assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), keys.slice(1));
+  assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), [plain]);
+  assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("small", ["same"]) }), [keys[1]]);
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
   const firstKeys = await read({ ...listing, isFirstOnly: true, prefix: "" });
   assert.deepEqual(firstKeys.map(keyspaceOf), ["small,/", "small/", "test/"]);

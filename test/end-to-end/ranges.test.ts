@@ -2,9 +2,13 @@
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { json, type RangeOptions, resolver, text, type TupleKey } from "gramme";
 import { connect } from "gramme/client";
+import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
@@ -58,7 +62,7 @@ test("ranges: a cursor pages through more keys than one request returns", async 
 test("ranges: tuple keys work with resolvers, updates, counters and watches", async () => {
   const merge = resolver<number>("sum", (siblings) => siblings.reduce((sum, one) => sum + one));
   const bucket = db.bucket("merged", json<number>(), { merge });
-  using watch = await bucket.watch({ prefix: "ad" });
+  using watch = await bucket.watch({ prefix: ["ada"] });
   await bucket.put(["bob", 1], 1);
   for (const value of [1, 2]) await bucket.put(["ada", 1], value);
   for await (const event of watch) {
@@ -119,6 +123,55 @@ test("ranges: HTTP", async () => {
   assert.deepEqual(first, { tuple: tuples[2], text: "v" });
   const rest = await lines(`reverse=true&values=false&cursor=${last!["next"] as string}`);
   assert.deepEqual(rest, [{ tuple: tuples[1] }, { next: null }]);
+});
+
+test("prefixes: HTTP, gRPC and the CLI select tuple keys by whole parts", async (t) => {
+  const bucket = db.bucket("selected");
+  const keys = [["ada", 1], ["ada", 2], ["adam", 1], "ada", "[x"];
+  for (const key of keys) await bucket.put(key, 1, { w: "all" });
+  const http = (path: string): Promise<Response> => fetch(`http://${at(httpPort)}/v1/${path}`);
+  const cli = async (...args: string[]): Promise<string> => (await dev.run(args)).stdout;
+  for (const [prefix, count] of [
+    ['["ada"]', 2],
+    ["ada", 1],
+    ['"[x"', 1],
+  ] as const) {
+    assert.deepEqual(await (await http(`buckets/selected/count?prefix=${prefix}`)).json(), {
+      count,
+    });
+    const lines = await (await http(`kv/selected?prefix=${prefix}`)).text();
+    assert.equal(lines.trim().split("\n").length, count + 1);
+  }
+  assert.equal((await http("kv/selected?prefix=[x")).status, 400);
+  assert.equal(
+    await cli("scan", "-b", "selected", "-k", "-p", '["ada"]'),
+    '["ada",1]\n["ada",2]\n',
+  );
+  assert.equal((await dev.run(["scan", "--prefix", ""])).code, 2);
+
+  const transport = createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` });
+  const tuplePrefix = [{ kind: { case: "text", value: "ada" } } as const];
+  const request = { bucket: "selected", tuplePrefix };
+  const catalogue = createClient(Catalogue, transport);
+  assert.equal((await catalogue.countKeys(request)).count, 2n);
+  await assert.rejects(catalogue.countKeys({ ...request, prefix: Uint8Array.of(1) }), /both set/);
+  let listed = 0;
+  for await (const page of createClient(KV, transport).scan(request)) listed += page.entries.length;
+  assert.equal(listed, 2);
+
+  const backup = mkdtempSync(join(tmpdir(), "gramme-prefix-"));
+  t.after(() => rmSync(backup, { recursive: true }));
+  await dev.json(["backup", backup, "--bucket", "selected"]);
+  await bucket.clear({ all: true });
+  for (const key of [
+    ["ada", 3],
+    ["adam", 3],
+  ]) {
+    await bucket.put(key, 1);
+  }
+  await dev.json(["restore", backup, "--exact", "--prefix", '["ada"]']);
+  const restored = (await bucket.keys().toArray()).map(String).sort();
+  assert.deepEqual(restored, ["ada,1", "ada,2", "adam,3"]);
 });
 
 test("ranges: gRPC", async () => {

@@ -99,5 +99,5 @@ test("watch: members that use TLS can watch and list each other's keys", async (
   const mirror = new Mirror(await one.watch());
   for (const key of "abcdefgh") await other.put(key, 1);
   for (const key of "abcdefgh") await mirror.shows(key, 1);
-  assert.equal(await one.clear(), 8);
+  assert.equal(await one.clear({ all: true }), 8);
 });

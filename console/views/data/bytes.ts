@@ -38,12 +38,11 @@ export function isTupleName(name: string): boolean {
   return name.startsWith("[");
 }
 
-/** Returns the text that grants are compared with, which for a tuple key is its first part. */
+/** Returns the text that grants are compared with, which for a tuple key is compact JSON. */
 export function grantSubjectOf(name: string): string {
   if (!isTupleName(name)) return new TextDecoder().decode(unescapeKey(name));
   try {
-    const [first] = JSON.parse(name) as (TextOrBytes | number)[];
-    return typeof first === "object" ? new TextDecoder().decode(bytesOf(first)) : String(first);
+    return JSON.stringify(JSON.parse(name));
   } catch {
     // The request for this name reports the syntax error.
     return "";

@@ -46,7 +46,7 @@ export function KeyList(props: KeyListProps) {
   const granted = `read ${bucket}/`;
   const prefixes = usePoll<GrantsView>(canList ? undefined : "v1/grants")
     .data?.grants.filter((grant) => grant.startsWith(granted))
-    .map((grant) => grant.slice(granted.length, -1));
+    .map((grant) => grant.slice(granted.length).replace(/\*$/, ""));
   const search = (event: SubmitEvent) => {
     event.preventDefault();
     setPrefix(new FormData(event.currentTarget as HTMLFormElement).get("prefix") as string);

@@ -1,7 +1,8 @@
 /** The arguments and flags that `backup`, `verify` and `restore` share. */
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
-import { toFullKey } from "../../client/request/user-key.ts";
+import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
+import { prefixOption } from "../kv/request-flags.ts";
 import { BackupError } from "./storage/backup-error.ts";
 import { DirectoryStore } from "./storage/directory-store.ts";
 import type { ObjectStore } from "./storage/object-store.ts";
@@ -12,7 +13,7 @@ export interface ArchiveFlags {
 }
 
 export interface SnapshotFlags extends ArchiveFlags {
-  readonly prefix?: string;
+  readonly prefix?: UserKey;
   readonly at?: number;
 }
 
@@ -30,7 +31,7 @@ export function archiveFlags(command: Command, verb: string): Command {
 
 export function snapshotFlags(command: Command, verb: string): Command {
   return archiveFlags(command, verb)
-    .option("-p, --prefix <text>", `${verb} only keys with this prefix`)
+    .addOption(prefixOption(`${verb} only`))
     .option(
       "--at <moment>",
       `${verb} the keys as of this moment (default: the newest)`,

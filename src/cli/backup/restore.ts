@@ -148,12 +148,12 @@ async function load(location: string, flags: RestoreFlags): Promise<Snapshot> {
 
 /** An exact restore also removes the settings of the buckets that had none. */
 function settingsOf(
-  { buckets, scope }: Snapshot,
+  { buckets, bucket }: Snapshot,
   client: RemoteClient,
   exact: boolean | undefined,
 ): readonly CatalogueEntry[] {
   const current = exact ? client.layout().catalogue.entries : [];
-  const names = current.map(([name]) => name).filter((name) => name === (scope.bucket ?? name));
+  const names = current.map(([name]) => name).filter((name) => name === (bucket ?? name));
   return [...new Map([...names.map((name): CatalogueEntry => [name, {}]), ...buckets])];
 }
 

@@ -1,24 +1,24 @@
 /** `gramme bucket count` and `gramme bucket drop`. */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
 import { formatCount } from "../../core/base/format-count.ts";
 import { DECLARED_MODES, type DeclaredMode } from "../../core/model/ring/catalogue.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, type ClusterFlags, clusterFlags } from "../shared/flags.ts";
 import { print, printJson } from "../shared/output.ts";
-import { modeFlag } from "./request-flags.ts";
+import { modeFlag, prefixOption } from "./request-flags.ts";
 import { bucketOf } from "./scan.ts";
 
 interface KeyFilter {
   readonly mode?: DeclaredMode;
-  readonly prefix?: string;
+  readonly prefix?: UserKey;
 }
 
 export function defineCount(command: Command): void {
-  modeFlag(clusterFlags(command.argument("<bucket>")), DECLARED_MODES).option(
-    "-p, --prefix <text>",
-    "count only keys with this prefix",
+  modeFlag(clusterFlags(command.argument("<bucket>")), DECLARED_MODES).addOption(
+    prefixOption("count only"),
   );
   addExamples(command, [["gramme bucket count carts -p user:", ""]]);
   command.action(async (name: string, flags: ClusterFlags & KeyFilter) => {

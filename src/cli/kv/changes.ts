@@ -11,17 +11,19 @@ import type { Changes } from "../../client/api/changes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { changeDocument } from "../../gateway/http/change-document.ts";
 import { stringify } from "../../gateway/http/json-text.ts";
+import { tupleToJson } from "../../client/request/tuple-json.ts";
+import type { TupleKey } from "../../client/request/user-key.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
-import { bucketFlag, modeFlag } from "./request-flags.ts";
+import { bucketFlag, modeFlag, prefixOption } from "./request-flags.ts";
 import { bucketOf, lineOf, write } from "./scan.ts";
 
 interface FeedFlags extends ClusterFlags {
   readonly bucket: string;
   readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
-  readonly prefix?: string;
+  readonly prefix?: string | TupleKey;
   readonly count?: number;
   readonly cursor?: string;
   readonly snapshot?: true;
@@ -79,7 +81,7 @@ function feedFlags(command: Command): Command {
     "lww",
     "linearizable",
   ])
-    .option("-p, --prefix <text>", "print only the changes of keys with this prefix")
+    .addOption(prefixOption("follow only"))
     .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
 }
 
@@ -101,7 +103,9 @@ async function follow(
     const feed = await open(bucketOf(client, flags));
     const cursor = await feed.start();
     void waitForStopSignal().then(feed.close);
-    printStderr(`following ${flags.bucket}/${flags.prefix ?? ""}* from cursor ${cursor}`);
+    const { prefix = "" } = flags;
+    const keys = typeof prefix === "string" ? `${prefix}*` : JSON.stringify(tupleToJson(prefix));
+    printStderr(`following ${flags.bucket}/${keys} from cursor ${cursor}`);
     let count = 0;
     for await (const change of feed) {
       await write(flags.json ? `${stringify(changeDocument(change))}\n` : textOf(change));

@@ -6,7 +6,7 @@ import { InvalidArgumentError, Option, type Command } from "commander";
 import type { RequestBackend } from "../../client/request/backend.ts";
 import { defaultMode } from "../../client/request/declared-settings.ts";
 import { Context } from "../../client/request/context.ts";
-import { parseTuple } from "../../client/request/tuple-json.ts";
+import { parsePrefix, parseTuple } from "../../client/request/tuple-json.ts";
 import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
 import type {
   BucketMode,
@@ -43,6 +43,18 @@ export function bucketFlag(command: Command): Command {
   return command.addOption(
     new Option("-b, --bucket <name>", "bucket name").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
   );
+}
+
+/** `effect` starts the description, as in "list only". */
+export function prefixOption(effect: string): Option {
+  const description = `${effect} plain keys with this prefix, or tuple keys such as '["ada"]'`;
+  return new Option("-p, --prefix <prefix>", description).argParser((text): UserKey => {
+    const prefix = parsePrefix(text);
+    // An unset shell variable must not select every key.
+    if (prefix.length === 0) throw new InvalidArgumentError("Omit the flag to select all keys.");
+    toFullKey(BUCKET_DEFAULT, prefix);
+    return prefix;
+  });
 }
 
 /** Adds the key argument and `--tuple`. */

@@ -30,12 +30,12 @@ import {
   parseLevel,
   type ClusterFlags,
 } from "../shared/flags.ts";
-import { bucketFlag, modeFlag } from "./request-flags.ts";
+import { bucketFlag, modeFlag, prefixOption } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
   readonly bucket: string;
   readonly mode?: Exclude<BucketMode, "merge"> | undefined;
-  readonly prefix?: string;
+  readonly prefix?: UserKey;
   readonly keys?: true;
   readonly limit?: number;
   readonly r?: ConsistencyLevel;
@@ -53,7 +53,7 @@ const LINE_END = Uint8Array.of(0x0a);
 export function defineScan(command: Command): void {
   bucketFlag(clusterFlags(command));
   modeFlag(command, ["overwrite", "siblings", "lww", "linearizable"])
-    .option("-p, --prefix <text>", "list only keys with this prefix")
+    .addOption(prefixOption("list only"))
     .option("-k, --keys", "list keys without their values")
     .option("-r, --r <level>", "replicas to require; a low level may miss keys", parseLevel)
     .option("-l, --limit <count>", "stop after this many keys", integerIn(1, 2 ** 48));
@@ -61,6 +61,7 @@ export function defineScan(command: Command): void {
     ["gramme scan", "list all keys and values, unsorted"],
     ["gramme scan --keys | wc -l", "count the keys"],
     ["gramme scan -b carts -p user: -l 10", "list ten keys that start with user:"],
+    [`gramme scan -b orders -p '["ada"]'`, "list the tuple keys of one customer"],
     ["gramme scan --json | gramme batch -b copy -", "copy to another bucket"],
   ]);
   command.action(async (flags: ScanFlags) => {

@@ -58,6 +58,7 @@ function defineCreate(command: Command): void {
     .option("--bucket <name>", "bucket that Redis clients get as their only database", parseBucket);
   addExamples(command, [
     ['gramme tokens create shop --allow "read carts/*" --allow "write carts/*"', ""],
+    [`gramme tokens create ada --allow 'read orders/["ada"]'`, ""],
     ['gramme tokens create report --allow "read *" --ttl 90d', ""],
   ]);
   command.action((name: string, flags: CreateFlags) => withFileErrors(() => create(name, flags)));

@@ -23,9 +23,11 @@ import {
 import type {
   ForMode,
   ForPutMode,
+  KeyPrefix,
   PutFields,
   SelectedKey,
   TuplePrefix,
+  WithPrefix,
 } from "./type-parameters.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
@@ -79,7 +81,7 @@ import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
-import { toFullKey, toUserKey } from "../request/user-key.ts";
+import { toFullKey, toFullPrefix, toUserKey } from "../request/user-key.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
 import { Changes } from "./changes.ts";
 import type { ChangesOptions, ChangesSource, WatchOptions } from "./feed-contract.ts";
@@ -136,16 +138,23 @@ export interface TypedEntry<V, K extends UserKey = UserKey> {
 }
 
 /** Options for {@link Bucket.entries}. */
-export interface EntriesOptions extends ScanOptions, GetOptions {
+export interface EntriesOptions<K extends UserKey = UserKey> extends ScanOptions<K>, GetOptions {
   /** Also reads the values. The default is false. */
   readonly values?: boolean | undefined;
 }
 
-/** Options for {@link Bucket.clear}. */
-export interface ClearOptions extends ReadWriteOptions, Pick<ScanOptions, "prefix"> {}
+/** Options for {@link Bucket.clear}: a `prefix` that is not empty, or `all: true`. */
+export type ClearOptions<K extends UserKey = UserKey> = ReadWriteOptions &
+  (
+    | { readonly prefix: KeyPrefix<K>; readonly all?: undefined }
+    | { readonly all: true; readonly prefix?: undefined }
+  );
 
 /** Options for {@link Bucket.count}. */
-export type CountOptions = Pick<ScanOptions, "prefix" | "signal" | "r">;
+export type CountOptions<K extends UserKey = UserKey> = Pick<
+  ScanOptions<K>,
+  "prefix" | "signal" | "r"
+>;
 
 /** Options for {@link Bucket.drop}. `timeoutMs` applies to each delete. */
 export type DropOptions = Pick<ReadWriteOptions, "signal" | "timeoutMs">;
@@ -616,19 +625,23 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * for await (const { key, value } of users.scan({ prefix: "a" })) console.log(key, value);
    * ```
    */
-  scan(options?: ScanOptions & GetOptions & ForMode<M>): Scan<ScanEntry<V, K>> {
+  scan<const Prefix extends UserKey | undefined = undefined>(
+    options?: ScanOptions<K> & WithPrefix<Prefix> & GetOptions & ForMode<M>,
+  ): Scan<ScanEntry<V, SelectedKey<K, Prefix>>> {
     const { prefix, limit, cursor, ...readOptions }: ScanOptions & GetOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
     return this.#scan({ prefix, limit, cursor, signal, r }, async (key) => {
       const value = await this.#valueOf(key, getOptions);
-      return value === GONE ? GONE : { key: toUserKey(key) as K, value };
+      return value === GONE ? GONE : { key: toUserKey(key) as SelectedKey<K, Prefix>, value };
     });
   }
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
-  keys(options: ScanOptions = {}): Scan<K> {
-    return this.#scan(options, (key) => Promise.resolve(toUserKey(key) as K));
+  keys<const Prefix extends UserKey | undefined = undefined>(
+    options: ScanOptions<K> & WithPrefix<Prefix> = {},
+  ): Scan<SelectedKey<K, Prefix>> {
+    return this.#scan(options, (key) => Promise.resolve(toUserKey(key) as SelectedKey<K, Prefix>));
   }
 
   /**
@@ -640,31 +653,51 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * for await (const { key, type } of db.entries()) console.log(key, type); // tags set
    * ```
    */
-  entries(options?: EntriesOptions & ForMode<M>): Scan<TypedEntry<V, K>> {
+  entries<const Prefix extends UserKey | undefined = undefined>(
+    options?: EntriesOptions<K> & WithPrefix<Prefix> & ForMode<M>,
+  ): Scan<TypedEntry<V, SelectedKey<K, Prefix>>> {
     const { prefix, limit, cursor, values = false, ...readOptions }: EntriesOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
     const read = async (listed: Key, type: KeyType = "value") => {
-      const entry = { key: toUserKey(listed) as K, type };
+      const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
       const hasValue = type === "value" || type === "counter";
       if (!hasValue || !values) return entry;
       const value = await this.#valueOf(listed, getOptions);
       return value === GONE ? GONE : { ...entry, value };
     };
-    return this.#scan<TypedEntry<V, K>>({ prefix, limit, cursor, signal, r }, read, true);
+    return this.#scan<TypedEntry<V, SelectedKey<K, Prefix>>>(
+      { prefix, limit, cursor, signal, r },
+      read,
+      true,
+    );
   }
 
   /**
-   * Deletes every key that a scan finds and returns the number deleted. It is not atomic, so keys
-   * that are written concurrently may remain. With `prefix`, it deletes only keys that start with
-   * it.
+   * Deletes the keys that `prefix` selects, or with `all: true` every key, and returns the number
+   * deleted. It is not atomic, so keys that are written concurrently may remain.
+   *
+   * @example
+   * ```ts
+   * await orders.clear({ prefix: ["ada"] }); // ["ada", 17], but not ["adam", 1] or "ada"
+   * ```
    */
-  async clear(options: ClearOptions = {}): Promise<number> {
-    const checked: ClearOptions = checkOptions("clear", options);
-    return this.#audited("clear", Boolean(checked.prefix), () => this.#clear(checked));
+  async clear(options: ClearOptions<K> & ForMode<M>): Promise<number> {
+    const { all, ...checked } = checkOptions("clear", options) as ClearOptions;
+    const hasPrefix = toFullPrefix(this.name, checked.prefix) !== `${this.name}/`;
+    if (all === true ? checked.prefix !== undefined : all !== undefined || !hasPrefix) {
+      const problem =
+        "clear needs either a prefix that is not empty or all: true; nothing was deleted";
+      const hint = "To delete every key of the bucket, pass only { all: true }";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    }
+    return this.#audited("clear", hasPrefix, () => this.#clear(checked));
   }
 
-  async #clear({ prefix, ...deleteOptions }: ClearOptions): Promise<number> {
+  async #clear({
+    prefix,
+    ...deleteOptions
+  }: ReadWriteOptions & Pick<ScanOptions, "prefix">): Promise<number> {
     const { signal } = deleteOptions;
     let count = 0;
     const r = this.#localLevel(deleteOptions);
@@ -676,12 +709,12 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /**
-   * Counts the keys that `keys` returns. The count is exact, and its cost grows with the bucket.
+   * Counts the keys that `keys` returns. The count is exact, and its cost grows with their number.
    */
-  async count(options: CountOptions = {}): Promise<number> {
+  async count(options: CountOptions<K> = {}): Promise<number> {
     checkNames("count", options, COUNT_OPTIONS);
     let count = 0;
-    for await (const _key of this.keys(options)) count++;
+    for await (const _key of this.#untyped.keys(options)) count++;
     return count;
   }
 
@@ -738,7 +771,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * }
    * ```
    */
-  changes(options: ChangesOptions = {}): Changes<V, K> {
+  changes<const Prefix extends UserKey | undefined = undefined>(
+    options: ChangesOptions<K> & WithPrefix<Prefix> = {},
+  ): Changes<V, SelectedKey<K, Prefix>> {
     checkNames("changes", options, CHANGES_OPTIONS);
     const { cursor, consumer, autoCommit } = options;
     if (autoCommit !== undefined && (typeof autoCommit !== "boolean" || consumer === undefined)) {
@@ -788,11 +823,11 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.name, name);
   }
 
-  #changes(options: ChangesOptions, leaseMs: number): Changes<V, K> {
-    const { cursor = "", snapshot = false, prefix } = options;
+  #changes<Keys extends UserKey>(options: ChangesOptions, leaseMs: number): Changes<V, Keys> {
+    const { cursor = "", snapshot = false } = options;
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
-    checkScanOptions({ prefix, signal: options.signal });
+    checkScanOptions({ signal: options.signal });
     const journals = this.#journals();
     const consumer = options.consumer === undefined ? undefined : this.#consumer(options.consumer);
     const rules = { codec: this.#codec, merge: this.#merge, isLww: this.mode === "lww" };
@@ -806,7 +841,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       return readParts(change, handle, { signal, r });
     };
     const source = { ...journals, bucket: this.name, rules, leaseMs, consumer, contents };
-    return new Changes<V, K>({ ...source, readParts: read }, options);
+    return new Changes<V, Keys>({ ...source, readParts: read }, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
@@ -834,9 +869,11 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * }
    * ```
    */
-  async watch(options: WatchOptions = {}): Promise<Changes<V, K>> {
+  async watch<const Prefix extends UserKey | undefined = undefined>(
+    options: WatchOptions<K> & WithPrefix<Prefix> = {},
+  ): Promise<Changes<V, SelectedKey<K, Prefix>>> {
     checkNames("watch", options, WATCH_OPTIONS);
-    const feed = this.#changes(options, WATCH_LEASE_MS);
+    const feed = this.#changes<SelectedKey<K, Prefix>>(options, WATCH_LEASE_MS);
     await feed.start();
     return feed;
   }

@@ -60,13 +60,17 @@ export class ChangeReader<V> {
     return timeOfCursor(cursor, this.#source.bucket);
   }
 
+  /** The text with which the keys of the selected rows start. */
+  get prefix(): string {
+    return this.#options.prefix === undefined ? "" : this.#entry.prefix;
+  }
+
   #open(cursor: string | undefined): Promise<JournalReader> {
     const { bucket, rows, leaseMs } = this.#source;
-    const { prefix = "" } = this.#options;
     return JournalReader.open(rows, {
       journal: bucket,
       leaseMs,
-      prefix: prefix.length === 0 ? "" : this.#entry.prefix,
+      prefix: this.prefix,
       cursor: cursor && withoutMark(cursor),
       signal: this.#options.signal,
     });

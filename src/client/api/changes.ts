@@ -1,7 +1,7 @@
 /** Implements `Bucket.changes` and `Bucket.watch`: the life of a feed, and its consumer's lease. */
 import type { JournalReader } from "../journal/journal-reader.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { toFullKey, type UserKey } from "../request/user-key.ts";
+import { toFullPrefix, type UserKey } from "../request/user-key.ts";
 import type { ChangeReader } from "./change-reader.ts";
 import type { Change } from "./change.ts";
 import type { Lease, NamedConsumer } from "./named-consumer.ts";
@@ -25,9 +25,8 @@ export class Changes<V, K extends UserKey = UserKey>
   constructor(source: ChangesSource<V>, options: ChangesOptions) {
     this.#source = source;
     this.#options = options;
-    const { prefix = "" } = options;
     this.#entry = {
-      prefix: prefix.length === 0 ? `${source.bucket}/` : toFullKey(source.bucket, prefix),
+      prefix: toFullPrefix(source.bucket, options.prefix),
       end: async (error) => {
         this.#error = error;
         this.close();
@@ -114,7 +113,7 @@ export class Changes<V, K extends UserKey = UserKey>
     const changes = await this.#reader();
     changes.assertJournaled();
     const firstCursor = (): Promise<string> => changes.firstCursor();
-    return consumer?.register(this.#entry.prefix, firstCursor) ?? firstCursor();
+    return consumer?.register(changes.prefix, firstCursor) ?? firstCursor();
   }
 
   /** Most applications read no feed, so this code loads on first use. */

@@ -1,19 +1,20 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
-import type { PlainKey, UserKey } from "../request/user-key.ts";
+import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
 import type { NamedConsumer } from "./named-consumer.ts";
 import type { FeedRegistry } from "./open-feeds.ts";
+import type { KeyPrefix } from "./type-parameters.ts";
 
 /** Options for {@link Bucket.changes}. */
-export interface ChangesOptions {
+export interface ChangesOptions<K extends UserKey = UserKey> {
   /** Resumes after the change that had this cursor. The default is to start from now. */
   readonly cursor?: string | undefined;
   /** Without a cursor, begins with a change for every key that the bucket has. */
   readonly snapshot?: boolean | undefined;
-  /** Selects the keys that start with this prefix, and tuple keys whose first part does. */
-  readonly prefix?: PlainKey | undefined;
+  /** Selects some keys. See {@link KeyPrefix}. */
+  readonly prefix?: KeyPrefix<K> | undefined;
   /**
    * Keeps the cursor in the cluster under this name. Of all feeds with the name, one delivers, and
    * the others wait to take over. `snapshot` applies only when the name is new.
@@ -29,7 +30,10 @@ export interface ChangesOptions {
 }
 
 /** Options for {@link Bucket.watch}. */
-export type WatchOptions = Pick<ChangesOptions, "cursor" | "prefix" | "signal">;
+export type WatchOptions<K extends UserKey = UserKey> = Pick<
+  ChangesOptions<K>,
+  "cursor" | "prefix" | "signal"
+>;
 
 /** Changes that were read together. A transaction is never split between two batches. */
 export interface ChangeBatch<V, K extends UserKey = UserKey> {

@@ -18,7 +18,7 @@ import type { RowBackend } from "../scan/row-backend.ts";
 import type { SingleKeyOps, Versioned } from "./single-key.ts";
 
 export interface ConsumerState {
-  /** The prefix of the feed, with the bucket. The cursor is valid only for it. */
+  /** The prefix of the feed with the bucket, or empty. The cursor is valid only for it. */
   readonly prefix: string;
   readonly cursor: string;
   /** The ID of the latest lease. It stays after a release, so that a last commit still works. */

@@ -4,7 +4,7 @@ import { closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
 export interface OpenFeed {
-  /** The text with which the selected keys start. It includes the bucket. */
+  /** Covers the keys of the feed, as for `isSelected`. */
   readonly prefix: string;
   /** Ends the feed. With an error, its loop throws. It resolves once its lease is released. */
   end(error?: GrammeError): Promise<void>;

@@ -2,7 +2,6 @@
  * The iterator behind `Bucket.scan` and `Bucket.keys`. It fetches pages of keys from `KeyPages` on
  * demand and tracks a resumable cursor.
  */
-import { bytesToBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -10,19 +9,15 @@ import { KEY_BYTES_MAX, keyspace, kindOf, userKeyOf } from "../../core/model/rin
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
-import {
-  checkNames,
-  checkOptions,
-  type ConsistencyLevel,
-  invalidOption,
-} from "../request/call-options.ts";
+import { checkNames, checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { PlainKey } from "../request/user-key.ts";
+import { isTupleKey, toFullPrefix, type UserKey } from "../request/user-key.ts";
+import type { KeyPrefix } from "./type-parameters.ts";
 
 /** Options for {@link Bucket.scan} and {@link Bucket.keys}. */
-export interface ScanOptions {
-  /** Returns only keys that start with this prefix, and tuple keys whose first part does. */
-  readonly prefix?: PlainKey | undefined;
+export interface ScanOptions<K extends UserKey = UserKey> {
+  /** Selects some keys. See {@link KeyPrefix}. An array needs only one partition. */
+  readonly prefix?: KeyPrefix<K> | undefined;
   /** The maximum number of items to return. */
   readonly limit?: number | undefined;
   /** Resumes from the {@link Scan.cursor} of an earlier scan of this bucket. */
@@ -85,6 +80,7 @@ interface ScanCheckpoint {
 export class Scan<Item> implements AsyncIterable<Item> {
   readonly #deps: ScanDeps<Item>;
   readonly #prefix: string;
+  readonly #withTuples: boolean;
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
   #remaining: number;
@@ -92,9 +88,10 @@ export class Scan<Item> implements AsyncIterable<Item> {
   #checkpoint: ScanCheckpoint | undefined;
 
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
-    const { prefix = "", limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
+    const { prefix, limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
     this.#deps = deps;
-    this.#prefix = typeof prefix === "string" ? toBinary(prefix) : bytesToBinary(prefix);
+    this.#prefix = toFullPrefix(deps.bucket, prefix);
+    this.#withTuples = prefix === undefined || isTupleKey(prefix);
     this.#signal = signal;
     this.#r = r ?? "default";
     this.#remaining = limit;
@@ -157,7 +154,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
       bucket,
       prefix: this.#prefix,
       r: this.#r,
-      withTuples: true,
+      withTuples: this.#withTuples,
       cursor,
       after,
       count,
@@ -178,10 +175,7 @@ function scanError({ failure }: ScanFailure): GrammeError {
 /** Validates options at run time, for JavaScript callers. */
 export function checkScanOptions(options: ScanOptions): void {
   checkNames("a scan", options, OPTIONS);
-  const { prefix = "", limit, signal, r } = options;
-  if (typeof prefix !== "string" && !(prefix instanceof Uint8Array)) {
-    throw invalidOption("prefix", "a string or a Uint8Array", prefix);
-  }
+  const { limit, signal, r } = options;
   checkOptions("get", { signal, r });
   if (limit === undefined || (Number.isSafeInteger(limit) && limit > 0)) return;
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);

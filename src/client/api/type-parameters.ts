@@ -11,14 +11,23 @@ type FirstParts<K> = K extends readonly [infer First, ...infer Rest]
     ? never
     : Readonly<K>;
 
+/**
+ * Selects keys of type `K`. A string or bytes select the plain keys that start with them. An array
+ * selects the tuple keys that start with these whole parts.
+ */
+export type KeyPrefix<K = UserKey> = TuplePrefix<K> | (K extends PlainKey ? PlainKey : never);
+
+/** Infers the type of the option `prefix`. An optional property would lose `undefined` from it. */
+export type WithPrefix<Prefix> = { readonly prefix: Prefix } | object;
+
 /** The members of the key type `K` that a prefix can select. */
 export type SelectedKey<K extends UserKey, Prefix> = K extends TupleKey
   ? true extends MayStartWith<K, Prefix>
     ? K
     : never
-  : Prefix extends PlainKey
-    ? K
-    : never;
+  : Prefix extends TupleKey
+    ? never
+    : K;
 
 type MayStartWith<K, Prefix> = Prefix extends readonly [infer Wanted, ...infer WantedRest]
   ? K extends readonly [infer Part, ...infer Rest]

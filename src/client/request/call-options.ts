@@ -176,7 +176,7 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   transaction: new Set([...READ_WRITE, "merge"]),
   atomicBatch: new Set([...READ_WRITE, "ttlMs", "checks"]),
   touch: READ_WRITE,
-  clear: new Set([...READ_WRITE, "prefix"]),
+  clear: new Set([...READ_WRITE, "prefix", "all"]),
   mutate: CHANGE,
 };
 

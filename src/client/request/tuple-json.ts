@@ -1,13 +1,12 @@
 /** The text form of a tuple key in the CLI and over HTTP: `["ada",17,{"base64":"AP8="}]`. */
+import { partFromJson, type PartJson, partToJson } from "../../net/auth/tuple-part.ts";
 import { GrammeError } from "./gramme-error.ts";
 import type { TupleKey } from "./user-key.ts";
 
-export type TupleJson = readonly (string | number | { readonly base64: string })[];
+export type TupleJson = readonly PartJson[];
 
 export function tupleToJson(tuple: TupleKey): TupleJson {
-  return tuple.map((part) => {
-    return part instanceof Uint8Array ? { base64: Buffer.from(part).toString("base64") } : part;
-  });
+  return tuple.map(partToJson);
 }
 
 /** Throws `INVALID_ARGUMENT` with `name` as its subject. */
@@ -24,14 +23,27 @@ export function parseTuple(text: string, name = "a tuple key"): TupleKey {
 export function tupleFromJson(json: unknown, name = "a tuple key"): TupleKey {
   if (!Array.isArray(json)) throw invalid(`${name} must be a JSON array`);
   return json.map((part: unknown, index) => {
-    if (typeof part === "string" || typeof part === "number") return part;
-    const { base64, ...others } = Object(part) as Record<string, unknown>;
-    if (typeof base64 === "string" && Object.keys(others).length === 0) {
-      const bytes = Buffer.from(base64, "base64");
-      if (bytes.toString("base64") === base64) return new Uint8Array(bytes);
-    }
+    const parsed = partFromJson(part);
+    if (parsed !== undefined) return parsed;
     throw invalid(`part ${index + 1} of ${name} must be a string, a number or padded base64`);
   });
+}
+
+/**
+ * Parses the text form of a prefix. Text that starts with a bracket or a quotation mark is JSON: an
+ * array for tuple keys, or a string for plain keys. Any other text is a prefix of plain keys.
+ */
+export function parsePrefix(text: string): string | TupleKey {
+  if (!/^["[]/.test(text)) return text;
+  let json: unknown;
+  try {
+    json = JSON.parse(text);
+  } catch {
+    const hint = 'Write ["ada"] for tuple keys, or "[a" for plain keys that start with [a';
+    const problem = 'a prefix that starts with [ or " must be valid JSON';
+    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  }
+  return typeof json === "string" ? json : tupleFromJson(json, "the prefix");
 }
 
 function invalid(problem: string): GrammeError {

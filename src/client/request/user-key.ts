@@ -40,6 +40,15 @@ export function toFullKey(bucket: string, userKey: UserKey): Key {
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
 }
 
+/** Validates the option `prefix`, and returns it in the form of `isSelected`. */
+export function toFullPrefix(bucket: string, prefix: UserKey = ""): string {
+  if (typeof prefix !== "string" && !(prefix instanceof Uint8Array) && !isTupleKey(prefix)) {
+    const problem = "prefix must be a string, a Uint8Array or an array of parts";
+    throw new GrammeError("INVALID_ARGUMENT", problem);
+  }
+  return prefix.length === 0 && !isTupleKey(prefix) ? `${bucket}/` : toFullKey(bucket, prefix);
+}
+
 export function isTupleKey(userKey: UserKey): userKey is TupleKey {
   return Array.isArray(userKey);
 }

@@ -52,13 +52,26 @@ test("key pages: returns only keys with the prefix", async () => {
   const { rows, keys } = rowsWith(40);
   const page = await new KeyPages(rows).page({
     bucket: "b",
-    prefix: "key 1",
+    prefix: "b/key 1",
     cursor: 0,
     count: 99,
   });
   assert.equal(page.next, 0);
   const wanted = keys.filter((key) => key.startsWith("b/key 1"));
   assert.deepEqual(page.keys.toSorted(), wanted.toSorted());
+});
+
+test("key pages: a tuple prefix reads only the partition of its first part", async () => {
+  const { rows } = rowsWith(10);
+  const keys = [
+    ["ada", 1],
+    ["adam", 1],
+  ].map((tuple) => tupleKeyOf("b", tuple));
+  for (const key of keys) rows.put(key, OWNERS);
+  const query = { bucket: "b", prefix: tupleKeyOf("b", ["ada"]), withTuples: true };
+  const page = await new KeyPages(rows).page({ ...query, cursor: 0, count: 10 });
+  assert.deepEqual([page.keys, page.next], [[keys[0]], 0]);
+  assert.equal(rows.requests.length, OWNERS.length);
 });
 
 test("key pages: lists each tuple key of a large partition once per replica", async () => {

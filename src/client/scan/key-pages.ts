@@ -25,13 +25,13 @@ import type { RowBackend } from "./row-backend.ts";
 
 export interface KeyQuery {
   readonly bucket: string;
-  /** The key prefix, as a binary string. */
+  /** Selects keys of the bucket, as for `isSelected`. The default selects all of them. */
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r?: Level;
   /** Restricts the query to one node's partitions, for clients that query each node separately. */
   readonly isCoordinator?: CoordinatorFilter;
-  /** Includes the tuple keys whose first part has the prefix. */
+  /** Without this, only plain keys are listed. */
   readonly withTuples?: boolean;
 }
 
@@ -166,9 +166,12 @@ export class KeyPages {
     return read / partitionCount;
   }
 
-  /** Returns the partition of an unsharded bucket. */
-  #onlyPartitionOf({ bucket }: KeyQuery): number | undefined {
-    return this.#backend.layout().partitioner.unshardedPartitionOf(`${bucket}/`);
+  /** Returns the partition of an unsharded bucket, or of the first part of a tuple prefix. */
+  #onlyPartitionOf(query: KeyQuery): number | undefined {
+    const [{ partitioner }, prefix] = [this.#backend.layout(), keyPrefixOf(query)];
+    return isOrdered(prefix)
+      ? partitioner.of(prefix as Key)
+      : partitioner.unshardedPartitionOf(prefix);
   }
 
   #listing(query: KeyQuery): ListKeys {
@@ -251,8 +254,8 @@ async function samplePartition(
   return start.from / HASH_END;
 }
 
-function keyPrefixOf({ bucket, prefix = "" }: KeyQuery): string {
-  return `${bucket}/${prefix}`;
+function keyPrefixOf({ bucket, prefix }: KeyQuery): string {
+  return prefix ?? `${bucket}/`;
 }
 
 function emptyBufferAt(next: number, after: Key | undefined, withTypes: boolean): ReadAhead {

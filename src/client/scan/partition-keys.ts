@@ -33,7 +33,7 @@ const TUPLES_MAX = 2_048;
 
 export interface KeyRange extends ListingStart {
   readonly partition: number;
-  /** The bucket name, a slash and the key prefix. */
+  /** Selects the keys, as for `isSelected`. */
   readonly keyPrefix: string;
   readonly withTuples: boolean;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */

@@ -3,28 +3,19 @@
  * cost of reading a bucket therefore does not depend on other buckets.
  */
 import type { Key, KeyBounds } from "../model/ring/key.ts";
-import {
-  bucketOf,
-  keyspace,
-  keyspaceOf,
-  kindOf,
-  plainKeyOf,
-  prefixBounds,
-  USER_KEY_BYTES_MAX,
-} from "../model/ring/key.ts";
+import { bucketOf, keyspace, keyspaceOf, kindOf } from "../model/ring/key.ts";
+import { isSelected } from "../model/ring/tuple.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 
-/**
- * Returns true if a listing with this prefix includes the key. A tuple key is matched by its first
- * part, like a plain key with those bytes. Chunks are never listed.
- */
+/** Returns true if a listing with this prefix includes the key. Chunks are never listed. */
 export function isListed(key: Key, prefix: string): boolean {
-  return kindOf(key) !== "chunk" && (key.startsWith(prefix) || plainKeyOf(key).startsWith(prefix));
+  return kindOf(key) !== "chunk" && isSelected(key, prefix);
 }
 
-/** Returns the keyspaces with the keys of the bucket that a prefix names. */
+/** Returns the keyspaces with the keys that a prefix selects. The prefix must name a bucket. */
 export function listedKeyspaces(prefix: string): readonly string[] {
-  return [keyspace(bucketOf(prefix), "tuple"), keyspace(bucketOf(prefix), "plain")];
+  const bucket = bucketOf(prefix);
+  return prefix === `${bucket}/` ? [keyspace(bucket, "tuple"), prefix] : [keyspaceOf(prefix)];
 }
 
 /**
@@ -35,21 +26,6 @@ export type KeySeeker = (bound: string) => string | undefined;
 
 export function seekWithin({ from, to }: KeyBounds): KeySeeker {
   return (bound) => (bound >= to ? undefined : bound < from ? from : bound);
-}
-
-/**
- * Seeks the tuple keys whose first part starts with `start`. They are sorted by the length of that
- * part first, so they form one run for each length.
- */
-export function seekTuples(tuples: string, start: string): KeySeeker {
-  const runOf = (length: number): KeyBounds =>
-    prefixBounds(tuples + String.fromCharCode(length >>> 8, length & 0xff) + start);
-  return (bound) => {
-    const length = (bound.charCodeAt(tuples.length) << 8) | bound.charCodeAt(tuples.length + 1);
-    if (length > USER_KEY_BYTES_MAX) return undefined;
-    if (length < start.length) return runOf(start.length).from;
-    return seekWithin(runOf(length))(bound) ?? runOf(length + 1).from;
-  };
 }
 
 /** Scans several keyspaces as if the partition held no others. */

@@ -73,8 +73,8 @@ export interface BulkKeysRequest {
   readonly isFirstOnly: boolean;
   readonly position: Uint8Array;
   /**
-   * A bucket name, a slash, and a prefix of the user key; or a prefix of the bucket name; or the
-   * `chunkPrefix` of a collection, which lists its chunks.
+   * A prefix as for `isSelected`; or a prefix of the bucket name; or the `chunkPrefix` of a
+   * collection, which lists its chunks.
    */
   readonly prefix: string;
   /**

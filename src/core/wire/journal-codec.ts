@@ -84,7 +84,8 @@ export const JOURNAL_REQUEST: MessageSchema<JournalRequest, FrameKind> = {
     consumerTime: time,
     waits: bool,
   },
-  isValid: ({ journal: name, prefix }) => prefix === "" || prefix.startsWith(`${name}/`),
+  isValid: ({ journal: name, prefix }) =>
+    prefix === "" || prefix.startsWith(`${name}/`) || prefix.startsWith(`${name},/`),
 };
 
 export const JOURNAL_RESPONSE: MessageSchema<JournalResponse, FrameKind> = {

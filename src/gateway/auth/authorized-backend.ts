@@ -64,8 +64,7 @@ export class AuthorizedScanPages implements ScanPages {
   }
 
   async page(request: KeyPageQuery): Promise<KeyPage> {
-    const { bucket, prefix = "" } = request;
-    assertReadable(this.#access, `${bucket}/${prefix}`);
+    assertReadable(this.#access, request.prefix ?? `${request.bucket}/`);
     return this.#pages.page(request);
   }
 

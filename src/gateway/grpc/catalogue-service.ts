@@ -20,6 +20,7 @@ import {
   type JournalSettings as JournalMessage,
   LimitPolicy,
 } from "./generated/gramme/v1/catalogue_pb.ts";
+import { prefixFrom } from "./keys.ts";
 import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
 import { GRPC_LEVELS } from "./levels.ts";
 
@@ -50,9 +51,9 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
       };
     },
     countKeys: async (request, call) => {
-      const { bucket, prefix, r } = request;
+      const { bucket, r } = request;
       const options = {
-        prefix,
+        prefix: prefixFrom(request),
         r: r && toConsistencyLevel(r),
         signal: allowManyListeners(call).signal,
       };

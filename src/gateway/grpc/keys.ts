@@ -14,6 +14,18 @@ export function keyFrom(key: Uint8Array, tuple: readonly KeyPart[]): UserKey {
   throw new GrammeError("INVALID_ARGUMENT", "key and tuple are both set", { hint: "Set only one" });
 }
 
+/** Returns undefined if neither field is set. */
+export function prefixFrom(request: {
+  readonly prefix: Uint8Array;
+  readonly tuplePrefix: readonly KeyPart[];
+}): UserKey | undefined {
+  const { prefix, tuplePrefix } = request;
+  if (prefix.length === 0) return tupleFrom(tuplePrefix);
+  if (tuplePrefix.length === 0) return prefix;
+  const hint = "Set only one";
+  throw new GrammeError("INVALID_ARGUMENT", "prefix and tuple_prefix are both set", { hint });
+}
+
 /** Returns undefined if the field is not set. */
 export function tupleFrom(parts: readonly KeyPart[]): TupleKey | undefined {
   if (parts.length === 0) return undefined;

@@ -7,6 +7,7 @@ import type {
   AtomicBatchResult,
 } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
+import type { ScanOptions } from "../../client/api/scan.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
@@ -40,7 +41,7 @@ import type {
   ScanRequest,
   WatchRequest,
 } from "./generated/gramme/v1/kv_pb.ts";
-import { keyFields, type ProtoKey, keyFrom, tupleFrom } from "./keys.ts";
+import { keyFields, type ProtoKey, keyFrom, prefixFrom, tupleFrom } from "./keys.ts";
 import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
 
 interface ScanEntry extends ProtoKey {
@@ -189,10 +190,10 @@ export class KvService {
 
 /** The call's deadline ends the feed through the signal. */
 function feedOptions(
-  { prefix, cursor }: ChangesRequest | WatchRequest,
+  request: ChangesRequest | WatchRequest,
   { signal }: GrpcCallContext,
 ): WatchOptions {
-  return { prefix, cursor: cursor || undefined, signal };
+  return { prefix: prefixFrom(request), cursor: request.cursor || undefined, signal };
 }
 
 type ScanItem =
@@ -242,13 +243,10 @@ function scanOf(
   return from.keys({ ...range, ...listing });
 }
 
-function scanRange({
-  prefix,
-  limit,
-  pageToken,
-}: ScanRequest): Parameters<Bucket<never>["keys"]>[0] {
+function scanRange(request: ScanRequest): ScanOptions {
+  const { limit, pageToken } = request;
   return {
-    prefix,
+    prefix: prefixFrom(request),
     ...(limit === 0 ? {} : { limit }),
     ...(pageToken === "" ? {} : { cursor: pageToken }),
   };

@@ -8,6 +8,7 @@ import {
   parseCallOptions,
   PATH_ENCODING,
   PREFIX,
+  prefixParam,
   READ_QUORUM,
 } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
@@ -26,9 +27,13 @@ export const BUCKET_CONTENTS_ROUTES: readonly Route[] = [
     responses: numberResponse("count", "The number of keys"),
     handle: async (request, ctx) => {
       const { mode } = parseCallOptions(request);
-      const { prefix, r } = request.query as CountOptions;
+      const { r } = request.query as CountOptions;
       const bucket = ctx.bucket(bucketParam(request), mode);
-      const count = await bucket.count({ prefix, r, signal: signalOf(request) });
+      const count = await bucket.count({
+        prefix: prefixParam(request),
+        r,
+        signal: signalOf(request),
+      });
       return jsonResponse({ count });
     },
   },

@@ -22,7 +22,7 @@ import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { stringify } from "./json-text.ts";
-import { BUCKET, bucketParam, MODE, PREFIX, query } from "./request-options.ts";
+import { BUCKET, bucketParam, MODE, PREFIX, prefixParam, query } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
@@ -135,9 +135,13 @@ function consumerParam({ pathParams }: RouteRequest): string {
 }
 
 function optionsOf(request: RouteRequest): WatchOptions {
-  const { cursor, prefix } = request.query as Partial<Record<string, string>>;
+  const { cursor } = request.query as Partial<Record<string, string>>;
   const signal = request.closeSignal();
-  return { cursor: request.header("last-event-id") || cursor, prefix, signal };
+  return {
+    cursor: request.header("last-event-id") || cursor,
+    prefix: prefixParam(request),
+    signal,
+  };
 }
 
 /** Starts the feed before responding, so that an early failure gets an error status. */

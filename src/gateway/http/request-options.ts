@@ -7,7 +7,7 @@
  */
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
-import { parseTuple } from "../../client/request/tuple-json.ts";
+import { parsePrefix, parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
@@ -67,7 +67,12 @@ export const WRITE_QUORUM: readonly RouteParameter[] = [
   query("pw", "count", "Primary replicas (not fallbacks) that must store the write"),
 ];
 export const TTL: RouteParameter = query("ttlMs", "number", "Time to live, in milliseconds");
-export const PREFIX: RouteParameter = query("prefix", "text", "Selects only keys with this prefix");
+export const PREFIX: RouteParameter = query(
+  "prefix",
+  "text",
+  "Selects the plain keys that start with this text, or the tuple keys that start with the parts " +
+    'of a JSON array: ["ada"]',
+);
 
 const PRECONDITIONS: readonly RouteParameter[] = [
   {
@@ -130,6 +135,12 @@ export function bucketParam({ pathParams }: RouteRequest): string {
 export function keyParam(request: RouteRequest): UserKey {
   const key = request.pathParams["key"]!;
   return request.query["tuple"] === true ? parseTuple(utf8Decode(key) ?? "") : key;
+}
+
+/** An empty parameter selects all keys, like an empty field in gRPC. */
+export function prefixParam(request: Pick<RouteRequest, "query">): UserKey | undefined {
+  const text = request.query["prefix"] as string | undefined;
+  return text ? parsePrefix(text) : undefined;
 }
 
 /** Returns the bucket mode and the call options of a request. */

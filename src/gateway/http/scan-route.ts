@@ -13,6 +13,7 @@ import {
   parseCallOptions,
   PATH_ENCODING,
   PREFIX,
+  prefixParam,
   READ_PARAMETERS,
 } from "./request-options.ts";
 import { LISTING, listingResponse } from "./listing.ts";
@@ -51,7 +52,9 @@ export const SCAN_ROUTE: Route = {
 
 async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
-  const found = ctx.bucket(bucketParam(request), mode).entries({ values: true, ...options });
+  const found = ctx
+    .bucket(bucketParam(request), mode)
+    .entries({ values: true, ...options, prefix: prefixParam(request) });
   return listingResponse(found, ({ key, type, value }) => ({
     ...keyFields(key),
     type: type === "value" ? undefined : type,

@@ -2,25 +2,33 @@
  * Grants: the permissions of a token, each written as one line.
  *
  *     read carts/*             get, scan and query keys in the bucket carts
- *     write carts/user:7*      put, delete and mutate keys with this prefix
+ *     write carts/user:7*      put, delete and mutate plain keys with this prefix
+ *     read orders/["ada"]      read the tuple keys that start with these whole parts
  *     read *                   read in every bucket
  *     monitor                  read status and metrics
  *     admin                    monitor, and manage the layout, hints and repair
- *
- * A prefix applies to the first part of a tuple key.
  *
  * Write does not imply read. A mutation, such as incrementing a counter, requires both because its
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
+import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
+import {
+  checkTuple,
+  isSelected,
+  type Tuple,
+  tupleKeyOf,
+  tupleOf,
+} from "../../core/model/ring/tuple.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
+import { partFromJson, partToJson } from "./tuple-part.ts";
 
 export const PERMISSIONS = ["read", "write", "monitor", "admin"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
   readonly permission: Permission;
-  /** The key prefix, "bucket/…", as a binary string like keys. Empty matches all keys. */
+  /** The keys that the grant covers. See `isSelected`. */
   readonly prefix: string;
 }
 
@@ -36,6 +44,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
   transaction: [],
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
+const TUPLE_GRANT_PATTERN = /^(read|write) ([A-Za-z0-9._-]{1,64})\/(\[.*\])$/s;
 
 /** Returns the grant, or a description of the syntax error. */
 export function parseGrant(scope: string): Grant | { readonly problem: string } {
@@ -44,13 +53,29 @@ export function parseGrant(scope: string): Grant | { readonly problem: string } 
   if (match !== null) {
     return { permission: match[1] as Permission, prefix: toBinary(match[2] ?? "") };
   }
-  const known = '"read *", "write carts/user:7*", "monitor" or "admin"';
+  const [, permission, bucket = "", parts = ""] = TUPLE_GRANT_PATTERN.exec(scope) ?? [];
+  const tuple = parseParts(parts);
+  if (checkTuple(bucket, tuple) === undefined) {
+    return { permission: permission as Permission, prefix: tupleKeyOf(bucket, tuple as Tuple) };
+  }
+  const known = `"read *", "write carts/user:7*", 'read orders/["ada"]', "monitor" or "admin"`;
   return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 
+/** `text` starts with a bracket. Invalid JSON has no parts. */
+function parseParts(text: string): readonly unknown[] {
+  try {
+    return (JSON.parse(text) as unknown[]).map(partFromJson);
+  } catch {
+    return [];
+  }
+}
+
 export function formatGrant({ permission, prefix }: Grant): string {
-  const hasKeys = permission === "read" || permission === "write";
-  return hasKeys ? `${permission} ${fromBinary(prefix)}*` : permission;
+  if (permission === "monitor" || permission === "admin") return permission;
+  if (kindOf(prefix) !== "tuple") return `${permission} ${fromBinary(prefix)}*`;
+  const parts = JSON.stringify(tupleOf(prefix as Key).map(partToJson));
+  return `${permission} ${bucketOf(prefix)}/${parts}`;
 }
 
 /** Returns the permissions that an operation requires. The token must have all of them. */
@@ -61,5 +86,7 @@ export function requiredPermissions(operation: OperationKind): readonly Permissi
 /** Returns whether a grant covers `prefix`, which is a full key or a key prefix. */
 export function allows(grants: readonly Grant[], permission: Permission, prefix: string): boolean {
   if (permission === "monitor" && allows(grants, "admin", prefix)) return true;
-  return grants.some((grant) => grant.permission === permission && prefix.startsWith(grant.prefix));
+  return grants.some(
+    (grant) => grant.permission === permission && isSelected(prefix, grant.prefix),
+  );
 }

@@ -3,8 +3,6 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import { plainKeyOf } from "../../core/model/ring/key.ts";
-import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -52,19 +50,19 @@ export class TokenAccess {
     if (token === undefined) return this.#invalid(request.operation);
     for (const { operation, key } of accessesOf(request)) {
       const permission = requiredPermissions(operation).find((each) => {
-        return !allows(token.grants, each, plainKeyOf(key));
+        return !allows(token.grants, each, key);
       });
       if (permission === undefined) continue;
       const problem = `does not have ${permission} permission for this key`;
       const advice = "use a token whose --allow grants cover it";
-      return this.#refuse(problem, advice, operation, plainKeyOf(key));
+      return this.#refuse(problem, advice, operation, key);
     }
     return this.#acquire(token);
   }
 
   /** Whether the token has a permission. Unlike a check, this only asks and is not recorded. */
   allows(permission: Permission, prefix = ""): boolean {
-    return allows(this.grants, permission, prefixSubject(prefix));
+    return allows(this.grants, permission, prefix);
   }
 
   /**
@@ -96,7 +94,7 @@ export class TokenAccess {
       kind: "permission-refused",
       ...clientFields({ ...client, token: this.tokenName }),
       action: client.command ?? action,
-      bucket: /^[\w.-]{1,64}(?=\/)/.exec(path)?.[0],
+      bucket: /^[\w.-]{1,64}(?=[,#]?\/)/.exec(path)?.[0],
       problem: `the token ${problem}`,
     });
   }

@@ -46,7 +46,6 @@ import {
   isListed,
   type KeySeeker,
   KeyspaceScanner,
-  seekTuples,
   seekWithin,
   listedKeyspaces,
 } from "../../core/storage/key-selection.ts";
@@ -516,14 +515,12 @@ function selectKeys(
     return { keyspaces, matches };
   }
   const tuples = keyspace(bucketOf(prefix), "tuple");
-  const start = prefix.slice(prefix.indexOf("/") + 1);
   const seekRest = seekWithin({ from: tuples + tuplesFrom, to: tuples + NO_TUPLES });
-  const seekMatch =
-    kindOf(prefix) === "plain" && start !== "" ? seekTuples(tuples, start) : undefined;
+  const seekMatch = seekWithin(prefixBounds(kindOf(prefix) === "tuple" ? prefix : tuples));
   const seekers = new Map<string, KeySeeker>();
   seekers.set(tuples, (bound) => {
     const rest = seekRest(bound);
-    return rest === undefined || seekMatch === undefined ? rest : seekMatch(rest);
+    return rest === undefined ? undefined : seekMatch(rest);
   });
   if (sortsAllKeys && kindOf(prefix) === "plain") {
     seekers.set(keyspaceOf(prefix), seekWithin(prefixBounds(prefix)));

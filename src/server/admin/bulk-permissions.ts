@@ -1,5 +1,4 @@
 /** The grants that each bulk request needs. */
-import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import {
   CONSUMERS_BUCKET,
@@ -38,7 +37,7 @@ export function checkBulkPermission(
       }
       return check("read", request.prefix || `${request.journal}/`);
     case "versions-request":
-      return request.keys.map((key) => check("read", plainKeyOf(key))).find(Boolean);
+      return request.keys.map((key) => check("read", key)).find(Boolean);
     case "rows-request":
       return check("admin") ?? check("read");
     case "record-request":

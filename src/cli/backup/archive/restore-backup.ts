@@ -16,7 +16,6 @@ import { HASH_END, type ListingStart } from "../../../client/scan/key-union.ts";
 import { PartitionKeys } from "../../../client/scan/partition-keys.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
-import { toBinary } from "../../../core/base/utf8.ts";
 import type { Actor } from "../../../core/model/causality/actor.ts";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/record.ts";
@@ -75,7 +74,8 @@ export function assertExactIsSafe({ manifest }: Snapshot): void {
   );
 }
 
-async function addClusterKeys(calls: RetryingCalls, { scope, rows }: Snapshot): Promise<void> {
+async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise<void> {
+  const { rows } = snapshot;
   const lister = new PartitionKeys(calls);
   const record = encodeRecord(EMPTY_RECORD);
   async function* list(partition: number, keyPrefix: string): AsyncGenerator<readonly Key[]> {
@@ -88,7 +88,7 @@ async function addClusterKeys(calls: RetryingCalls, { scope, rows }: Snapshot): 
   }
   const addPartition = async (partition: number): Promise<void> => {
     const buckets = new Set<string>();
-    if (scope.bucket !== undefined) buckets.add(scope.bucket);
+    if (snapshot.bucket !== undefined) buckets.add(snapshot.bucket);
     else {
       for await (const keys of list(partition, "")) {
         for (const key of keys) buckets.add(bucketOf(key));
@@ -96,7 +96,7 @@ async function addClusterKeys(calls: RetryingCalls, { scope, rows }: Snapshot): 
       buckets.delete(CONSUMERS_BUCKET);
     }
     for (const bucket of buckets) {
-      for await (const keys of list(partition, `${bucket}/${toBinary(scope.prefix)}`)) {
+      for await (const keys of list(partition, snapshot.prefixIn(bucket))) {
         for (const key of keys) rows.add({ key, record });
         await rows.spillIfFull();
       }

@@ -2,19 +2,14 @@
  * The keys at one moment: a base backup merged with the journal up to that moment. `verify` counts
  * them and `restore` writes them. Loading checks every object before the first key is returned.
  */
-import { toBinary } from "../../../core/base/utf8.ts";
+import { toFullPrefix, type UserKey } from "../../../client/request/user-key.ts";
+import { isSelected } from "../../../core/model/ring/tuple.ts";
 import { decodeRecord, isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { isDead } from "../../../core/model/causality/register.ts";
 import { hasMarker } from "../../../core/model/crdt/data-type.ts";
 import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
-import {
-  bucketOf,
-  type Key,
-  kindOf,
-  partitionKeyOf,
-  headerKeyOf,
-} from "../../../core/model/ring/key.ts";
+import { bucketOf, type Key, kindOf, headerKeyOf } from "../../../core/model/ring/key.ts";
 import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -38,7 +33,7 @@ import { RowMerger } from "./row-merger.ts";
 
 export interface SnapshotOptions {
   readonly bucket?: string | undefined;
-  readonly prefix?: string | undefined;
+  readonly prefix?: UserKey | undefined;
   /** The name that `bucket` has in the snapshot. */
   readonly as?: string | undefined;
   /** The moment, in milliseconds since 1970. The default is the newest one. */
@@ -70,6 +65,7 @@ export class Snapshot implements AsyncDisposable {
   /** The number of selected rows that were loaded, apart from chunks. */
   rowCount = 0;
   readonly #options: SnapshotOptions;
+  /** The prefix without its bucket name. */
   readonly #prefix: string;
   readonly #point: RestorePoint;
   #buckets: readonly CatalogueEntry[];
@@ -97,13 +93,17 @@ export class Snapshot implements AsyncDisposable {
     this.#point = point;
     this.#buckets = this.manifest.buckets;
     this.#options = options;
-    this.#prefix = toBinary(options.prefix ?? "");
+    this.#prefix = toFullPrefix("b", options.prefix).slice(1);
   }
 
-  /** The part of the target cluster that the snapshot describes. */
-  get scope(): { readonly bucket: string | undefined; readonly prefix: string } {
-    const { as, bucket, prefix = "" } = this.#options;
-    return { bucket: as ?? bucket ?? this.archive.source.bucket, prefix };
+  /** The bucket of the target cluster that the snapshot describes, or undefined for all. */
+  get bucket(): string | undefined {
+    return this.#options.as ?? this.#options.bucket ?? this.archive.source.bucket;
+  }
+
+  /** Returns the prefix that selects the snapshot's keys in a bucket. */
+  prefixIn(bucket: string): string {
+    return bucket + this.#prefix;
   }
 
   /** The settings of the selected buckets. */
@@ -170,7 +170,7 @@ export class Snapshot implements AsyncDisposable {
       // A consumer whose cursor was restored would skip or repeat changes.
       if (bucket === undefined && bucketOf(key) === CONSUMERS_BUCKET) continue;
       if (bucket !== undefined && bucketOf(key) !== bucket) continue;
-      if (!partitionKeyOf(key).startsWith(this.#prefix)) continue;
+      if (!isSelected(key, this.prefixIn(bucketOf(key)))) continue;
       const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);
       if (!this.rows.add({ key: renamed, record })) {
         throw this.archive.damaged(name, "has a malformed record");

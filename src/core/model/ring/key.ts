@@ -154,8 +154,7 @@ function chunkIdStart(chunk: Key): number {
 }
 
 /**
- * Returns the plain key with the same bucket and partition key. It has the same replicas, and
- * access rules apply to it.
+ * Returns the plain key with the same bucket and partition key. It has the same replicas.
  */
 export function plainKeyOf(key: Key): Key {
   return isOrdered(key) ? (`${bucketOf(key)}/${partitionKeyOf(key)}` as Key) : key;

@@ -24,7 +24,6 @@ import {
   kindOf,
   orderedPrefix,
   partitionKeyOf,
-  plainKeyOf,
   chunkIdOf,
   headerKeyOf,
   sortKeyStart,
@@ -101,11 +100,21 @@ export function isValidKey(text: string): text is Key {
 }
 
 /**
- * Returns the text with which the prefix of a grant or a feed is compared. For a tuple key, it is
- * the bucket and the first part. Text that is not an ordered key is returned unchanged.
+ * Returns true if a prefix selects a key, or every key that another prefix selects. Listings,
+ * grants and restores all use this rule.
+ *
+ *     ""                        every key
+ *     "orders/"                 every key of the bucket
+ *     "orders/ada"              the plain keys that start with these bytes
+ *     the key of ["ada", 17]    the tuple keys that start with these whole parts
+ *
+ * A chunk is selected together with its collection.
  */
-export function prefixSubject(text: string): string {
-  return kindOf(text) !== "plain" && isValidKey(text) ? plainKeyOf(text) : text;
+export function isSelected(key: string, prefix: string): boolean {
+  if (key.startsWith(prefix)) return true;
+  const kind = kindOf(key);
+  if (kind === "tuple") return prefix === `${bucketOf(key)}/`;
+  return kind === "chunk" && isValidKey(key) && isSelected(headerKeyOf(key), prefix);
 }
 
 /**

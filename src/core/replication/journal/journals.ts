@@ -16,7 +16,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
-import { bucketOf, type Key, plainKeyOf } from "../../model/ring/key.ts";
+import { bucketOf, type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -469,7 +469,7 @@ function withPrefix(bytes: Uint8Array, prefix: string): Uint8Array {
   if (prefix === "") return bytes;
   const writer = new ByteWriter(0);
   for (const entry of decodeEntries(bytes) ?? []) {
-    const rows = entry.rows.filter(({ key }) => plainKeyOf(key).startsWith(prefix));
+    const rows = entry.rows.filter(({ key }) => headerKeyOf(key).startsWith(prefix));
     if (rows.length > 0) writeEntry(writer, { ...entry, rows }, entry.time);
   }
   return writer.view();

@@ -21,7 +21,7 @@ export interface JournalQuery {
   readonly after: number;
   /** The approximate limit on the entries. With 0, the query only renews the lease. */
   readonly bytesMax: number;
-  /** Selects the rows whose key, in its plain form, starts with this. */
+  /** Selects the rows whose key starts with this. A chunk has the key of its collection. */
   readonly prefix: string;
   /** Turns the journal on until this long after the query, with at least this retention. */
   readonly leaseMs: number;

@@ -199,7 +199,7 @@ async function listing(
   const level = r === "default" ? (declared ?? session.server.settings.config.r) : r;
   return {
     bucket,
-    prefix,
+    prefix: `${bucket}/${prefix}`,
     // Any other level could miss keys that a listing of all replicas finds.
     r:
       layout.regions.length > 1 && !isLinearizable && isLocalLevel(level)
