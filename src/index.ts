@@ -34,7 +34,7 @@ export type { OverlayStore } from "./overlay/overlay-store.ts";
 export type { OverlayStatus } from "./overlay/overlay-host.ts";
 export type { OverlayEvent } from "./overlay/overlay-host.ts";
 export type { KademliaSettings } from "./overlay/kademlia-settings.ts";
-export type { GatewaySettings as HttpSettings } from "./gateway/backend/gateway-settings.ts";
+export type { HttpSettings } from "./gateway/backend/gateway-settings.ts";
 export type { NodeSettings } from "./server/config/node-settings.ts";
 export type { MemberSettings } from "./server/config/member-settings.ts";
 export type { TlsSettings } from "./server/config/tls-settings.ts";

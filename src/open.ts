@@ -10,7 +10,7 @@ import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
 import {
   extraBodyBytes,
-  type GatewaySettings,
+  type HttpSettings,
   gatewayTls,
 } from "./gateway/backend/gateway-settings.ts";
 import { announceListener } from "./gateway/backend/listening.ts";
@@ -88,7 +88,7 @@ export interface NodeOptions extends FatalErrorOptions {
    */
   readonly overlay?: OverlaySettings;
   /** Also serves the HTTP API. See docs/reference/http.md. */
-  readonly http?: GatewaySettings;
+  readonly http?: HttpSettings;
   /** Also serves Redis clients. See docs/reference/redis.md. */
   readonly redis?: RespSettings;
   /**
@@ -363,7 +363,7 @@ function capitalize(hint: string): string {
 /** Starts the HTTP gateway of an embedded member. Its code is loaded only when it is used. */
 async function openHttp(
   node: NodeSettings,
-  settings: GatewaySettings,
+  settings: HttpSettings,
   onEvent: (event: NodeEvent) => void,
 ): Promise<HttpGateway> {
   const { HttpGateway: Gateway } = await import("./gateway/http/http-gateway.ts");

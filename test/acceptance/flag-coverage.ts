@@ -494,6 +494,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --http --http-allow-anonymous --shutdown-delay"],
   ],
   [
+    "test/browser/cors",
+    "cors: only the pages of listed origins can call the gateway",
+    ["start --http-cors-origins", "overlay start --http-cors-origins", "dev --http-cors-origins"],
+  ],
+  [
     "test/end-to-end/grpc",
     "grpc: a public address requires --grpc-allow-anonymous",
     ["start --grpc --grpc-allow-anonymous", "dev --grpc-port"],

@@ -3,6 +3,7 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli-redis", "cli: a setting maps a database to a bucket", ["redis.databases"]],
+  ["test/browser/cors", "cors: an origin that no browser sends", ["http.corsOrigins"]],
   ["test/scenarios/hint-expiry", "hint expiry: a write that a fallback", ["hints.expiryMs"]],
   ["test/scenarios/handoff", "handoff: when disabled", ["hints.enabled"]],
   ["test/scenarios/moved-copies", "copies: a busy node", ["background.transferPageRows"]],

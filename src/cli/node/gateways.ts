@@ -65,11 +65,11 @@ async function openHttp(
   valueBytesMax: number,
   metrics: MetricsSource,
 ): Promise<HttpGateway | undefined> {
-  const { listen, allowAnonymous } = all.http;
+  const { listen, allowAnonymous, corsOrigins } = all.http;
   if (listen === undefined) return undefined;
   const { HttpGateway: Gateway } = await import("../../gateway/http/http-gateway.ts");
   try {
-    const settings = gatewaySettings(listen, allowAnonymous, all);
+    const settings = { ...gatewaySettings(listen, allowAnonymous, all), corsOrigins };
     const gateway = await Gateway.listen(settings, {
       limits: { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) },
       ...metrics,

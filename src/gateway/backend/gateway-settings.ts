@@ -37,6 +37,12 @@ export interface GatewaySettings {
   readonly tls?: Required<TlsFiles> & { readonly optional?: boolean };
 }
 
+/** The settings of the HTTP gateway. */
+export interface HttpSettings extends GatewaySettings {
+  /** The origins whose web pages may call the gateway (CORS), such as `https://shop.example`. */
+  readonly corsOrigins?: readonly string[] | undefined;
+}
+
 /** Limit overrides and callbacks for a gateway. */
 export interface GatewayOptions<Limits> {
   readonly limits?: Partial<Limits>;

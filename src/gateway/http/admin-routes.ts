@@ -13,11 +13,12 @@ import {
 } from "../backend/admin-operations.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
-import type { Route, RouteContext } from "./route.ts";
+import { anyOf, jsonBody, component } from "./response-schemas.ts";
+import type { BodySpec, Route, RouteContext } from "./route.ts";
 
 interface AdminRouteSpec<Input> extends Pick<Route, "path" | "name" | "description"> {
   readonly requestBody: v.GenericSchema<unknown, Input>;
-  readonly responses: string;
+  readonly responses: BodySpec;
   readonly execute: (ctx: RouteContext, input: Input) => object | Promise<object>;
 }
 
@@ -37,9 +38,11 @@ const DESIRED_LAYOUT = v.strictObject({
   regionReplicas: v.exactOptional(v.record(v.string(), COUNT)),
   isForced: v.exactOptional(v.boolean()),
 });
-const EPOCH_DESCRIPTION = "The epoch at which the change was committed";
-const HINTS_DESCRIPTION =
-  "The hints that this node still stores, by target, or with allNodes their total";
+const EPOCH = jsonBody("The epoch at which the change was committed", component("CommittedEpoch"));
+const HINTS = jsonBody(
+  "The hints that this node still stores, by target, or with allNodes their total",
+  anyOf(component("Hints"), component("RemainingWork")),
+);
 
 export const ADMIN_ROUTES: readonly Route[] = [
   route({
@@ -47,7 +50,10 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "planLayout",
     description: "Previews a layout with exactly these members, without changing anything",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT }),
-    responses: "The partitions that would move, the risks, and the epoch that the plan is based on",
+    responses: jsonBody(
+      "The partitions that would move, the risks, and the epoch that the plan is based on",
+      component("LayoutPlan"),
+    ),
     execute: async ({ node, monitor }, { desired }) =>
       planLayout(node, desired, await monitor.statuses()),
   }),
@@ -56,7 +62,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "applyLayout",
     description: "Starts a change to the desired layout if the current epoch matches the plan",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT, epoch: COUNT }),
-    responses: EPOCH_DESCRIPTION,
+    responses: EPOCH,
     execute: (ctx, { desired, epoch }) => applyLayout(ctx, desired, epoch),
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
@@ -66,7 +72,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "revertLayout",
     description: "Reverts the change in progress; without changeId, a second call undoes the first",
     requestBody: v.strictObject({ changeId: v.exactOptional(COUNT) }),
-    responses: EPOCH_DESCRIPTION,
+    responses: EPOCH,
     execute: (ctx, params) => controlLayoutChange(ctx, "revert", params),
   }),
   route({
@@ -74,7 +80,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "repair",
     description: "Starts anti-entropy between this node, or all nodes, and the other replicas",
     requestBody: v.strictObject({ partition: v.exactOptional(COUNT), allNodes: ALL_NODES }),
-    responses: "The number of comparisons that remain",
+    responses: jsonBody("The number of comparisons that remain", component("RemainingWork")),
     execute: (ctx, { partition, allNodes }) =>
       allNodes ? callAllNodes(ctx, "repair.compare", { partition }) : startRepair(ctx, partition),
   }),
@@ -83,7 +89,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "deliverHints",
     description: "Starts delivering the hints stored on this node, or on all nodes",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()), allNodes: ALL_NODES }),
-    responses: HINTS_DESCRIPTION,
+    responses: HINTS,
     execute: (ctx, { target, allNodes }) => {
       const params = { target: target || undefined };
       return allNodes
@@ -96,7 +102,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "dropHints",
     description: "Discards the hints that this node, or all nodes, store for one target",
     requestBody: v.strictObject({ target: v.string(), allNodes: ALL_NODES }),
-    responses: HINTS_DESCRIPTION,
+    responses: HINTS,
     execute: (ctx, { target, allNodes }) =>
       allNodes
         ? callAllNodes(ctx, "hints.drop", { target })
@@ -110,7 +116,7 @@ function layoutControlRoute(action: "pause" | "resume", description: string): Ro
     name: `${action}Layout`,
     description,
     requestBody: v.strictObject({}),
-    responses: EPOCH_DESCRIPTION,
+    responses: EPOCH,
     execute: (ctx) => controlLayoutChange(ctx, action),
   });
 }
@@ -126,7 +132,7 @@ function route<Input>({ requestBody, responses, execute, ...named }: AdminRouteS
       description: "The parameters of the command",
       schema: bodySchemaOf(requestBody),
     },
-    responses: { 200: { type: JSON_TYPE, description: responses, schema: { type: "object" } } },
+    responses: { 200: responses },
     handle: async (request, ctx) => {
       const input = await readJsonBody(request, requestBody);
       return jsonResponse(await execute(ctx, input));

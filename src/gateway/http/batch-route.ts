@@ -13,7 +13,6 @@
  * The content type must be JSON, because a cross-origin page can send form and text bodies without
  * a CORS preflight.
  */
-import type { JsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
@@ -29,6 +28,7 @@ import {
   WRITE_QUORUM,
 } from "./request-options.ts";
 import { jsonResponse, type HttpResponse } from "./response.ts";
+import { list, object, component } from "./response-schemas.ts";
 import type { RouteRequest, Route, RouteContext } from "./route.ts";
 import type { AtomicBatchCheck, AtomicBatchResult } from "../../client/api/atomic-batch.ts";
 import type { TupleKey, UserKey } from "../../client/request/user-key.ts";
@@ -101,23 +101,7 @@ const ATOMIC_BATCH_BODY = v.strictObject({
   checks: v.exactOptional(v.array(CHECK), []),
   items: v.exactOptional(v.array(ATOMIC_ITEM), []),
 });
-const RESULT: JsonSchema = {
-  type: "object",
-  required: ["ok"],
-  properties: {
-    ok: { type: "boolean" },
-    existed: { type: "boolean", description: "For a delete: whether the key had a value" },
-    context: { type: "string", description: "For a put: the context to send with the next write" },
-    version: { type: "string", description: "For a put: the version that it has written" },
-    error: { $ref: "#/components/schemas/Error" },
-  },
-};
-
-const RESULTS: JsonSchema = {
-  type: "object",
-  required: ["results"],
-  properties: { results: { type: "array", items: RESULT } },
-};
+const RESULTS = object({ results: list(component("BatchResult")) });
 const PARAMETERS = [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL];
 
 export const BATCH_ROUTES: readonly Route[] = [

@@ -11,7 +11,8 @@ import {
   prefixParam,
   READ_QUORUM,
 } from "./request-options.ts";
-import { jsonResponse, JSON_TYPE } from "./response.ts";
+import { jsonResponse } from "./response.ts";
+import { INTEGER, jsonBody, object } from "./response-schemas.ts";
 import type { Route, RouteRequest } from "./route.ts";
 
 const R = READ_QUORUM.filter(({ name }) => name === "r");
@@ -60,6 +61,5 @@ function signalOf(request: RouteRequest): AbortSignal {
 }
 
 function numberResponse(field: string, description: string): Route["responses"] {
-  const schema = { type: "object", properties: { [field]: { type: "integer" } } } as const;
-  return { 200: { type: JSON_TYPE, description, schema } };
+  return { 200: jsonBody(description, object({ [field]: INTEGER })) };
 }

@@ -4,6 +4,7 @@ import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
+import { component } from "./response-schemas.ts";
 import type { Route } from "./route.ts";
 
 const PATH = "/v1/buckets/{bucket}/settings";
@@ -11,7 +12,7 @@ const RESPONSES: Route["responses"] = {
   200: {
     type: JSON_TYPE,
     description: "The settings, which are empty if the bucket is not declared",
-    schema: { type: "object" },
+    schema: component("BucketSettings"),
   },
 };
 

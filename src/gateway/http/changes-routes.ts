@@ -24,6 +24,7 @@ import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { stringify } from "./json-text.ts";
 import { BUCKET, bucketParam, MODE, PREFIX, prefixParam, query } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
+import { BOOLEAN, jsonBody, object, component } from "./response-schemas.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const EVENTS = "text/event-stream";
@@ -45,7 +46,9 @@ const PARAMETERS: readonly RouteParameter[] = [
 const RESPONSES = {
   200: {
     type: EVENTS,
-    description: "Server-sent events: ready, change, heartbeat, lease, failure",
+    description:
+      "Server-sent events: ready, change, heartbeat, lease and failure. The schema describes data",
+    schema: component("FeedEvent"),
   },
 };
 
@@ -106,7 +109,7 @@ export const CHANGES_ROUTES: readonly Route[] = [
     description: "Removes a named consumer",
     parameters: [BUCKET, CONSUMER],
     responses: {
-      200: { type: JSON_TYPE, description: "Whether it `existed`", schema: { type: "object" } },
+      200: jsonBody("Whether the consumer existed", object({ existed: BOOLEAN })),
       412: "The consumer is running",
     },
     handle: async (request, ctx) => {

@@ -19,6 +19,7 @@ import {
   WRITE_QUORUM,
 } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
+import { jsonBody, component } from "./response-schemas.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const PATH = "/v1/collections/{bucket}/{key}";
@@ -67,7 +68,12 @@ export const COLLECTION_ROUTES: readonly Route[] = [
     name: "readCollection",
     description: "Reads one page of a set, map, sorted set, list or stream",
     parameters: [...KEY_PARAMETERS, ...SELECTION, ...READ_PARAMETERS],
-    responses: okResponse("The type and size of the collection, the members, and the next cursor"),
+    responses: {
+      200: jsonBody(
+        "The type and size of the collection, the members, and the next cursor",
+        component("MemberPage"),
+      ),
+    },
     handle: readCollection,
   },
   {
@@ -78,7 +84,12 @@ export const COLLECTION_ROUTES: readonly Route[] = [
     description: "Changes a counter, set, map, sorted set or list",
     parameters: [...KEY_PARAMETERS, ...COMMON_PARAMETERS, ...WRITE_QUORUM],
     requestBody: { type: JSON_TYPE, description: "The change", schema: bodySchemaOf(CHANGE) },
-    responses: okResponse("The result of the operation, or null if it has none"),
+    responses: {
+      200: jsonBody(
+        "The result of the operation, or null if it has none",
+        component("CollectionResult"),
+      ),
+    },
     handle: async (request, ctx) => {
       const { mode, options } = parseCallOptions(request);
       const change = await readJsonBody(request, CHANGE, { hasValues: true });
@@ -116,8 +127,4 @@ function scoreParam(name: string, text: string | number | boolean | undefined): 
   const score = parseScore(utf8Encode(String(text)));
   if (score !== undefined) return score;
   throw new HttpError("MALFORMED", `${name} must be a number`, "Use a decimal number, inf or -inf");
-}
-
-function okResponse(description: string): Route["responses"] {
-  return { 200: { type: JSON_TYPE, description, schema: { type: "object" } } };
 }

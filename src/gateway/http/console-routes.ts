@@ -46,7 +46,7 @@ export const CONSOLE_ROUTES: readonly Route[] = [
     name: "getConsoleFile",
     description: "Returns the script, style sheet, icon or runbook of the web console",
     parameters: [{ name: "file", in: "path", valueType: "text", description: "The file name" }],
-    responses: { 200: "The file" },
+    responses: { 200: { type: "*/*", description: "The file" } },
     handle: (request) => {
       const name = Buffer.from(request.pathParams["file"]!).toString();
       return consoleFile(name, request.header("accept-encoding"));

@@ -16,6 +16,8 @@ import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
+import { validate } from "../../server/config/setting.ts";
+import { ORIGINS } from "../../server/config/value-schemas.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import type {
   CounterMetric,
@@ -30,11 +32,12 @@ import {
   resolveGatewayConfig,
   type GatewayOptions,
   type GatewayConfig,
-  type GatewaySettings,
+  type HttpSettings,
 } from "../backend/gateway-settings.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
+import { Cors } from "./cors.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
 import { BYTES_TYPE, type HttpResponse } from "./response.ts";
@@ -52,6 +55,7 @@ interface HttpOptions extends GatewayOptions<HttpLimits> {
 interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug" | "groupMetrics">> {
   readonly server: Server;
   readonly config: GatewayConfig;
+  readonly cors: Cors;
   readonly limits: HttpLimits;
   readonly metrics: NodeMetrics | OverlayMetrics;
 }
@@ -70,6 +74,7 @@ export class HttpGateway {
   readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #limits: HttpLimits;
   readonly #authenticator: Authenticator;
+  readonly #cors: Cors;
   readonly #isLocal: boolean;
   readonly #onBug: (error: unknown) => void;
   readonly #metrics: NodeMetrics | OverlayMetrics;
@@ -84,7 +89,9 @@ export class HttpGateway {
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
-  private constructor({ server, config, limits, metrics, onBug, groupMetrics }: HttpGatewayDeps) {
+  private constructor(deps: HttpGatewayDeps) {
+    const { server, config, cors, limits, metrics, onBug, groupMetrics } = deps;
+    this.#cors = cors;
     this.#scrape = groupMetrics ?? (() => this.metrics());
     this.#metrics = metrics;
     this.#httpMetrics = new HttpMetrics(metrics.registry);
@@ -113,8 +120,10 @@ export class HttpGateway {
   }
 
   /** Rejects with a SettingsError, or with the system error if it cannot listen. */
-  static async listen(settings: GatewaySettings, options: HttpOptions = {}): Promise<HttpGateway> {
-    const config = resolveGatewayConfig("http", settings, options);
+  static async listen(settings: HttpSettings, options: HttpOptions = {}): Promise<HttpGateway> {
+    const { corsOrigins = [], ...shared } = settings;
+    const cors = new Cors(validate(ORIGINS, corsOrigins, "http.corsOrigins"), ROUTES);
+    const config = resolveGatewayConfig("http", shared, options);
     const limits = { ...HTTP_LIMITS, ...options.limits };
     const server = createServer({
       maxHeaderSize: limits.headerBytesMax,
@@ -127,7 +136,7 @@ export class HttpGateway {
     const { onBug = () => {}, groupMetrics } = options;
     const found = { ...config, address: await listenAt(server, config.address) };
     const metrics = options.overlayMetrics ?? new NodeMetrics();
-    return new HttpGateway({ server, config: found, limits, metrics, onBug, groupMetrics });
+    return new HttpGateway({ server, config: found, cors, limits, metrics, onBug, groupMetrics });
   }
 
   /**
@@ -214,7 +223,7 @@ export class HttpGateway {
     response: ServerResponse,
     lease: BufferLease,
   ): Promise<void> {
-    const result = await this.#dispatch(request, response, lease);
+    const result = this.#cors.share(request, await this.#dispatch(request, response, lease));
     lease.add(result.body?.length ?? 0);
     if (response.destroyed) return;
     // During shutdown, close the connection so that keep-alive clients do not reuse it.
@@ -240,7 +249,11 @@ export class HttpGateway {
   ): Promise<HttpResponse> {
     try {
       this.#assertLocalHost(request);
-      if (this.#authenticator.file === undefined) assertNotCrossSite(request);
+      const preflight = this.#cors.preflight(request);
+      if (preflight !== undefined) return preflight;
+      if (this.#authenticator.file === undefined && !this.#cors.allows(request)) {
+        assertNotCrossSite(request);
+      }
       const { route, pathParams, query } = this.#router.find(
         request.method ?? "",
         request.url ?? "",
@@ -296,7 +309,7 @@ function assertNotCrossSite({ method, headers }: IncomingMessage): void {
   throw new HttpError(
     "FORBIDDEN",
     "a gateway without tokens does not accept changes from pages of other sites",
-    "Serve the page from the same site as the gateway, or enable --tokens",
+    "Serve the page from the same site as the gateway, or add its origin to --http-cors-origins",
   );
 }
 

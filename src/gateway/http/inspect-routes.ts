@@ -26,7 +26,8 @@ import {
   parseCallOptions,
   READ_PARAMETERS,
 } from "./request-options.ts";
-import { jsonResponse, JSON_TYPE } from "./response.ts";
+import { jsonResponse } from "./response.ts";
+import { BOOLEAN, jsonBody, list, object, component, INTEGER, STRING } from "./response-schemas.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const CURSOR: RouteParameter = {
@@ -36,6 +37,8 @@ const CURSOR: RouteParameter = {
   description: "For a collection: the value of next in the previous response",
 };
 
+const BUCKET_SIZE = object({ name: STRING }, { keys: INTEGER, isExact: BOOLEAN });
+
 export const INSPECT_ROUTES: readonly Route[] = [
   {
     method: "GET",
@@ -44,9 +47,12 @@ export const INSPECT_ROUTES: readonly Route[] = [
     name: "listBuckets",
     description: "Lists the buckets that the token may read and that have keys or settings",
     parameters: [],
-    responses: okResponse(
-      "The buckets with their numbers of keys, and whether the list is complete",
-    ),
+    responses: {
+      200: jsonBody(
+        "The buckets with their numbers of keys, and whether the list is complete",
+        object({ buckets: list(BUCKET_SIZE), isComplete: BOOLEAN }),
+      ),
+    },
     handle: async (_request, ctx) => jsonResponse(await listBuckets(ctx)),
   },
   {
@@ -56,7 +62,12 @@ export const INSPECT_ROUTES: readonly Route[] = [
     name: "inspectKey",
     description: "Reads a key of any type",
     parameters: [...KEY_PARAMETERS, CURSOR, ...READ_PARAMETERS],
-    responses: okResponse("The type, siblings or members, TTL and context of the key"),
+    responses: {
+      200: jsonBody(
+        "The type, siblings or members, TTL and context of the key",
+        component("InspectedKey"),
+      ),
+    },
     handle: async (request, ctx) => jsonResponse(await inspectKey(request, ctx)),
   },
   {
@@ -66,7 +77,12 @@ export const INSPECT_ROUTES: readonly Route[] = [
     name: "getReplicas",
     description: "Reads each replica's copy of a key, without a quorum and without read repair",
     parameters: [...KEY_PARAMETERS, MODE],
-    responses: okResponse("The copies, starting with the preferred coordinator's"),
+    responses: {
+      200: jsonBody(
+        "The copies, starting with the preferred coordinator's",
+        object({ replicas: list(component("ReplicaCopy")) }),
+      ),
+    },
     handle: async (request, ctx) => {
       const { access, rows } = ctx;
       const key = fullKeyParam(request);
@@ -132,8 +148,4 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
 
 function fullKeyParam(request: RouteRequest): Key {
   return toFullKey(bucketParam(request), keyParam(request));
-}
-
-function okResponse(description: string): Route["responses"] {
-  return { 200: { type: JSON_TYPE, description, schema: { type: "object" } } };
 }

@@ -12,11 +12,13 @@ import {
   READ_QUORUM,
   READ_PARAMETERS,
   parsePreconditions,
+  RESPONSE_HEADERS,
   responseHeaders,
   TTL,
   WRITE_PARAMETERS,
 } from "./request-options.ts";
 import { BYTES_TYPE, jsonResponse, type HttpResponse, valueFields } from "./response.ts";
+import { list, component } from "./response-schemas.ts";
 import type { RouteRequest, BodySpec, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/kv/{bucket}/{key}";
@@ -27,12 +29,13 @@ const SIBLINGS: RouteParameter = {
   allowedValues: ["all", "newest"],
   description: "Whether to return all siblings (the default) or only the newest",
 };
+const CONFLICT = "The condition has failed, and ETag has the current version";
 const VALUE: BodySpec = { type: BYTES_TYPE, description: "The value" };
 const SIBLING_VALUES: BodySpec = {
   type: "application/json",
   description:
     "Siblings, newest first; to resolve them, put a value with this response's Gramme-Context",
-  schema: { type: "array", items: { type: "object" } },
+  schema: list(component("Value")),
 };
 
 export const KV_ROUTES: readonly Route[] = [
@@ -49,6 +52,7 @@ export const KV_ROUTES: readonly Route[] = [
       404: "The key has no value",
       409: "The key holds a collection, which /v1/inspect returns",
     },
+    responseHeaders: RESPONSE_HEADERS,
     handle: get,
   },
   {
@@ -59,7 +63,8 @@ export const KV_ROUTES: readonly Route[] = [
     description: "Stores a value",
     parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, IF_NONE_MATCH, TTL],
     requestBody: VALUE,
-    responses: { 204: "The requested number of replicas stored the value" },
+    responses: { 204: "The requested number of replicas stored the value", 412: CONFLICT },
+    responseHeaders: RESPONSE_HEADERS,
     handle: put,
   },
   {
@@ -69,7 +74,7 @@ export const KV_ROUTES: readonly Route[] = [
     name: "deleteValue",
     description: "Deletes a value",
     parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, ...READ_QUORUM],
-    responses: { 204: "The value was deleted", 404: "The key had no value" },
+    responses: { 204: "The value was deleted", 404: "The key had no value", 412: CONFLICT },
     handle: remove,
   },
 ];

@@ -9,13 +9,15 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import { errorDocument } from "./http-error.ts";
 import { stringify } from "./json-text.ts";
 import type { HttpResponse } from "./response.ts";
+import { anyOf, component } from "./response-schemas.ts";
 import type { BodySpec } from "./route.ts";
 
 type Listing<Item> = AsyncIterable<Item> & Pick<Scan<Item>, "isDone" | "cursor">;
 
 export const LISTING: BodySpec = {
   type: "application/x-ndjson",
-  description: "One JSON object per line; the last line has `next`",
+  description: "One JSON object per line, which the schema describes. The last line has `next`",
+  schema: anyOf(component("Entry"), component("ListingEnd")),
 };
 
 export async function listingResponse<Item>(

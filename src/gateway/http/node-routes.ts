@@ -9,10 +9,23 @@ import { TOP_ENTRIES_DEFAULT, TOP_ENTRIES_MAX } from "../../core/node/top-report
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
 import { callAdmin, validParams } from "../backend/admin-operations.ts";
 import { bucketParam, keyParam, KEY_PARAMETERS, query } from "./request-options.ts";
-import { jsonResponse, JSON_TYPE } from "./response.ts";
-import type { BodySpec, Route } from "./route.ts";
+import { jsonResponse } from "./response.ts";
+import {
+  anyOf,
+  BOOLEAN,
+  jsonBody,
+  object,
+  component,
+  STRING,
+  STRINGS,
+} from "./response-schemas.ts";
+import type { Route } from "./route.ts";
 
 type GetRouteSpec = Pick<Route, "path" | "auth" | "name" | "description" | "responses" | "handle">;
+
+const SAFETY = object({ safe: BOOLEAN, reasons: STRINGS });
+const LIVENESS = object({ alive: BOOLEAN });
+const READINESS = object({ ready: BOOLEAN, reasons: STRINGS });
 
 export const NODE_ROUTES: readonly Route[] = [
   getRoute({
@@ -20,7 +33,12 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "monitor",
     name: "getStatus",
     description: "Returns this node's status, in the per-node format of gramme status --json",
-    responses: { 200: document("The status; docs/reference/cli.md describes its fields") },
+    responses: {
+      200: jsonBody(
+        "The status; docs/reference/cli.md describes its fields",
+        anyOf(component("NodeStatus"), component("OverlayStatus")),
+      ),
+    },
     handle: async (_request, ctx) => jsonResponse(await ctx.status()),
   }),
   getRoute({
@@ -28,7 +46,12 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "monitor",
     name: "getCluster",
     description: "Queries all members for the health of the cluster and the work that is pending",
-    responses: { 200: document("The verdict, the nodes, and the progress of background work") },
+    responses: {
+      200: jsonBody(
+        "The verdict, the nodes, and the progress of background work",
+        component("Cluster"),
+      ),
+    },
     handle: async (_request, { monitor }) => jsonResponse(await monitor.view()),
   }),
   {
@@ -43,7 +66,7 @@ export const NODE_ROUTES: readonly Route[] = [
       query("kind", "text", "Selects the events of this kind"),
       query("text", "text", "Selects the events whose message contains this text"),
     ],
-    responses: { 200: document("The events, with the newest first") },
+    responses: { 200: jsonBody("The events, with the newest first", component("Events")) },
     handle: async (request, { monitor }) =>
       jsonResponse(await monitor.events(validParams("events.list", request.query))),
   },
@@ -57,7 +80,7 @@ export const NODE_ROUTES: readonly Route[] = [
       { ...query("span", "text", "The time to cover (default: 5m)"), allowedValues: HISTORY_SPANS },
       query("node", "text", "The ID of one node (default: all nodes together)"),
     ],
-    responses: { 200: document("The samples, with the oldest first") },
+    responses: { 200: jsonBody("The samples, with the oldest first", component("History")) },
     handle: async (request, { monitor }) => {
       const { span = "5m", node } = request.query as { span?: HistorySpan; node?: string };
       return jsonResponse(await monitor.history(span, node));
@@ -78,7 +101,7 @@ export const NODE_ROUTES: readonly Route[] = [
         description: `The length of each list, from 1 to ${TOP_ENTRIES_MAX}`,
       },
     ],
-    responses: { 200: document("The three lists, as in gramme top --json") },
+    responses: { 200: jsonBody("The three lists, as in gramme top --json", component("Top")) },
     handle: async (request, { monitor }) => {
       const { node, limit = TOP_ENTRIES_DEFAULT } = request.query as {
         node?: string;
@@ -98,7 +121,12 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "locateKey",
     description: "Returns the position of a key on the ring and its preference list",
     parameters: KEY_PARAMETERS,
-    responses: { 200: document("The slot, partition, replicas and fallbacks of the key") },
+    responses: {
+      200: jsonBody(
+        "The slot, partition, replicas and fallbacks of the key",
+        component("KeyLocation"),
+      ),
+    },
     handle: (request, { node }) => {
       const key = toFullKey(bucketParam(request), keyParam(request));
       return jsonResponse(locateKey(node.layout(), key));
@@ -109,7 +137,12 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "none",
     name: "getGrants",
     description: "Returns the grants of the caller's token, and whether a token is required",
-    responses: { 200: document("The grants, which are empty for a missing or invalid token") },
+    responses: {
+      200: jsonBody(
+        "The grants, which are empty for a missing or invalid token",
+        object({ isTokenRequired: BOOLEAN, grants: STRINGS }),
+      ),
+    },
     handle: (_request, ctx) => jsonResponse(ctx.grants()),
   }),
   getRoute({
@@ -118,8 +151,9 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getLayout",
     description: "Returns this node's view of the cluster layout",
     responses: {
-      200: document(
+      200: jsonBody(
         "The members, and the replicas of each partition with the preferred coordinator first",
+        component("Layout"),
       ),
     },
     handle: (_request, { node }) => jsonResponse(layoutView(node.layout())),
@@ -129,7 +163,9 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "getHints",
     description: "Lists the hints that this node stores for unreachable replicas",
-    responses: { 200: document("The size and delivery state of the hints, by target") },
+    responses: {
+      200: jsonBody("The size and delivery state of the hints, by target", component("Hints")),
+    },
     handle: async (_request, ctx) => jsonResponse(await callAdmin(ctx, "hints.list", {})),
   }),
   getRoute({
@@ -138,8 +174,11 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getSafeToStop",
     description: "Checks whether the cluster keeps its data and quorums if this node stops now",
     responses: {
-      200: document("The node is safe to stop"),
-      503: document("The node is not safe to stop; the body lists the reasons"),
+      200: jsonBody("The node is safe to stop", SAFETY),
+      503: jsonBody(
+        "The node is not safe to stop; the body lists the reasons",
+        anyOf(SAFETY, component("Failure")),
+      ),
     },
     handle: async (_request, { node }) => {
       const verdict = await node.host.safeToStop();
@@ -151,7 +190,10 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "none",
     name: "getHealth",
     description: "Liveness probe",
-    responses: { 200: document("The process is alive"), 503: document("The node has stopped") },
+    responses: {
+      200: jsonBody("The process is alive", LIVENESS),
+      503: jsonBody("The node has stopped", LIVENESS),
+    },
     handle: (_request, { readiness: { isAlive } }) => {
       return jsonResponse({ alive: isAlive }, isAlive ? 200 : 503);
     },
@@ -162,8 +204,8 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getReadiness",
     description: "Readiness probe",
     responses: {
-      200: document("The node is ready for client traffic"),
-      503: document("The node is not ready; the body lists the reasons"),
+      200: jsonBody("The node is ready for client traffic", READINESS),
+      503: jsonBody("The node is not ready; the body lists the reasons", READINESS),
     },
     handle: (_request, { readiness: { reasons } }) => {
       const isReady = reasons.length === 0;
@@ -175,7 +217,9 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "monitor",
     name: "getMetrics",
     description: "Returns all metrics in the Prometheus text format",
-    responses: { 200: { type: "text/plain", description: "See docs/reference/metrics.md" } },
+    responses: {
+      200: { type: "text/plain", description: "See docs/reference/metrics.md", schema: STRING },
+    },
     handle: async (_request, ctx) => {
       return { status: 200, type: METRICS_CONTENT_TYPE, body: await ctx.metrics() };
     },
@@ -184,8 +228,4 @@ export const NODE_ROUTES: readonly Route[] = [
 
 function getRoute(route: GetRouteSpec): Route {
   return { method: "GET", parameters: [], ...route };
-}
-
-function document(description: string): BodySpec {
-  return { type: JSON_TYPE, description, schema: { type: "object" } };
 }

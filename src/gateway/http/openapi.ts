@@ -1,8 +1,8 @@
 /** Generates the OpenAPI 3.1 document from the route table. */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import { VERSION } from "../../server/version.ts";
-import { STATUS_OF } from "./http-error.ts";
 import { JSON_TYPE } from "./response.ts";
+import { component, RESPONSE_SCHEMAS, STRING } from "./response-schemas.ts";
 import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 
@@ -17,38 +17,11 @@ const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
     ],
   },
 };
-const ERROR_SCHEMA: JsonSchema = {
-  type: "object",
-  required: ["code", "message", "hint", "retryable"],
-  properties: {
-    code: { type: "string", enum: Object.keys(STATUS_OF) },
-    message: { type: "string", description: "A human-readable description of the error" },
-    hint: { type: "string", description: "The suggested next step" },
-    retryable: {
-      type: "boolean",
-      description: "Whether it is safe to send the same request again",
-    },
-    needed: { type: "integer", description: "The number of replicas required, or the limit" },
-    got: {
-      type: "integer",
-      description: "The number of replicas that succeeded, or the requested amount",
-    },
-    retryAfterMs: { type: "integer" },
-    version: { type: "string", description: "For a conflict: the current version" },
-  },
-};
-const FAILED = {
+const FAILURE: Omit<BodySpec, "description"> = { type: JSON_TYPE, schema: component("Failure") };
+const FAILED = contentOf({
+  ...FAILURE,
   description: "An error. With status 503, Retry-After gives the delay before a retry",
-  content: {
-    [JSON_TYPE]: {
-      schema: {
-        type: "object",
-        required: ["error"],
-        properties: { error: { $ref: "#/components/schemas/Error" } },
-      },
-    },
-  },
-};
+});
 
 export function openApi(routes: readonly Route[]): object {
   const paths: Record<string, Record<string, object>> = {};
@@ -69,7 +42,7 @@ export function openApi(routes: readonly Route[]): object {
     security: [{}, { token: [] }],
     paths,
     components: {
-      schemas: { Error: ERROR_SCHEMA },
+      schemas: RESPONSE_SCHEMAS,
       responses: { Failed: FAILED },
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
     },
@@ -80,7 +53,7 @@ function operationOf(route: Route): object {
   const { name, description, auth, parameters, requestBody, responses: declared } = route;
   const responses = Object.entries(declared).map(([status, response]) => [
     status,
-    typeof response === "string" ? { description: response } : contentOf(response),
+    responseOf(Number(status), response, route),
   ]);
   return {
     operationId: name,
@@ -95,6 +68,19 @@ function operationOf(route: Route): object {
       default: { $ref: "#/components/responses/Failed" },
     },
   };
+}
+
+function responseOf(status: number, response: BodySpec | string, route: Route): object {
+  const declared = typeof response === "string" ? { description: response } : contentOf(response);
+  if (status >= 400) {
+    return typeof response === "string"
+      ? contentOf({ ...FAILURE, description: response })
+      : declared;
+  }
+  const headers = Object.entries(route.responseHeaders ?? {}).map(([name, description]) => {
+    return [name, { description, schema: STRING }] as const;
+  });
+  return headers.length === 0 ? declared : { ...declared, headers: Object.fromEntries(headers) };
 }
 
 function parameterOf({

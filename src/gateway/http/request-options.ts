@@ -21,6 +21,13 @@ const CONTEXT_HEADER = "gramme-context";
 const FENCING_TOKEN_HEADER = "gramme-fencing-token";
 const RECEIPT_HEADER = "gramme-receipt";
 
+export const RESPONSE_HEADERS: Readonly<Record<string, string>> = {
+  ETag: "The version of the key, for If-Match",
+  "Gramme-Context": "The context to send with the next write",
+  "Gramme-Receipt": "The coordinator, and the number of replicas that took part",
+  "Gramme-Fencing-Token": "The fencing token of a value in a linearizable bucket",
+};
+
 const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "linearizable"];
 
 export function query(

@@ -40,6 +40,7 @@ export interface RouteParameter {
 export interface BodySpec {
   readonly type: string;
   readonly description: string;
+  /** For a stream, it describes one line or the data of one event. Raw bytes have no schema. */
   readonly schema?: JsonSchema;
 }
 
@@ -56,6 +57,8 @@ export interface Route {
   readonly requestBody?: BodySpec;
   /** Responses by status. Errors that every route can return are omitted. */
   readonly responses: Readonly<Record<number, BodySpec | string>>;
+  /** The descriptions of the headers of a successful response, by name. */
+  readonly responseHeaders?: Readonly<Record<string, string>>;
   readonly handle: (
     request: RouteRequest,
     ctx: RouteContext,

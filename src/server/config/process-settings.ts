@@ -23,6 +23,7 @@ import {
   listOf,
   MINUTE,
   oneOf,
+  ORIGINS,
   REMOTE_ADDRESS,
   type SettingSchema,
   text,
@@ -41,7 +42,10 @@ export interface ProcessSettings {
   readonly shutdownTimeoutMs: number;
   readonly statefulset?: string;
   readonly serviceAccountDir: string;
-  readonly http: ListenerSettings & { readonly shutdownDelayMs: number };
+  readonly http: ListenerSettings & {
+    readonly corsOrigins?: readonly string[];
+    readonly shutdownDelayMs: number;
+  };
   readonly grpc: ListenerSettings;
   readonly redis: ListenerSettings & {
     readonly cluster?: string;
@@ -65,6 +69,9 @@ const HTTP = section<ProcessSettings["http"]>({
     flag: "--http <host:port>",
   }),
   allowAnonymous: allowAnonymous("HTTP"),
+  corsOrigins: setting(ORIGINS, undefined, "Origins whose web pages may call the HTTP gateway", {
+    flag: "--http-cors-origins <origin,...>",
+  }),
   shutdownDelayMs: setting(
     DELAY,
     0,
@@ -182,7 +189,7 @@ export const SETTINGS: readonly Setting[] = [
 export const SHARED_SETTINGS: readonly Setting[] = SETTINGS.filter(
   (each) =>
     (each.section || each.field) in SHARED_ENTRIES ||
-    ["secretFile", "redis.databases"].includes(each.name),
+    ["secretFile", "http.corsOrigins", "redis.databases"].includes(each.name),
 );
 
 /** Validates the value of one setting from a flag, a variable or a file. */
@@ -205,6 +212,7 @@ export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
   }
   const orphans = {
     "http.allowAnonymous": http.listen === undefined && http.allowAnonymous,
+    "http.corsOrigins": http.listen === undefined && http.corsOrigins,
     "http.shutdownDelayMs": http.listen === undefined && http.shutdownDelayMs,
     "grpc.allowAnonymous": grpc.listen === undefined && grpc.allowAnonymous,
     "redis.databases": (redis.listen ?? redis.cluster) === undefined && redis.databases,

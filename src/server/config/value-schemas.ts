@@ -49,6 +49,16 @@ export const REMOTE_ADDRESS: SettingSchema<string> = checkedText(
   },
 );
 
+/** Web origins, each exactly as a browser sends it. */
+export const ORIGINS: SettingSchema<readonly string[]> = listOf(
+  checkedText("an origin, like https://shop.example", (input) => {
+    const { origin = "null" } = URL.canParse(input) ? new URL(input) : {};
+    if (origin === "null" || input.includes("*")) return "is not the origin of one site";
+    return origin === input ? undefined : `a browser sends this origin as ${origin}`;
+  }),
+  "https://shop.example, http://localhost:5173",
+);
+
 export function integer(min: number, max: number): SettingSchema<number> {
   const allowed = `an integer from ${min} to ${max}`;
   return valueType(integerIn(min, max), allowed, { fromText: toNumber });
