@@ -3,6 +3,7 @@
  *
  *     npm run screenshots                     the pictures in docs/images/
  *     npm run screenshots -- --all FOLDER     every view, in both themes, healthy and degraded
+ *     npm run screenshots -- --data FOLDER    the Data view of a shop, in both themes, at two widths
  *     npm run screenshots -- --faults FOLDER  every view during each fault; it must run as root
  */
 import assert from "node:assert/strict";
@@ -12,9 +13,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
 import type { ProblemCode } from "#src/core/node/problems.ts";
+import { connect } from "#src/index.ts";
 import { launchChromium } from "../test/browser/chromium.ts";
 import { DevConsole } from "../test/support/dev-console.ts";
 import { eventually } from "../test/support/eventually.ts";
+import { at } from "../test/support/ports.ts";
+import { storeShopData } from "../test/support/shop-data.ts";
 import { FRAGILE_KEY, TroubledCluster } from "../test/support/troubled-cluster.ts";
 
 const VIEWS = ["Overview", "Ring", "Replication", "Data", "Top", "Operations", "Events", "Node"];
@@ -26,7 +30,10 @@ const LOAD_MS = 700;
 const PUBLISHED: Readonly<Record<string, string>> = {
   "overview-degraded-light": "overview",
   "ring-healthy-dark": "ring",
+  "data-range-wide-light": "data",
+  "data-editor-wide-dark": "data-editor",
 };
+const DATA_SIZES = { wide: { width: 1440, height: 860 }, narrow: { width: 390, height: 844 } };
 
 interface Fault {
   readonly name: string;
@@ -54,17 +61,18 @@ interface Subject {
   readonly node: string;
 }
 
-const { all, faults } = parseArgs({
-  options: { all: { type: "string" }, faults: { type: "string" } },
+const { all, data, faults } = parseArgs({
+  options: { all: { type: "string" }, data: { type: "string" }, faults: { type: "string" } },
 }).values;
-const folder = faults ?? all ?? "docs/images";
+const folder = faults ?? data ?? all ?? "docs/images";
 mkdirSync(folder, { recursive: true });
 
 const browser = await launchChromium();
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  if (faults === undefined) await captureUnderLoad(page);
-  else for (const fault of FAULTS) await captureFault(page, fault);
+  if (faults !== undefined) for (const fault of FAULTS) await captureFault(page, fault);
+  if ((faults ?? data) === undefined) await captureUnderLoad(page);
+  if ((faults ?? all) === undefined) await captureShop(page);
 } finally {
   await browser.close();
 }
@@ -84,6 +92,41 @@ async function captureUnderLoad(page: Page): Promise<void> {
     await dev.perform({ kind: "kill", node: "n3" });
     await sleep(TRAFFIC_MS);
     await captureThemes(page, "degraded");
+  } finally {
+    await dev.running.stop();
+  }
+}
+
+async function captureShop(page: Page): Promise<void> {
+  const dev = await DevConsole.start(["--memory"]);
+  try {
+    await using db = await connect([at(dev.basePort)]);
+    const order = await storeShopData(db);
+    const [prefix, key] = [order.slice(0, 1), order].map((parts) => JSON.stringify(parts));
+    const scenes = {
+      users: "bucket=users",
+      products: "bucket=products",
+      sessions: "bucket=sessions",
+      range: `bucket=orders&prefix=${prefix}`,
+      editor: `bucket=orders&key=${key}`,
+      settings: "bucket=orders&panel=settings",
+    };
+    for (const [scene, query] of Object.entries(scenes)) {
+      await page.goto(`${dev.nodeUrl}#/data?${query}`);
+      await sleep(LOAD_MS);
+      await page.getByRole("table", { name: "Keys" }).waitFor();
+      for (const [width, size] of Object.entries(DATA_SIZES)) {
+        for (const colorScheme of ["light", "dark"] as const) {
+          const picture = `data-${scene}-${width}-${colorScheme}`;
+          const name = data === undefined ? PUBLISHED[picture] : picture;
+          if (name === undefined) continue;
+          await page.setViewportSize(size);
+          await page.emulateMedia({ colorScheme });
+          await page.screenshot({ path: join(folder, `${name}.png`), animations: "disabled" });
+          console.log(join(folder, `${name}.png`));
+        }
+      }
+    }
   } finally {
     await dev.running.stop();
   }

@@ -20,6 +20,8 @@ export interface RequestOptions {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: BodyInit;
   readonly timeoutMs?: number;
+  /** Replaces the timeout, for a response that has no end. */
+  readonly signal?: AbortSignal;
 }
 
 const TOKEN_KEY = "gramme-token";
@@ -40,7 +42,7 @@ export async function request(path: string, options: RequestOptions = {}): Promi
   const { method = "GET", body = null, timeoutMs = TIMEOUT_MS } = options;
   const token = storedToken();
   const headers = { ...(token && { authorization: `Bearer ${token}` }), ...options.headers };
-  const signal = AbortSignal.timeout(timeoutMs);
+  const signal = options.signal ?? AbortSignal.timeout(timeoutMs);
   const response = await fetch(path, { method, headers, body, signal }).catch(() => {
     throw unreachable(method);
   });

@@ -27,7 +27,7 @@ before(async () => {
     return (await gramme(["tokens", "create", name, ...flags, "--file", tokenFile])).stdout.trim();
   };
   tokens.operator = await create("operator", "monitor", "read *", "write *");
-  tokens.shop = await create("shop", "read carts/*");
+  tokens.shop = await create("shop", 'read carts/["ada"]');
   const [http, ...addresses] = (await freePorts(4)).map(at);
   origin = `http://${http}`;
   const peers = addresses.map((address, index) => `n${index}=${address}@rack-${index}`).join();
@@ -82,6 +82,9 @@ browserTest(
     await signIn(page, tokens.shop);
     await page.getByRole("heading", { name: "Data", level: 1 }).waitFor();
     assert.deepEqual(await page.getByLabel("Views").getByRole("link").allInnerTexts(), ["Data"]);
+    await page.getByRole("button", { name: 'List ["ada"]' }).click();
+    await page.getByText("No keys").waitFor();
+    assert.equal(await page.getByRole("button", { name: "New key" }).count(), 0);
     await page.goto(`${origin}/#/ring`);
     await page.getByText("Your token does not allow this view").waitFor();
     await gramme(["tokens", "revoke", "shop", "--file", tokenFile]);

@@ -6,6 +6,7 @@ import type { Locator, Page } from "playwright-core";
 import { connect } from "#src/index.ts";
 import type { InspectedKey } from "#src/gateway/http/key-documents.ts";
 import { Dev } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { reportLags } from "../support/journal-reports.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
@@ -20,6 +21,12 @@ async function put(path: string, body: string | Uint8Array): Promise<void> {
   assert.equal((await fetch(url, { method: "PUT", body })).status, 204);
 }
 
+async function configure(bucket: string, settings: object): Promise<void> {
+  const [headers, body] = [{ "content-type": "application/json" }, JSON.stringify(settings)];
+  const url = `${base}/v1/buckets/${bucket}/settings`;
+  assert.equal((await fetch(url, { method: "PATCH", headers, body })).status, 200);
+}
+
 async function inspect(path: string): Promise<InspectedKey> {
   return (await (await fetch(`${base}/v1/inspect/${path}`)).json()) as InspectedKey;
 }
@@ -32,13 +39,44 @@ function click(scope: Page | Locator, name: string): Promise<void> {
   return scope.getByRole("button", { name, exact: true }).click();
 }
 
-function card(page: Page, name: string): Locator {
-  return page.getByRole("region", { name, exact: true });
+function panel(page: Page, name: string): Locator {
+  return page.getByRole("dialog", { name, exact: true });
+}
+
+function table(page: Page): Locator {
+  return page.getByRole("table", { name: "Keys" });
+}
+
+function copies(page: Page): Locator {
+  return page.getByRole("group", { name: "Replicas" });
 }
 
 async function openKey(page: Page, name: string): Promise<Locator> {
-  await card(page, "Keys").getByText(name, { exact: true }).click();
-  return card(page, name);
+  if (await page.getByRole("dialog").isVisible()) await click(page, "Close");
+  await table(page).getByRole("link", { name, exact: true }).click();
+  return panel(page, name);
+}
+
+async function createKey(page: Page, name: string, value: string): Promise<void> {
+  await click(page, "New key");
+  await page.getByRole("textbox", { name: "Key", exact: true }).fill(name);
+  await save(page, value);
+}
+
+async function search(page: Page, prefix: string): Promise<void> {
+  await page.getByRole("textbox", { name: "Prefix" }).fill(prefix);
+  await click(page, "Search");
+}
+
+/** Waits until the rows of the table have these cells, which are separated by spaces. */
+function untilRows(page: Page, expected: readonly string[]): Promise<void> {
+  return eventually("the table has the rows", async () => {
+    const rows = await table(page).locator("tbody tr").allInnerTexts();
+    assert.deepEqual(
+      rows.map((row) => row.replace(/\s+/g, " ").trim()),
+      expected,
+    );
+  });
 }
 
 async function save(page: Page, value: string): Promise<void> {
@@ -48,14 +86,17 @@ async function save(page: Page, value: string): Promise<void> {
 
 browserTest("data: an edit keeps the TTL and a concurrent write", async (page) => {
   await page.goto(`${base}/#/data`);
-  await page.getByRole("textbox", { name: "Bucket" }).fill("carts");
-  await page.getByRole("textbox", { name: "Key" }).fill("ada");
-  await click(page, "Open");
-  await click(page, "Create");
+  await page.getByRole("searchbox").fill("carts");
+  await page.keyboard.press("Enter");
+  await click(page, "New key");
+  await page.getByRole("textbox", { name: "Key", exact: true }).fill("ada");
   await page.getByLabel("TTL in seconds").fill("3600");
+  await save(page, "[book]");
+  await page.getByRole("alert").getByText("The value is not JSON").waitFor();
   await assertAccessible(page);
-  await save(page, '["book"]');
-  await click(page, "Edit");
+  await save(page, '[ "book" ]');
+  await panel(page, "ada").getByText("This value expires in").waitFor();
+  assert.deepEqual(await valuesOf("carts/ada"), ['["book"]']);
   await put("carts/ada?ttlMs=60000&w=all", '["book","ink"]');
   await save(page, '["book","pen"]');
   await page.getByText("2 siblings").waitFor();
@@ -68,7 +109,7 @@ browserTest("data: an edit keeps the TTL and a concurrent write", async (page) =
   assert.equal((await valuesOf("carts/ada")).length, 2);
   await save(page, '["book","ink","pen"]');
   await click(page, "Replace siblings");
-  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  await page.getByRole("list", { name: "Siblings" }).waitFor({ state: "detached" });
   assert.deepEqual(await valuesOf("carts/ada"), ['["book","ink","pen"]']);
   const { ttlMs } = await inspect("carts/ada");
   assert.ok(ttlMs! > 3_000_000 && ttlMs! < 3_600_000, `${ttlMs}`);
@@ -77,12 +118,14 @@ browserTest("data: an edit keeps the TTL and a concurrent write", async (page) =
   await click(page, "Refresh");
   await click(page.getByRole("listitem").filter({ hasText: "Newest" }), "Keep this value");
   await click(page, "Resolve siblings");
-  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  await page.getByText("Saved", { exact: true }).waitFor();
   assert.deepEqual(await valuesOf("carts/ada"), ["tea"]);
   await click(page, "Delete");
   await click(page, "Delete key");
   await page.getByText("This key does not exist").waitFor();
-  await card(page, "Replicas").getByText("tombstone").first().waitFor();
+  await copies(page).getByText("tombstone").first().waitFor({ state: "attached" });
+  await page.keyboard.press("Escape");
+  await page.getByText("No keys").waitFor();
 });
 
 browserTest("data: keys and values are bytes, and never markup", async (page) => {
@@ -93,8 +136,10 @@ browserTest("data: keys and values are bytes, and never markup", async (page) =>
   await put("odd/large", large);
   for (const key of ["Lg", "Li4"]) await put(`b2Rk/${key}?path=base64url`, "a\r\n");
   await page.goto(`${base}/#/data`);
-  await page.getByRole("link", { name: "odd" }).click();
-  await (await openKey(page, markup)).getByText("<script>").waitFor();
+  await page.getByRole("link", { name: /^odd/ }).click();
+  await table(page).getByText("<script>").waitFor();
+  const text = await (await openKey(page, markup)).getByRole("textbox").inputValue();
+  assert.equal(text, `<script>alert(1)</script>${markup}`);
   assert.equal(await page.locator("main img, main script").count(), 0);
   for (const [name, path, hex, changed] of [
     [String.raw`\xff\x00\x5cx41`, "odd/%ff%00%5Cx41", "00 ff", "00"],
@@ -102,10 +147,9 @@ browserTest("data: keys and values are bytes, and never markup", async (page) =>
     ["..", "b2Rk/Li4?path=base64url", "61 0d 0a", "02"],
   ] as const) {
     const key = await openKey(page, name);
-    await click(key, "Edit");
     assert.equal(await key.getByRole("textbox").inputValue(), hex);
     await save(page, changed);
-    await key.getByText("Binary, 1 B").waitFor();
+    await key.getByText("Saved", { exact: true }).waitFor();
     assert.deepEqual(await valuesOf(path), [String.fromCharCode(Number(changed))]);
   }
   const key = await openKey(page, "large");
@@ -121,15 +165,16 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
   for (let n = 0; n < 54; n++) await put(`many/user:${n}`, "");
   await db.bucket("many").sortedSet("top").set("ada", 7, { timeoutMs: 10_000 });
   await page.goto(`${base}/#/data?bucket=many`);
-  const links = card(page, "Keys").getByRole("link");
+  const links = table(page).getByRole("link");
   await links.nth(49).waitFor();
   const names = await links.allTextContents();
   await click(page, "Next");
   await page.getByText("Page 2").waitFor();
   await links.nth(4).waitFor();
   assert.equal(new Set([...names, ...(await links.allTextContents())]).size, 55);
-  await page.getByLabel("Prefix").fill("to");
-  await page.keyboard.press("Enter");
+  await click(page, "Count all");
+  await page.getByText("Counted 55 keys").waitFor();
+  await search(page, "to");
   const key = await openKey(page, "top");
   await click(key.getByRole("row", { name: "ada 7" }), "Change");
   await assertAccessible(page);
@@ -138,21 +183,19 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
   await key.getByRole("row", { name: "ada 8" }).waitFor();
   const members = Array.from({ length: 101 }, (_, n) => `m${100 + n}`);
   await db.bucket("many").memberSet("tons").add(members, { timeoutMs: 10_000 });
-  await click(page, "List");
   const large = await openKey(page, "tons");
   await large.getByText("Showing 100 of 101").waitFor();
   await click(page, "Next members");
   await click(large.getByRole("row", { name: "m200" }), "Remove");
   await click(page, "Remove member");
   await large.getByText("Showing 100 of 100").waitFor();
-  await card(page, "Replicas")
+  await copies(page)
     .getByText(/of \d+ chunks up to date/)
     .nth(2)
-    .waitFor();
+    .waitFor({ state: "attached" });
 
   const todo = db.bucket("many").valueList("todo");
   await todo.pushAll(["wash", "cook"], { timeoutMs: 10_000 });
-  await click(page, "List");
   const list = await openKey(page, "todo");
   await list.getByLabel("Value", { exact: true }).fill("rest");
   await click(list, "Append");
@@ -171,14 +214,17 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
 browserTest(
   "data: an edit of a linearizable key fails if the key has changed",
   async (page) => {
-    await page.goto(`${base}/#/data?bucket=stock&mode=linearizable&key=tea`);
-    await click(page, "Create");
-    await save(page, "7");
-    await click(page, "Edit");
+    await configure("stock", { mode: "linearizable" });
+    await page.goto(`${base}/#/data?bucket=stock`);
+    await createKey(page, "tea", "7");
+    await panel(page, "tea").getByRole("textbox").waitFor();
     await put("stock/tea?mode=linearizable", "6");
     await save(page, "70");
     await page.getByRole("alert").getByText("expected version").waitFor();
     assert.deepEqual(await valuesOf("stock/tea?mode=linearizable"), ["6"]);
+    await click(page, "Close");
+    await createKey(page, "tea", "8");
+    await page.getByRole("alert").getByText("exists already").waitFor();
   },
   { expectedFailures: /^412 / },
 );
@@ -201,7 +247,7 @@ browserTest(
     });
     await page.goto(`${base}/#/data?bucket=carts&key=eve`);
     const copy = (node: string): Locator =>
-      card(page, "Replicas")
+      copies(page)
         .getByRole("listitem")
         .filter({ has: page.getByText(node, { exact: true }) });
     assert.match(await copy("n0").innerText(), /up to date\s+new.*not on n1/s);
@@ -212,25 +258,51 @@ browserTest(
   { colorScheme: "dark" },
 );
 
-browserTest("data: a tuple prefix lists a range in order", async (page) => {
-  for (const part of [2, 10]) await put(`orders/["ada",${part}]?tuple=true`, "tea");
-  await page.goto(`${base}/#/data?bucket=orders`);
-  await page.getByRole("textbox", { name: "Prefix" }).fill('["ada"]');
-  await click(page, "List");
-  await page.getByLabel("Descending order").check();
-  const panel = await openKey(page, '["ada",10]');
-  const names = await card(page, "Keys").getByRole("link").allTextContents();
-  assert.deepEqual(names, ['["ada",10]', '["ada",2]']);
-  await click(panel, "Edit");
-  await save(page, "ink");
-  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
-  assert.deepEqual(await valuesOf('orders/["ada",10]?tuple=true'), ["ink"]);
-  await assertAccessible(page);
+browserTest(
+  "data: key parts and JSON fields are columns, and a range is in order",
+  async (page) => {
+    await put('orders/["ada",2]?tuple=true', '{"item":"tea","id":9007199254740993}');
+    await put('orders/["ada",10]?tuple=true', '{"item":"ink","isGift":true}');
+    await put('orders/["adam",1]?tuple=true', '{"item":"pen"}');
+    await page.goto(`${base}/#/data?bucket=orders`);
+    await page.getByRole("link", { name: /^orders ~?3$/ }).waitFor();
+    await search(page, "ada");
+    await page.getByRole("link", { name: '["ada"]' }).click();
+    await untilRows(page, ["ada 2 tea 9007199254740993", "ada 10 ink true"]);
+    const headers = await table(page).getByRole("columnheader").allInnerTexts();
+    assert.deepEqual(headers, ["Key", "item", "id", "isGift"]);
+    await click(page, "Descending");
+    await untilRows(page, ["ada 10 ink true", "ada 2 tea 9007199254740993"]);
+    await page.getByLabel("From").fill("ada, 3");
+    await click(page, "Search");
+    await untilRows(page, ["ada 10 ink true"]);
+    await assertAccessible(page);
+    await table(page).getByText("ink").click();
+    await save(page, '{\n  "item": "red ink"\n}');
+    await untilRows(page, ["ada 10 red ink"]);
+    assert.deepEqual(await valuesOf('orders/["ada",10]?tuple=true'), ['{"item":"red ink"}']);
+    await assertAccessible(page);
+  },
+);
+
+browserTest("data: the table follows the changes of other clients", async (page) => {
+  await put("live/a", "1");
+  await page.goto(`${base}/#/data?bucket=live`);
+  await untilRows(page, ["a 1"]);
+  await put("live/b", "2");
+  await untilRows(page, ["a 1", "b 2"]);
+  await fetch(`${base}/v1/kv/live/a`, { method: "DELETE" });
+  await untilRows(page, ["b 2"]);
+  await page.getByRole("link", { name: /^live ~?1$/ }).waitFor();
+  await page.getByLabel("Live updates").uncheck();
+  await put("live/b", "3");
+  await page.getByLabel("Live updates").check();
+  await untilRows(page, ["b 3"]);
 });
 
 browserTest("data: bucket settings are shown and changed", async (page) => {
   await page.goto(`${base}/#/data?bucket=declared`);
-  await click(page, "Change settings");
+  await click(page, "Settings");
   await page.getByLabel("Conflict mode").selectOption("lww");
   await page.getByLabel("Default TTL").fill("90");
   await page.getByLabel("Key limit").fill("100");
@@ -239,34 +311,12 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   await assertAccessible(page);
   await click(page, "Save settings");
   await click(page, "Evict keys");
-  await card(page, "Settings").getByText("Conflict mode: lww · Default TTL (s): 90").waitFor();
-  await card(page, "Settings").getByText("0 of 100 keys used").waitFor();
+  await page.getByText("TTL 90 s").waitFor();
+  await panel(page, "Settings").getByText("0 of 100 keys used").waitFor();
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
   const journal = { retentionMs: 7_200_000 };
   assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
 });
-
-browserTest(
-  "data: an atomic batch writes all of its keys or none",
-  async (page) => {
-    await page.goto(`${base}/#/data?bucket=atomic`);
-    const form = card(page, "Atomic batch");
-    for (const [index, tuple] of ['["ada",1]', '["bob",2]'].entries()) {
-      await click(form, "Add a write");
-      await form.getByLabel(`Tuple ${index + 1}`).fill(tuple);
-      await form.getByLabel(`Text ${index + 1}`).fill("tea");
-    }
-    await click(form, "Store atomically");
-    await form.getByText(/must all be in one/).waitFor();
-    await assertAccessible(page);
-    assert.deepEqual(await valuesOf('atomic/["ada",1]?tuple=true'), []);
-    await form.getByLabel("Tuple 2").fill('["ada",2]');
-    await click(form, "Store atomically");
-    await form.getByText("Stored 2 writes.").waitFor();
-    assert.deepEqual(await valuesOf('atomic/["ada",2]?tuple=true'), ["tea"]);
-  },
-  { expectedFailures: /^400 .*atomic-batch/ },
-);
 
 browserTest("overview: shows the journals and the age of the backup", async (page) => {
   await reportLags(dev.addresses);
@@ -277,16 +327,16 @@ browserTest("overview: shows the journals and the age of the backup", async (pag
   await assertAccessible(page);
 });
 
-browserTest("data: a bucket is counted and dropped", async (page) => {
+browserTest("data: a bucket is dropped", async (page) => {
   for (const key of ["a", "b"]) {
     await fetch(`${base}/v1/kv/old/${key}`, { method: "PUT", body: "1" });
   }
   await page.goto(`${base}/#/data?bucket=old`);
-  await click(page, "Count keys");
-  await page.getByText("old has 2 keys.").waitFor();
+  await page.getByRole("link", { name: /^old ~?2$/ }).waitFor();
+  await click(page, "Settings");
   await click(page, "Drop bucket");
   await assertAccessible(page);
   await click(page, "Delete all keys");
-  await page.getByText("Choose a bucket").waitFor();
+  await page.getByRole("link", { name: /^old/ }).waitFor({ state: "detached" });
   assert.deepEqual(await (await fetch(`${base}/v1/buckets/old/count`)).json(), { count: 0 });
 });

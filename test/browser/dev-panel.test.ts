@@ -50,7 +50,7 @@ browserTest(
     await page.getByRole("textbox", { name: /^Value/ }).fill("book, lamp, pen");
     await click(page, "Save");
     await click(page, "Replace siblings");
-    await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+    await page.getByText("Saved", { exact: true }).waitFor();
     assert.equal(await (await read()).text(), "book, lamp, pen");
   },
 );

@@ -1,15 +1,16 @@
-/** The settings of a bucket, and a form that changes them for all clients. */
+/** The side panel that changes the settings of a bucket for all clients, and that drops it. */
 import { useState } from "preact/hooks";
 import type { BucketSettings, JournalSettings } from "#src/core/model/ring/catalogue.ts";
 import { useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
-import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { Field } from "../../components/field.tsx";
+import { formatDuration } from "../../components/format.ts";
 import { ErrorState } from "../../components/states.tsx";
 import { BucketUsage } from "./bucket-usage.tsx";
-import { changeSettings } from "./requests.ts";
+import { changeSettings, dropBucket } from "./requests.ts";
+import { SidePanel } from "./side-panel.tsx";
 
 type Name = keyof BucketSettings;
 type Value = string | number | boolean | JournalSettings | null;
@@ -46,30 +47,53 @@ interface SettingsProps {
   readonly onChange: () => void;
 }
 
-export function SettingsCard({ bucket, settings, onChange }: SettingsProps) {
-  const { isAdmin, canMonitor } = useGrants();
+/** Returns short labels for the settings that matter to someone who browses the bucket. */
+export function summaryOf({ mode, sharded, ttlMs, journal }: BucketSettings): readonly string[] {
+  const labels = [
+    mode,
+    sharded === false && "unsharded",
+    ttlMs && `TTL ${formatDuration(ttlMs)}`,
+    journal && `journal ${formatDuration(journal.retentionMs)}`,
+  ];
+  return labels.filter((label) => typeof label === "string");
+}
+
+export function SettingsPanel(props: SettingsProps & { readonly onDropped: () => void }) {
+  const { bucket, settings, onDropped } = props;
+  const { canMonitor, can } = useGrants();
+  const { run, isRunning, error } = useAction();
+  const [isConfirming, setConfirming] = useState(false);
   const isLimited = (settings.maxKeys ?? settings.maxBytes) !== undefined;
-  const [isEditing, setEditing] = useState(false);
-  const declared = FIELDS.filter(({ name }) => settings[name] !== undefined);
-  const summary = declared.map((field) => `${field.label}: ${textOf(settings, field)}`).join(" · ");
   return (
-    <Card
-      title="Settings"
-      description={summary || "This bucket has no settings and uses the defaults."}
-      actions={
-        isAdmin && !isEditing && <Button onClick={() => setEditing(true)}>Change settings</Button>
-      }
-    >
+    <SidePanel title="Settings" subtitle={bucket}>
+      <SettingsForm {...props} />
       {isLimited && canMonitor && <BucketUsage bucket={bucket} settings={settings} />}
-      {isEditing && (
-        <SettingsForm {...{ bucket, settings, onChange }} onClose={() => setEditing(false)} />
+      {can("write", `${bucket}/`) && (
+        <section class="data-heading">
+          <p class="muted">Dropping the bucket deletes all of its keys and settings.</p>
+          <Button variant="danger" disabled={isRunning} onClick={() => setConfirming(true)}>
+            {isRunning ? "Dropping…" : "Drop bucket"}
+          </Button>
+        </section>
       )}
-    </Card>
+      <ErrorState error={error} />
+      {isConfirming && (
+        <ConfirmDialog
+          title={`Drop ${bucket}?`}
+          confirmLabel="Delete all keys"
+          onConfirm={() => run(() => dropBucket(bucket).then(onDropped))}
+          onClose={() => setConfirming(false)}
+        >
+          All keys and settings of this bucket are deleted. Keep this page open until it is done.
+        </ConfirmDialog>
+      )}
+    </SidePanel>
   );
 }
 
-function SettingsForm(props: SettingsProps & { readonly onClose: () => void }) {
-  const { bucket, settings, onChange, onClose } = props;
+function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
+  const { isAdmin } = useGrants();
+  const [saved, setSaved] = useState<object>();
   const { run, isRunning, error } = useAction();
   const [texts, setTexts] = useState<Partial<Record<Name, string>>>({});
   const [isConfirming, setConfirming] = useState(false);
@@ -85,7 +109,7 @@ function SettingsForm(props: SettingsProps & { readonly onClose: () => void }) {
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);
-      onClose();
+      setSaved(texts);
       onChange();
     });
   const submit = (event: SubmitEvent) => {
@@ -95,7 +119,7 @@ function SettingsForm(props: SettingsProps & { readonly onClose: () => void }) {
   };
   return (
     <form class="stack" onSubmit={submit}>
-      <div class="data-settings">
+      <fieldset class="data-fields" disabled={!isAdmin}>
         {FIELDS.map((field) => (
           <SettingInput
             key={field.name}
@@ -104,11 +128,14 @@ function SettingsForm(props: SettingsProps & { readonly onClose: () => void }) {
             onInput={(text) => setTexts((before) => ({ ...before, [field.name]: text }))}
           />
         ))}
-      </div>
+      </fieldset>
       <ErrorState error={error} />
-      <div class="row">
-        <Button onClick={onClose}>Cancel</Button>
-        <Button type="submit" variant="primary" disabled={isRunning}>
+      <div class="row end">
+        <span class="muted" role="status">
+          {!isAdmin && "Changing the settings requires the admin grant."}
+          {saved === texts && "The settings are saved."}
+        </span>
+        <Button type="submit" variant="primary" disabled={isRunning || !isAdmin}>
           Save settings
         </Button>
       </div>

@@ -34,6 +34,12 @@ export function nameOf(key: KeyFields): string {
   return "tuple" in key ? JSON.stringify(key.tuple) : escapeKey(key.key);
 }
 
+/** Returns the text of each part. A plain key has one. */
+export function partsOf(key: KeyFields): readonly string[] {
+  const parts = "tuple" in key ? key.tuple : [key.key];
+  return parts.map((part) => (typeof part === "number" ? `${part}` : escapeKey(part) || '""'));
+}
+
 export function isTupleName(name: string): boolean {
   return name.startsWith("[");
 }

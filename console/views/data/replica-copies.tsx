@@ -1,7 +1,6 @@
 /** Each replica's copy of a key, side by side. */
 import type { CopyDocument } from "#src/gateway/http/key-documents.ts";
 import { Badge } from "../../components/badge.tsx";
-import { Card } from "../../components/card.tsx";
 import { formatCount, formatDuration, plural, sentence } from "../../components/format.ts";
 import { Member } from "../../components/member.tsx";
 import { ErrorState } from "../../components/states.tsx";
@@ -31,14 +30,20 @@ export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument
       : `${readable.length} of ${data.length} replicas could be read.`;
   const difference = "The replicas differed when you opened the key. Reading it may repair them.";
   return (
-    <Card title="Replicas" description={!error && (differ ? difference : agreement)}>
+    <details
+      aria-label="Replicas"
+      open={differ || error !== undefined || readable.length < data.length}
+    >
+      <summary>
+        <strong>Replicas</strong> {!error && (differ ? difference : agreement)}
+      </summary>
       <ErrorState error={error} />
       <ul class="data-columns">
         {data.map((copy) => (
           <Copy key={copy.node} copy={copy} readable={readable} />
         ))}
       </ul>
-    </Card>
+    </details>
   );
 }
 

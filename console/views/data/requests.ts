@@ -6,7 +6,16 @@ import type {
   KeyFields,
 } from "#src/gateway/http/key-documents.ts";
 import { ApiError, getJson, postJson, request } from "../../api/client.ts";
-import { base64Url, type Bytes, bytesOf, isTupleName, nameOf, unescapeKey } from "./bytes.ts";
+import { compareValues } from "../../components/table.tsx";
+import {
+  base64Url,
+  type Bytes,
+  bytesOf,
+  isTupleName,
+  nameOf,
+  partsOf,
+  unescapeKey,
+} from "./bytes.ts";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 
 export interface BucketRef {
@@ -21,15 +30,27 @@ export interface KeyTarget extends BucketRef {
   readonly name: string;
 }
 
-export interface KeySearch {
-  readonly prefix: string;
-  /** Applies to a range. */
-  readonly isReversed: boolean;
+/** The parameters of a listing, as text. An empty one is not sent. */
+export type KeyQuery = Readonly<Record<"prefix" | "start" | "end" | "reverse", string>>;
+
+/** A value has one of the fields `value`, `text` and `base64`. A collection has only a type. */
+interface ListedValue {
+  readonly type?: KeyContents["type"];
+  readonly value?: unknown;
+  readonly text?: string;
+  readonly base64?: string;
 }
 
-export interface KeyListing {
-  readonly keys: readonly { readonly name: string; readonly type: KeyContents["type"] }[];
+export interface ListedKey extends ListedValue {
+  readonly name: string;
+  readonly parts: readonly string[];
+}
+
+interface KeyListing {
+  readonly keys: readonly ListedKey[];
   readonly next: string | null;
+  /** The reason why the keys have no values. */
+  readonly valuesError?: Error;
 }
 
 export interface KeyRead extends InspectedKey {
@@ -37,8 +58,7 @@ export interface KeyRead extends InspectedKey {
   readonly readAt: number;
 }
 
-interface ScanLine {
-  readonly type?: KeyContents["type"];
+interface LastLine {
   readonly next?: string | null;
   readonly error?: Pick<ApiError, "code" | "message" | "hint">;
 }
@@ -46,26 +66,52 @@ interface ScanLine {
 const PAGE_KEYS = 50;
 const WHOLE_BUCKET_TIMEOUT_MS = 3_600_000;
 
-/** A prefix that is a tuple selects a range. Others select a scan, which repairs nothing. */
-export async function listKeys(
-  ref: BucketRef,
-  search: KeySearch,
-  cursor = "",
-): Promise<KeyListing> {
-  const { prefix, isReversed } = search;
-  const query = { values: "false", limit: `${PAGE_KEYS}`, prefix, cursor };
-  const url = isTupleName(prefix)
-    ? urlOf("range", ref, { ...query, reverse: `${isReversed}` })
-    : urlOf("kv", ref, query);
-  const body = await (await request(url)).text();
-  const lines = body
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line) as ScanLine & KeyFields);
-  const { next, error } = lines.pop()!;
+export function isOrdered({ prefix }: KeyQuery): boolean {
+  return isTupleName(prefix);
+}
+
+/** If a value cannot be read, the keys are listed without values, so that they can be opened. */
+export async function listKeys(ref: BucketRef, query: KeyQuery, cursor = ""): Promise<KeyListing> {
+  const params = { ...query, limit: `${PAGE_KEYS}`, cursor };
+  if (isOrdered(query)) return readListing(urlOf("range", ref, params));
+  const scan = await readListing(urlOf("kv", ref, params)).catch(async (valuesError: Error) => {
+    return {
+      ...(await readListing(urlOf("kv", ref, { ...params, values: "false" }))),
+      valuesError,
+    };
+  });
+  return {
+    ...scan,
+    keys: scan.keys.toSorted((one, other) => compareValues(one.parts[0]!, other.parts[0]!)),
+  };
+}
+
+async function readListing(url: string): Promise<KeyListing> {
+  const lines = (await (await request(url)).text()).trim().split("\n");
+  const { next, error } = JSON.parse(lines.pop()!) as LastLine;
   if (error !== undefined) throw new ApiError(error.code, error.message, error.hint, 200);
-  if (next === undefined) throw new Error("the list of keys was truncated; refresh it");
-  return { keys: lines.map((line) => ({ name: nameOf(line), type: line.type ?? "value" })), next };
+  if (next === undefined) throw new Error("the list of keys was truncated; search again");
+  const keys = lines.map((line) => {
+    const key = JSON.parse(line) as KeyFields;
+    const shown = JSON.parse(line, keepLargeIntegers) as ListedValue;
+    return { ...shown, name: nameOf(key), parts: partsOf(key) };
+  });
+  return { keys, next };
+}
+
+/** A number would round an integer above 2^53, such as a 64-bit ID. */
+function keepLargeIntegers(_name: string, value: unknown, context?: { source?: string }): unknown {
+  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+  return isRounded ? (context?.source ?? value) : value;
+}
+
+export async function countKeys(ref: BucketRef, query: KeyQuery): Promise<number> {
+  const url = bucketUrl(ref.bucket, "/count", { prefix: query.prefix });
+  return (await getJson<{ count: number }>(url, { timeoutMs: WHOLE_BUCKET_TIMEOUT_MS })).count;
+}
+
+export function watchUrl({ bucket }: BucketRef, { prefix }: KeyQuery): string {
+  return `v1/watch/${segment(bucket)}${queryOf({ prefix })}`;
 }
 
 export async function readKey(target: KeyTarget): Promise<KeyRead> {
@@ -105,33 +151,6 @@ export async function changeCollection(target: KeyTarget, change: object): Promi
   await postJson(urlOf("collections", target), change);
 }
 
-export interface BatchWrite {
-  readonly type: "put" | "delete";
-  /** The key as a JSON array. */
-  readonly tuple: string;
-  readonly value: string;
-}
-
-export async function writeAtomicBatch(
-  ref: BucketRef,
-  writes: readonly BatchWrite[],
-): Promise<void> {
-  const { bucket, consistency, isLinearizable } = ref;
-  const level = consistency === "" ? "" : `?consistency=${consistency}`;
-  const items = writes.map(({ type, tuple, value }, index) => {
-    try {
-      return { type, tuple: JSON.parse(tuple) as unknown, ...(type === "put" && { text: value }) };
-    } catch {
-      throw new Error(`tuple ${index + 1} must be a JSON array, such as ["ada",17]`);
-    }
-  });
-  await request(`v1/atomic-batch${isLinearizable ? "?mode=linearizable" : level}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ bucket, items }),
-  });
-}
-
 function remainingTtlMs({ ttlMs, readAt }: KeyRead): number {
   const remainingMs = (ttlMs ?? Infinity) - (performance.now() - readAt);
   if (remainingMs > 0) return remainingMs;
@@ -147,49 +166,40 @@ function preconditionOf(
   return context === "" ? {} : { "gramme-context": context };
 }
 
-/** The path is in base64url, because a browser would remove the names `.` and `..` from it. */
-function urlOf(route: string, ref: BucketRef | KeyTarget, query = {}): string {
-  const isTuple = "name" in ref && isTupleName(ref.name);
-  const names = [bytesOf(ref.bucket)];
-  if ("name" in ref) names.push(isTuple ? bytesOf(ref.name) : unescapeKey(ref.name));
-  const tuple = isTuple ? "true" : "";
-  const { isLinearizable, consistency } = ref;
-  const all = {
-    path: "base64url",
-    mode: isLinearizable ? "linearizable" : "",
-    consistency,
-    tuple,
-    ...query,
-  };
-  const params = new URLSearchParams(Object.entries(all).filter(([, value]) => value !== ""));
-  return `v1/${route}/${names.map(base64Url).join("/")}?${params}`;
-}
-
 export function loadSettings(bucket: string): Promise<BucketSettings> {
-  return getJson(settingsUrl(bucket));
+  return getJson(bucketUrl(bucket, "/settings"));
 }
 
 /** `null` removes a setting. */
 export async function changeSettings(bucket: string, change: object): Promise<void> {
-  const headers = { "content-type": "application/json" };
-  await request(settingsUrl(bucket), { method: "PATCH", headers, body: JSON.stringify(change) });
-}
-
-export async function countKeys({ bucket, isLinearizable }: BucketRef): Promise<number> {
-  const mode = isLinearizable ? "&mode=linearizable" : "";
-  const url = `${bucketPath(bucket)}/count?path=base64url${mode}`;
-  return (await getJson<{ count: number }>(url, { timeoutMs: WHOLE_BUCKET_TIMEOUT_MS })).count;
+  const [headers, body] = [{ "content-type": "application/json" }, JSON.stringify(change)];
+  await request(bucketUrl(bucket, "/settings"), { method: "PATCH", headers, body });
 }
 
 export async function dropBucket(bucket: string): Promise<void> {
-  const url = `${bucketPath(bucket)}?path=base64url`;
-  await request(url, { method: "DELETE", timeoutMs: WHOLE_BUCKET_TIMEOUT_MS });
+  await request(bucketUrl(bucket, ""), { method: "DELETE", timeoutMs: WHOLE_BUCKET_TIMEOUT_MS });
 }
 
-function bucketPath(bucket: string): string {
-  return `v1/buckets/${base64Url(bytesOf(bucket))}`;
+function urlOf(route: string, ref: BucketRef | KeyTarget, params = {}): string {
+  const path = `v1/${route}/${segment(ref.bucket)}`;
+  const all = { consistency: ref.consistency, ...params };
+  if (!("name" in ref)) return path + queryOf(all);
+  if (isTupleName(ref.name)) {
+    return `${path}/${segment(ref.name)}${queryOf({ ...all, tuple: "true" })}`;
+  }
+  return `${path}/${base64Url(unescapeKey(ref.name))}${queryOf(all)}`;
 }
 
-function settingsUrl(bucket: string): string {
-  return `${bucketPath(bucket)}/settings?path=base64url`;
+function bucketUrl(bucket: string, route: string, params = {}): string {
+  return `v1/buckets/${segment(bucket)}${route}${queryOf(params)}`;
+}
+
+/** A path is in base64url, because a browser would remove the names `.` and `..` from it. */
+function segment(name: string): string {
+  return base64Url(bytesOf(name));
+}
+
+function queryOf(params: Readonly<Record<string, string>>): string {
+  const all = Object.entries({ path: "base64url", ...params });
+  return `?${new URLSearchParams(all.filter(([, value]) => value !== ""))}`;
 }

@@ -1,5 +1,5 @@
-/** Loads data when its inputs change. The Data view never polls, because reads cause repairs. */
-import { useEffect, useState } from "preact/hooks";
+/** Loads data when its inputs change. */
+import { useEffect, useRef, useState } from "preact/hooks";
 
 export interface Loaded<T> {
   readonly data?: T;
@@ -13,14 +13,28 @@ export function settle<T>(loading: Promise<T>): Promise<Loaded<T>> {
   );
 }
 
-/** Returns an empty object until the load for exactly these inputs has finished. */
-export function useLoad<T>(load: () => Promise<T>, inputs: readonly unknown[]): Loaded<T> {
+/**
+ * Returns an empty object until the load for exactly these inputs has finished. A new `revision`
+ * loads again once the running load has finished, and the last result stays in the meantime.
+ */
+export function useLoad<T>(
+  load: () => Promise<T>,
+  inputs: readonly unknown[],
+  revision = 0,
+): Loaded<T> {
   const id = JSON.stringify(inputs);
-  const [state, setState] = useState<Loaded<T> & { readonly id?: string }>({});
+  const [state, setState] = useState<Loaded<T> & { id?: string; revision?: number }>({});
+  const running = useRef<{ readonly id: string } | undefined>(undefined);
   useEffect(() => {
-    let isCurrent = true;
-    void settle(load()).then((loaded) => isCurrent && setState({ ...loaded, id }));
-    return () => (isCurrent = false);
-  }, [id]);
+    if (running.current?.id === id) return;
+    running.current = undefined;
+    if (state.id === id && state.revision === revision) return;
+    const started = (running.current = { id });
+    void settle(load()).then((loaded) => {
+      if (running.current !== started) return;
+      running.current = undefined;
+      setState({ ...loaded, id, revision });
+    });
+  }, [id, revision, state]);
   return state.id === id ? state : {};
 }

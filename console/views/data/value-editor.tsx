@@ -1,5 +1,6 @@
-/** A form for a value, as text or as hex digits, and its TTL. */
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+/** A form for a value, as JSON, text or hex digits, and its TTL. */
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import type { TextOrBytes } from "#src/gateway/http/key-documents.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
@@ -7,76 +8,81 @@ import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { ErrorState } from "../../components/states.tsx";
 import { type Bytes, bytesOf, fromHex, isPlainText, toHex } from "./bytes.ts";
+import { compacted, indented } from "./values.tsx";
 
 interface ValueEditorProps {
-  readonly initial: TextOrBytes;
+  /** Undefined for a new key. */
+  readonly initial: TextOrBytes | undefined;
   /** The number of values that a save replaces. */
   readonly siblingCount: number;
   readonly hasTtl: boolean;
   /** `ttlMs` is undefined to keep the expiry time, and Infinity to remove it. */
   readonly onSave: (value: Bytes, ttlMs: number | undefined) => Promise<void>;
-  readonly onCancel: () => void;
+  /** The fields that precede the value. */
+  readonly children?: ComponentChildren;
 }
 
-export function ValueEditor(props: ValueEditorProps) {
-  const { initial, siblingCount, hasTtl, onSave, onCancel } = props;
-  const [isHex, setIsHex] = useState(!isPlainText(initial));
-  const [text, setText] = useState(() =>
-    isPlainText(initial) ? initial : toHex(bytesOf(initial)),
-  );
+interface Draft {
+  readonly format: (typeof FORMATS)[number];
+  readonly text: string;
+}
+
+const FORMATS = ["JSON", "Text", "Hex"] as const;
+
+export function ValueEditor({ initial, siblingCount, hasTtl, onSave, children }: ValueEditorProps) {
+  const [draft, setDraft] = useState(() => draftOf(initial));
   const [ttl, setTtl] = useState("");
   const [isConfirming, setConfirming] = useState(false);
-  const field = useRef<HTMLTextAreaElement>(null);
-  useLayoutEffect(() => field.current?.focus(), []);
   const { run, isRunning, error } = useAction();
   const save = () => {
     const ttlMs = ttl === "" ? undefined : Number(ttl) * 1_000 || Infinity;
-    run(async () => onSave(isHex ? fromHex(text) : bytesOf(text), ttlMs));
+    run(async () => onSave(valueOf(draft), ttlMs));
   };
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     if (siblingCount > 1) setConfirming(true);
     else save();
   };
-  const convert = async () => {
-    setText(isHex ? textOf(fromHex(text)) : toHex(bytesOf(text)));
-    setIsHex(!isHex);
-  };
+  const convert = (format: Draft["format"]) => run(async () => setDraft(converted(draft, format)));
   return (
     <form class="stack" onSubmit={submit}>
+      {children}
       {siblingCount > 1 && (
         <p>The editor starts with the newest value. Saving replaces all {siblingCount} siblings.</p>
       )}
-      <Field label={isHex ? "Value in hex" : "Value"}>
+      <Field label="Value">
         <textarea
-          ref={field}
           class="mono"
-          rows={7}
+          rows={14}
           spellcheck={false}
-          value={text}
-          onInput={(event) => setText(event.currentTarget.value)}
+          value={draft.text}
+          onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
         />
       </Field>
       <ErrorState error={error} />
-      <div class="data-tools">
+      <div class="data-inline-form">
+        <Field label="Format">
+          <select
+            value={draft.format}
+            onChange={(event) => convert(event.currentTarget.value as Draft["format"])}
+          >
+            {FORMATS.map((format) => (
+              <option key={format}>{format}</option>
+            ))}
+          </select>
+        </Field>
         <Field label={`TTL in seconds${hasTtl ? " (0 removes it)" : ""}`}>
           <input
             type="number"
             min={0}
-            placeholder={hasTtl ? "Keep the expiry time" : "No expiry"}
+            placeholder={hasTtl ? "Keep the expiry time" : "Default"}
             value={ttl}
             onInput={(event) => setTtl(event.currentTarget.value)}
           />
         </Field>
-        <div class="row">
-          <Button variant="quiet" onClick={() => run(convert)}>
-            Edit as {isHex ? "text" : "hex"}
-          </Button>
-          <Button onClick={onCancel}>Cancel</Button>
-          <Button type="submit" variant="primary" disabled={isRunning}>
-            Save
-          </Button>
-        </div>
+        <Button type="submit" variant="primary" disabled={isRunning}>
+          Save
+        </Button>
       </div>
       {isConfirming && (
         <ConfirmDialog
@@ -90,6 +96,35 @@ export function ValueEditor(props: ValueEditorProps) {
       )}
     </form>
   );
+}
+
+function draftOf(value: TextOrBytes | undefined): Draft {
+  if (value === undefined) return { format: "JSON", text: "" };
+  if (!isPlainText(value)) return { format: "Hex", text: toHex(bytesOf(value)) };
+  const json = indented(value);
+  return { format: json === undefined ? "Text" : "JSON", text: json ?? value };
+}
+
+function converted(draft: Draft, format: Draft["format"]): Draft {
+  if (format === "Hex") return { format, text: toHex(draft.text ? valueOf(draft) : bytesOf("")) };
+  const text = draft.format === "Hex" ? textOf(fromHex(draft.text)) : draft.text;
+  const json = indented(text);
+  if (json === undefined) return { format, text };
+  return {
+    format,
+    text: format === "JSON" ? json : draft.format === "JSON" ? compacted(json) : text,
+  };
+}
+
+function valueOf({ format, text }: Draft): Bytes {
+  if (format !== "JSON") return format === "Hex" ? fromHex(text) : bytesOf(text);
+  try {
+    JSON.parse(text);
+  } catch (error) {
+    const problem = `the value is not JSON: ${(error as Error).message}`;
+    throw new Error(`${problem}. Correct it, or choose the format Text`, { cause: error });
+  }
+  return bytesOf(compacted(text));
 }
 
 function textOf(bytes: Bytes): string {

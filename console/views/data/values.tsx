@@ -105,15 +105,20 @@ function displayOf(document: ValueDocument): DisplayedValue {
 }
 
 /** Indents JSON, unless parsing would change it, as it does with very large numbers. */
-function indented(text: string): string | undefined {
+export function indented(text: string): string | undefined {
   try {
     const parsed: unknown = JSON.parse(text);
-    if (typeof parsed !== "object" || JSON.stringify(parsed) !== text.trim()) return undefined;
+    if (typeof parsed !== "object" || JSON.stringify(parsed) !== compacted(text)) return undefined;
     const json = JSON.stringify(parsed, undefined, 2);
-    return json.length > 8 * SHOWN_CHARS_MAX ? undefined : json;
+    return json.length > text.length + 8 * SHOWN_CHARS_MAX ? undefined : json;
   } catch {
     return undefined;
   }
+}
+
+/** Removes the white space from valid JSON, and changes nothing else. */
+export function compacted(json: string): string {
+  return json.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");
 }
 
 /** In indented JSON, a comma depends only on the next line. */

@@ -22,7 +22,15 @@ import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { stringify } from "./json-text.ts";
-import { BUCKET, bucketParam, MODE, PREFIX, prefixParam, query } from "./request-options.ts";
+import {
+  BUCKET,
+  bucketParam,
+  MODE,
+  PATH_ENCODING,
+  PREFIX,
+  prefixParam,
+  query,
+} from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import { BOOLEAN, jsonBody, object, component } from "./response-schemas.ts";
 import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
@@ -33,6 +41,7 @@ const CHUNK_LENGTH = 64 * 1024;
 
 const PARAMETERS: readonly RouteParameter[] = [
   BUCKET,
+  PATH_ENCODING,
   PREFIX,
   MODE,
   query("cursor", "text", "Resumes after the event that had this cursor"),
