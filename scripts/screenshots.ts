@@ -3,7 +3,7 @@
  *
  *     npm run screenshots                     the pictures in docs/images/
  *     npm run screenshots -- --all FOLDER     every view, in both themes, healthy and degraded
- *     npm run screenshots -- --data FOLDER    the Data view of a shop, in both themes, at two widths
+ *     npm run screenshots -- --data FOLDER    the Data view of a shop, in two themes and widths
  *     npm run screenshots -- --faults FOLDER  every view during each fault; it must run as root
  */
 import assert from "node:assert/strict";
