@@ -32,6 +32,7 @@ import { benchRegions, formatRegions } from "./regions.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
+import { benchImport, formatImport } from "./import.ts";
 import { benchCache, formatCache } from "./cache.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchJobs, formatJobs } from "./jobs.ts";
@@ -52,6 +53,7 @@ const { values, positionals } = parseArgs({
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
+    records: { type: "string", default: "2000000" },
     "range-keys": { type: "string", default: "2000000" },
     "memory-keys": { type: "string", default: "2000000" },
     "cache-keys": { type: "string", default: "3000" },
@@ -139,6 +141,9 @@ switch (name) {
   case "ranges":
     await ranges();
     break;
+  case "import":
+    await importRecords();
+    break;
   case "memory":
     await memory();
     break;
@@ -167,6 +172,7 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
+        "import, " +
         "updates, journal, refill, scaling, console, expiry, gateways, package, lua, micro " +
         "or simulation",
     );
@@ -274,6 +280,12 @@ async function ranges(): Promise<void> {
   const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
   console.log(formatRanges(results));
   record("ranges", results);
+}
+
+async function importRecords(): Promise<void> {
+  const result = await benchImport(Math.ceil(positive("records", values.records, 1e8)));
+  console.log(formatImport(result));
+  record("import", [result]);
 }
 
 async function embedded(): Promise<void> {

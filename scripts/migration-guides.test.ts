@@ -38,8 +38,8 @@ test("every command in the migration guides exists and has the flags shown", asy
   }
 });
 
-test("every other flag in the migration guides is a node setting or a flag of batch", async () => {
-  const { stdout } = await gramme(["batch", "--help"]);
+test("every other flag in the migration guides is a node setting or a flag of import", async () => {
+  const { stdout } = await gramme(["import", "--help"]);
   const known = matches([stdout, ...SETTINGS.map(({ flag }) => flag)].join("\n"), FLAG);
   assertAllExist(/^--[a-z][\w-]*/gm, known);
 });

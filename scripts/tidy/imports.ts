@@ -23,7 +23,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/cli": [
     "*",
     "dev",
-    "bench overlay convert",
+    "bench overlay convert transfer",
     "node backup inspect cluster security sim",
     "kv",
     "shared",
@@ -70,6 +70,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/cli/", /^commander$/],
   ["src/cli/backup/storage/", /^@bradenmacdonald\/s3-lite-client$/],
   ["src/cli/bench/", /^@bufbuild\/protobuf/],
+  ["src/cli/transfer/", /^csv-(parse|stringify)/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
   ["src/net/", /^@opentelemetry\/api$/],
   ["src/server/config/", /^yaml$/],

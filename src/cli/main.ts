@@ -71,11 +71,6 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/compare-and-set.ts")).defineCompareAndSet,
     },
     {
-      name: "batch",
-      summary: "Store many values",
-      load: async () => (await import("./kv/batch.ts")).defineBatch,
-    },
-    {
       name: "atomic-batch",
       summary: "Write several tuple keys, all or none",
       load: async () => (await import("./kv/atomic-batch.ts")).defineAtomicBatch,
@@ -89,6 +84,16 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       name: "range",
       summary: "List tuple keys in order",
       load: async () => (await import("./kv/range.ts")).defineRange,
+    },
+    {
+      name: "import",
+      summary: "Store the rows of an NDJSON or CSV file",
+      load: async () => (await import("./transfer/import.ts")).defineImport,
+    },
+    {
+      name: "export",
+      summary: "Write the values of a bucket to an NDJSON or CSV file",
+      load: async () => (await import("./transfer/export.ts")).defineExport,
     },
     {
       name: "collection",

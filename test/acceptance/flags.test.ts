@@ -17,8 +17,8 @@ const MIB = 1024 * 1024;
 test("flags: request flags take effect with one of three replicas left", async () => {
   const dev = await Dev.start(["--memory"]);
   try {
-    const run = async (args: string): Promise<string> => {
-      const { code, stdout } = await dev.run(args.split(" "));
+    const run = async (args: string, input = '{"key":"new","text":"value"}'): Promise<string> => {
+      const { code, stdout } = await dev.run(args.split(" "), { input });
       return `${code} ${stdout}`;
     };
     await run("put key value -w all");
@@ -32,7 +32,7 @@ test("flags: request flags take effect with one of three replicas left", async (
       rejected: readonly string[],
     ])[] = [
       ["put new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
-      ["batch new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
+      ["import - -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
       [
         'atomic-batch delete ["a"] put ["a",1] v -r 1 -w 1',
         /^0/,
@@ -54,15 +54,15 @@ test("flags: request flags take effect with one of three replicas left", async (
     assert.match(await run("get key --bucket two -r 1"), /^0 other/);
     assert.match(await run("delete key --bucket two -r 1 -w 1"), /^0/);
     assert.match(await run("get key --bucket two -r 1"), /^1/);
-    assert.match(await run("batch key third --bucket two -w 1"), /^0/);
+    assert.match(await run("import - --bucket two -w 1", '{"key":"key","text":"third"}'), /^0/);
     assert.match(await run("get key --bucket two -r 1"), /^0 third/);
     assert.match(await run("get key -r 1"), /^0 value/);
 
     // Two puts without a context create siblings. A delete with the context of the first leaves the
     // second.
-    await run("batch side one --mode siblings -w 1");
+    await run("put side one --mode siblings -w 1");
     const seen = JSON.parse((await run("get side -r 1 --json")).slice(2)) as { context: string };
-    await run("batch side two --mode siblings -w 1");
+    await run("import - --mode siblings -w 1", '{"key":"side","text":"two"}');
     assert.match(await run("get side -r 1 --mode siblings"), /^0 two\none/);
     assert.match(await run("get side -r 1 --mode lww"), /^0 two\n$/);
     assert.match(await run(`delete side -w 1 --context ${seen.context}`), /^0/);
@@ -105,7 +105,8 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "put k v",
     "get k",
     "delete k",
-    "batch k v",
+    "import -",
+    "export -",
     "atomic-batch delete [1]",
     "status",
     "changes",

@@ -31,9 +31,9 @@ async function withDev<T>(
 /** Stores `key 0`, `key 1` and so on, each with a value that includes its number. */
 async function fill(dev: Dev, count: number, valueBytes = 10): Promise<void> {
   const lines = Array.from({ length: count }, (_, i) => {
-    return JSON.stringify({ key: `key ${i}`, value: `value ${i}`.padEnd(valueBytes, ".") });
+    return JSON.stringify({ key: `key ${i}`, text: `value ${i}`.padEnd(valueBytes, ".") });
   });
-  const { code, stderr } = await dev.run(["batch", "-"], { input: lines.join("\n") });
+  const { code, stderr } = await dev.run(["import", "-"], { input: lines.join("\n") });
   assert.equal(code, 0, stderr);
 }
 
@@ -192,9 +192,9 @@ test("backup: under concurrent writes, it includes all writes acknowledged befor
       let rounds = 0;
       for (; !isDone; rounds++) {
         const lines = Array.from({ length: 500 }, (_, i) => {
-          return JSON.stringify({ key: `key ${i}`, value: `round ${rounds}` });
+          return JSON.stringify({ key: `key ${i}`, text: `round ${rounds}` });
         });
-        const { code } = await dev.run(["batch", "-"], { input: lines.join("\n") });
+        const { code } = await dev.run(["import", "-"], { input: lines.join("\n") });
         assert.equal(code, 0);
       }
       return rounds;

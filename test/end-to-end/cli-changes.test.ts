@@ -39,7 +39,8 @@ test("changes: begins with a snapshot, and resumes from a cursor", async (t) => 
   const missing = await dev.run(["changes", "--bucket", "orders"]);
   assert.match(missing.stderr, /bucket orders keeps no journal/);
   await dev.run(["bucket", "set", "orders", "--journal", "1h"]);
-  await dev.run(["batch", "-b", "orders", "o1", "open", "other", "1"]);
+  const input = '{"key":"o1","text":"open"}\n{"key":"other","value":1}';
+  await dev.run(["import", "-b", "orders", "-"], { input });
   const first = await follow(t, "changes -b orders --prefix o1 --snapshot --json --count 2");
   await eventually("the snapshot", async () => assert.match(first.stdout, /"isSnapshot":true/));
   for (const status of ["paid", "shipped"]) await dev.run(["put", "-b", "orders", "o1", status]);

@@ -23,8 +23,6 @@ test("cli input: a flag that has no effect is a usage error", async () => {
     assert.match(stderr, message);
     assert.equal(code, 2, line);
   }
-  const input = '{"key":"a","value":"b","ttl":5}';
-  assert.match((await gramme(["batch", "-"], { input })).stderr, /unknown field "ttl"/);
 });
 
 test("cli input: layout and repair reject flags that contradict each other or the cluster", async () => {

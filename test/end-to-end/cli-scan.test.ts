@@ -20,9 +20,7 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     const [line = ""] = await scan("--prefix", "b", "--json");
     assert.deepEqual(JSON.parse(line), {
       key: "b1",
-      keyEncoding: "utf8",
-      value: "v",
-      encoding: "utf8",
+      text: "v",
     });
     for (const key of ["c1", "c2"]) {
       await dev.run(["put", "-b", "carts", "-m", "linearizable", key, "v"]);
@@ -37,28 +35,11 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     assert.deepEqual(await scan("--prefix", "c"), ["c1\tv", "c2\tv"]);
     assert.equal((await scan("--limit", "4")).length, 4);
     const input = (await scan("--json")).join("\n");
-    assert.equal((await dev.run(["batch", "-b", "copy", "-"], { input })).code, 0);
+    assert.equal((await dev.run(["import", "-b", "copy", "-"], { input })).code, 0);
     assert.equal((await dev.run(["get", "-b", "copy", "-m", "linearizable", "c1"])).stdout, "v\n");
     assert.equal((await dev.run(["get", "-b", "copy", "a1"])).stdout, "v\n");
     const located = await dev.run(["locate", "--bucket", "carts", "b1", "--timeout", "2000"]);
     assert.match(located.stdout, /^carts\/b1: slot /);
-  } finally {
-    await dev.stop();
-  }
-});
-
-test("batch: the output of scan --json is copied byte for byte", async () => {
-  const dev = await Dev.start(["--memory"], 1);
-  try {
-    const line = { key: "/wA=", keyEncoding: "base64", value: "//4=", encoding: "base64" };
-    await dev.run(["batch", "-b", "copy", "-"], { input: JSON.stringify(line) });
-    assert.deepEqual(JSON.parse((await dev.run(["scan", "-b", "copy", "--json"])).stdout), line);
-    for (const invalid of [{ encoding: "hex" }, { value: "not base64" }]) {
-      const input = JSON.stringify({ ...line, ...invalid });
-      const { code, stderr } = await dev.run(["batch", "-"], { input });
-      assert.equal(code, 2);
-      assert.match(stderr, /line 1: .*base64/);
-    }
   } finally {
     await dev.stop();
   }

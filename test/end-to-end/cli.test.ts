@@ -45,16 +45,17 @@ test("cli: a put with --ttl expires", async () => {
   }
 });
 
-test("cli: scan lists a bucket in a format that batch accepts", async () => {
-  await dev.run(["batch", "-b", "listed", "a", "1", "b", "two\nlines", "c", "3"]);
+test("cli: scan lists a bucket in a format that import accepts", async () => {
+  const input = '_key,_text\na,1\nb,"two\nlines"\nc,3';
+  await dev.run(["import", "-b", "listed", "--format", "csv", "-"], { input });
   const only = await dev.run(["scan", "-b", "listed", "--prefix", "c"]);
   assert.deepEqual(only, { code: 0, stdout: "c\t3\n", stderr: "" });
   const { stdout } = await dev.run(["scan", "-b", "listed", "--json"]);
   const lines = stdout.trimEnd().split("\n").toSorted();
-  const second = { key: "b", keyEncoding: "utf8", value: "two\nlines", encoding: "utf8" };
+  const second = { key: "b", text: "two\nlines" };
   assert.deepEqual(JSON.parse(lines[1]!), second);
-  const copied = await dev.run(["batch", "-b", "copy", "-"], { input: stdout });
-  assert.equal(copied.stdout, "stored 3 of 3\n");
+  const copied = await dev.run(["import", "-b", "copy", "-"], { input: stdout });
+  assert.equal(copied.stdout, "stored 3 rows\n");
   const keys = await dev.run(["scan", "-b", "copy", "--keys", "--limit", "2"]);
   assert.match(keys.stdout, /^[abc]\n[abc]\n$/);
 });
@@ -160,29 +161,6 @@ test("cli: after 200 blind puts there is one value", async () => {
   for (let count = 1; count <= 200; count++) await bucket.put("counted", `${count}`);
   await store.close();
   assert.deepEqual((await dev.json(["get", "counted"]))["values"], ["200"]);
-});
-
-test("cli: batch stores pairs from arguments and from stdin", async () => {
-  const args = await dev.run(["batch", "b1", "1", "b2", "2", "b3", "3"]);
-  assert.deepEqual(args, { code: 0, stdout: "stored 3 of 3\n", stderr: "" });
-  const input = Array.from({ length: 300 }, (_, n) => JSON.stringify({ key: `l${n}`, value: "v" }));
-  const lines = await dev.run(["batch", "-", "--json"], { input: `${input.join("\n")}\n` });
-  const { stored, failed, errors } = JSON.parse(lines.stdout) as Record<string, unknown>;
-  assert.deepEqual({ stored, failed, errors }, { stored: 300, failed: 0, errors: [] });
-  assert.equal((await dev.run(["get", "l299"])).stdout, "v\n");
-});
-
-test("cli: batch rejects invalid input and reports failed puts", async () => {
-  const long = "k".repeat(5_000);
-  const refused = await dev.run(["batch", "fine", "1", long, "2"]);
-  assert.equal(refused.code, 2, "an invalid key is rejected before any write");
-  assert.match(refused.stderr, /at most 4096 bytes, got 5000/);
-  const odd = await dev.run(["batch", "a", "1", "b"]);
-  assert.equal(odd.code, 2);
-  assert.match(odd.stderr, /"b" has no value/);
-  const failing = await dev.run(["batch", "fine", "1", "-w", "9"]);
-  assert.equal(failing.code, 2);
-  assert.match(failing.stdout, /stored 0 of 1/);
 });
 
 test("cli: status lists every node", async () => {

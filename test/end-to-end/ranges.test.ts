@@ -197,8 +197,8 @@ test("ranges: gRPC", async () => {
 
 test("ranges: the CLI", async () => {
   const run = (...args: readonly string[]) => dev.run([...args, "--bucket", "cli"]);
-  const input = [1, 2, 3, 4].map((part) => JSON.stringify({ tuple: ["ada", part], value: "v" }));
-  await dev.run(["batch", "--bucket", "cli", "-"], { input: input.join("\n") });
+  const input = [1, 2, 3, 4].map((part) => JSON.stringify({ tuple: ["ada", part], text: "v" }));
+  await dev.run(["import", "--bucket", "cli", "-"], { input: input.join("\n") });
   await run("put", "--tuple", '["ada",5]', "tea");
   await run("delete", "--tuple", '["ada",4]');
   assert.equal((await run("get", "--tuple", '["ada",5]')).stdout, "tea\n");
@@ -208,7 +208,7 @@ test("ranges: the CLI", async () => {
   const cursor = /--cursor (\S+)/.exec(first.stderr)![1]!;
   const bounds = ["--start", '["ada",2]', "--end", '["ada",9]', "--timeout", "5000", "--json"];
   const rest = await run("range", '["ada"]', "--reverse", "--cursor", cursor, ...bounds);
-  assert.deepEqual(JSON.parse(rest.stdout), { tuple: ["ada", 2], value: "v", encoding: "utf8" });
+  assert.deepEqual(JSON.parse(rest.stdout), { tuple: ["ada", 2], text: "v" });
   assert.equal((await gramme(["range", "ada", "--node", dev.addresses[0]!])).code, 2);
   assert.equal((await gramme(["sim", "--ordered", "--seed", "1"])).code, 0);
 });

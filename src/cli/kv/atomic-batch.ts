@@ -9,7 +9,7 @@ import {
 } from "../../client/api/atomic-batch.ts";
 import { batchKeysOf, encodeBatch } from "../../core/protocol/atomic-batch.ts";
 import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
-import { keyFields } from "./scan.ts";
+import { keyFields } from "../../gateway/http/response.ts";
 import { bytes } from "../../client/request/codec.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import { formatCount } from "../../core/base/format-count.ts";

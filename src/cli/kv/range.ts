@@ -13,7 +13,7 @@ import {
 } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
 import { bucketFlag } from "./request-flags.ts";
-import { bucketOf, encodeText, keyFields, lineOf, write } from "./scan.ts";
+import { bucketOf, jsonLineOf, lineOf, write } from "./scan.ts";
 
 interface RangeFlags extends ClusterFlags {
   readonly bucket: string;
@@ -70,9 +70,4 @@ export function defineRange(command: Command): void {
 
 function parseBound(text: string | undefined, flag: string): TupleKey | undefined {
   return text === undefined ? undefined : parseTuple(text, flag);
-}
-
-function jsonLineOf(key: TupleKey, value: Uint8Array, version: string | undefined): string {
-  const { text, encoding } = encodeText(value);
-  return `${JSON.stringify({ ...keyFields(key), value: text, encoding, version })}\n`;
 }

@@ -14,14 +14,11 @@ import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
 import { tupleToJson } from "../../client/request/tuple-json.ts";
-import {
-  isTupleKey,
-  type PlainKey,
-  toFullKey,
-  type UserKey,
-} from "../../client/request/user-key.ts";
-import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import { isTupleKey, toFullKey, type UserKey } from "../../client/request/user-key.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
+import { stringify } from "../../gateway/http/json-text.ts";
+import { keyFields, valueFields } from "../../gateway/http/response.ts";
 import { withCluster } from "../shared/cluster.ts";
 import {
   clusterFlags,
@@ -41,12 +38,6 @@ interface ScanFlags extends ClusterFlags {
   readonly r?: ConsistencyLevel;
 }
 
-/** Bytes encoded for JSON output. */
-export interface EncodedText {
-  readonly text: string;
-  readonly encoding: "utf8" | "base64";
-}
-
 const TAB = Uint8Array.of(0x09);
 const LINE_END = Uint8Array.of(0x0a);
 
@@ -62,7 +53,6 @@ export function defineScan(command: Command): void {
     ["gramme scan --keys | wc -l", "count the keys"],
     ["gramme scan -b carts -p user: -l 10", "list ten keys that start with user:"],
     [`gramme scan -b orders -p '["ada"]'`, "list the tuple keys of one customer"],
-    ["gramme scan --json | gramme batch -b copy -", "copy to another bucket"],
   ]);
   command.action(async (flags: ScanFlags) => {
     const print = flags.keys ? printKeys : printEntries;
@@ -73,22 +63,14 @@ export function defineScan(command: Command): void {
 async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json } = flags;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
-    if (json) {
-      await write(`${JSON.stringify(keyFields(key))}\n`);
-    } else await write(lineOf(key));
+    await write((json ? jsonLineOf : lineOf)(key));
   }
 }
 
 async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json, timeout: timeoutMs } = flags;
   for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
-    if (json) {
-      const value = encodeText(entry.value);
-      const document = { ...keyFields(entry.key), value: value.text };
-      await write(`${JSON.stringify({ ...document, encoding: value.encoding })}\n`);
-    } else {
-      await write(lineOf(entry.key, entry.value));
-    }
+    await write((json ? jsonLineOf : lineOf)(entry.key, entry.value));
   }
 }
 
@@ -102,17 +84,9 @@ export function bucketOf(
   return new Bucket(scope, bucket, bytes, { mode });
 }
 
-/** Returns the fields that identify a key in JSON output. */
-export function keyFields(key: UserKey): object {
-  if (isTupleKey(key)) return { tuple: tupleToJson(key) };
-  const { text, encoding } = encodeText(key);
-  return { key: text, keyEncoding: encoding };
-}
-
-export function encodeText(input: PlainKey): EncodedText {
-  const text = typeof input === "string" ? input : utf8Decode(input);
-  if (text !== undefined) return { text, encoding: "utf8" };
-  return { text: Buffer.from(input).toString("base64"), encoding: "base64" };
+/** Returns a line in the format of an HTTP listing. */
+export function jsonLineOf(key: UserKey, value?: Uint8Array, version?: string): string {
+  return `${stringify({ ...keyFields(key), ...(value && valueFields(value)), version })}\n`;
 }
 
 /** Joins the raw key and value with a tab. A tuple key is printed as a JSON array. */

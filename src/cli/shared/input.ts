@@ -12,7 +12,7 @@ export async function readInput(): Promise<Uint8Array> {
       throw new CommandError(
         EXIT.usage,
         `standard input exceeds the limit of ${INPUT_BYTES_MAX / 2 ** 20} MiB per command`,
-        "split a batch across several commands, or a large value across several keys",
+        "split the value across several keys",
       );
     }
     chunks.push(chunk);

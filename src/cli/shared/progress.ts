@@ -18,6 +18,7 @@ export class Progress {
   #done = 0;
   #reportedAt = 0;
 
+  /** A `total` of Infinity is unknown. There is then neither a bar nor an estimate. */
   constructor(total: number, unit: string) {
     this.#total = total;
     this.#unit = unit;
@@ -26,6 +27,11 @@ export class Progress {
   /** Counts one more item as done. */
   step(extra = ""): void {
     this.#done += 1;
+    this.update(extra);
+  }
+
+  advanceTo(done: number, extra = ""): void {
+    this.#done = done;
     this.update(extra);
   }
 
@@ -48,14 +54,16 @@ export class Progress {
   #renderBar(line: string): string {
     const filled = Math.min(BAR_COLUMNS, Math.floor((BAR_COLUMNS * this.#done) / this.#total));
     const bar = "█".repeat(filled).padEnd(BAR_COLUMNS, "░");
-    return `${bar} ${line}`.slice(0, (process.stderr.columns || Infinity) - 1);
+    const shown = this.#total === Infinity ? line : `${bar} ${line}`;
+    return shown.slice(0, (process.stderr.columns || Infinity) - 1);
   }
 
   #line(elapsedMs: number, extra: string): string {
-    const parts = [`${this.#done} of ${this.#total} ${this.#unit}`];
-    const leftMs = (elapsedMs / this.#done) * (this.#total - this.#done);
+    const isKnown = this.#total !== Infinity;
+    const parts = [`${Math.floor(this.#done)}${isKnown ? ` of ${this.#total}` : ""} ${this.#unit}`];
+    const leftMs = (elapsedMs / this.#done) * Math.max(0, this.#total - this.#done);
     if (this.isBlocked) parts.push("blocked");
-    else if (this.#done > 0) parts.push(`${formatDuration(leftMs)} left`);
+    else if (isKnown && this.#done > 0) parts.push(`${formatDuration(leftMs)} left`);
     return [...parts, ...(extra === "" ? [] : [extra])].join(", ");
   }
 }
