@@ -56,9 +56,10 @@ export const MERGE_SKETCH: InternalCommand = internalCommand(
 );
 
 function* unionOf(session: DataSession, keys: CommandArgs): Task<HyperLogLog> {
-  let union = new HyperLogLog([]);
+  const union = new HyperLogLog([]);
   for (const key of keys) {
-    union = new HyperLogLog([union.bytes, yield* readText(session, key)]);
+    const stored = yield* readText(session, key);
+    if (stored !== undefined) union.merge(stored);
   }
   return union;
 }
