@@ -24,6 +24,10 @@ export function helmProgram(): Program {
   return firstOf(["helm"], ["version"], "see https://helm.sh/docs/intro/install/");
 }
 
+export function goProgram(): Program {
+  return firstOf(["go"], ["version"], "see https://go.dev/doc/install");
+}
+
 export function minioProgram(): Program {
   return firstOf(["minio"], ["--version"], "micromamba install --channel conda-forge minio-server");
 }

@@ -47,8 +47,9 @@ export class HyperLogLog {
     const hasHead = value.length >= HEAD_BYTES && bytesEqual(value.subarray(0, 4), MAGIC);
     const body = value.subarray(HEAD_BYTES);
     if (hasHead && value[4] === SPARSE) return this.#mergeSparse(body);
-    if (hasHead && value[4] === DENSE && value.length === DENSE_BYTES)
+    if (hasHead && value[4] === DENSE && value.length === DENSE_BYTES) {
       return this.#mergeDense(body);
+    }
     throw new RedisError("WRONGTYPE Key is not a valid HyperLogLog string value.");
   }
 
@@ -88,8 +89,9 @@ export class HyperLogLog {
       const code = body[at++]!;
       if (code < 0x40) index += code + 1;
       else if (code < 0x80) index += (((code & 0x3f) << 8) | (body[at++] ?? 0)) + 1;
-      else
+      else {
         for (let left = code & 3; left >= 0; left--) this.#raise(index++, ((code >> 2) & 0x1f) + 1);
+      }
     }
     if (index === REGISTERS && at === body.length) return;
     throw new RedisError("INVALIDOBJ Corrupted HLL object detected");
@@ -109,8 +111,9 @@ function murmurHash64A(bytes: Uint8Array): bigint {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const end = bytes.length - (bytes.length % 8);
   let hash = 0xadc83b19n ^ mix(BigInt(bytes.length));
-  for (let at = 0; at < end; at += 8)
+  for (let at = 0; at < end; at += 8) {
     hash = mix(hash ^ mix(fold(mix(view.getBigUint64(at, true)))));
+  }
   for (let at = end; at < bytes.length; at++) hash ^= BigInt(bytes[at]!) << BigInt(8 * (at - end));
   return fold(mix(fold(end === bytes.length ? hash : mix(hash))));
 }
