@@ -112,5 +112,5 @@ export async function open(options: OpenOptions): Promise<Store> {
  */
 export async function openOverlay(options: OverlayOptions): Promise<OverlayStore> {
   const { openOverlayStore } = await import("./open.ts");
-  return openOverlayStore(options);
+  return openOverlayStore(options ?? {});
 }

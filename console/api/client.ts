@@ -80,7 +80,9 @@ async function errorOf(response: Response): Promise<ApiError> {
   const error = document?.error;
   if (error?.code !== undefined) {
     // A message may repeat the code and the hint, which are displayed separately.
-    const problem = error.message.replace(`${error.code}: `, "").replace(`. ${error.hint}.`, "");
+    const problem = error.message
+      .replace(`${error.code}: `, "")
+      .replace(error.hint ? `. ${error.hint}.` : /\.$/, "");
     return new ApiError(error.code, problem, error.hint, status);
   }
   const hint = "Check the node, and any proxy in front of it";

@@ -14,7 +14,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   src: [
     "cli",
     "*",
-    "adapters app-sim conformance gateway",
+    "adapters app-sim conformance gateway rich-json",
     "overlay",
     "server client",
     "net sim",
@@ -73,6 +73,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/cli/transfer/", /^csv-(parse|stringify)/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
   ["src/net/", /^@opentelemetry\/api$/],
+  ["src/rich-json/", /^superjson$/],
   ["src/server/config/", /^yaml$/],
   ["src/server/disk/", /^(lmdb|@harperfast\/rocksdb-js)$/],
 ];

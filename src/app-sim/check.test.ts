@@ -81,7 +81,10 @@ test("checkApplication: timeouts, TTLs and sleep use virtual time", async () => 
     operations: {
       async expire({ db, client, sleep, now }) {
         const startedAt = now();
-        await db.batch([{ type: "put", key: client, value: 1 }], { ttlMs: 20_000, timeoutMs: 50 });
+        await db.batchSettled([{ type: "put", key: client, value: 1 }], {
+          ttlMs: 20_000,
+          timeoutMs: 50,
+        });
         await sleep(15_000);
         assert.ok(Math.abs((await db.ttl(client))! - 5_000) < 50);
         await sleep(6_000);

@@ -27,7 +27,11 @@ export async function connect(
   cluster: readonly string[],
   options: Partial<RemoteOptions> = {},
 ): Promise<Store> {
-  if (!Array.isArray(cluster) || cluster.length === 0) {
+  if (
+    !Array.isArray(cluster) ||
+    cluster.length === 0 ||
+    cluster.some((address) => typeof address !== "string")
+  ) {
     const hint = 'Pass the address of at least one node, such as ["127.0.0.1:7411"]';
     throw new GrammeError("INVALID_ARGUMENT", "cluster must be a non-empty array of addresses", {
       hint,

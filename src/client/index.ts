@@ -70,7 +70,7 @@ export type {
   TransactionSet,
   TransactionSortedSet,
 } from "./api/collections/transaction-collections.ts";
-export type { BatchItem, BatchResult } from "./api/batch.ts";
+export type { BatchItem, BatchResult, BatchSuccess } from "./api/batch.ts";
 export { DELETE } from "./api/update.ts";
 export type { Updater } from "./api/update.ts";
 export type {
@@ -90,8 +90,8 @@ export type { Codec } from "./request/codec.ts";
 export { json } from "./request/json-codec.ts";
 export type {
   InputOf,
+  JsonOptions,
   OutputOf,
-  SchemaIssue,
   SchemaResult,
   StandardSchema,
 } from "./request/json-codec.ts";
@@ -99,7 +99,7 @@ export { resolver } from "./request/resolver.ts";
 export type { Resolver } from "./request/resolver.ts";
 export { Context } from "./request/context.ts";
 export { GrammeError } from "./request/gramme-error.ts";
-export type { ErrorCode } from "./request/gramme-error.ts";
+export type { ErrorCode, SchemaIssue } from "./request/gramme-error.ts";
 export type { ThrottleReason } from "../core/retry/call-outcome.ts";
 export type { Receipt } from "./request/receipt.ts";
 export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";

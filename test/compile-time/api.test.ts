@@ -71,7 +71,7 @@ test("results have the documented types, with undefined for a missing value", ()
     expectTypeOf(await users.put("ada", { name: "Ada", age: 36 })).toEqualTypeOf<PutResult>();
     expectTypeOf(await users.delete("ada")).toEqualTypeOf<boolean>();
     expectTypeOf(await users.update("ada", (user) => user)).toEqualTypeOf<User | undefined>();
-    expectTypeOf(await users.batch([])).toEqualTypeOf<BatchResult[]>();
+    expectTypeOf(await users.batchSettled([])).toEqualTypeOf<BatchResult[]>();
     expectTypeOf(db.layout()).toEqualTypeOf<LayoutView>();
     expectTypeOf(await db.status()).toEqualTypeOf<readonly NodeStatus[]>();
     const { context, receipt } = await users.getSiblings("ada");
@@ -168,6 +168,8 @@ test("writes take the input type of a schema, and reads return its output type",
     await people.batch([{ type: "put", key: "ada", value: { name: "Ada" } }]);
     await people.atomicBatch([{ type: "put", key: "ada", value: { name: "Ada" } }]);
     await people.transaction((tx) => tx.put("ada", { name: "Ada" }));
+    await people.fieldMap("team").set("ada", { name: "Ada" });
+    await people.transaction((tx) => tx.valueList("queue").push({ name: "Ada" }));
     const updated = await people.update("ada", (user) => user ?? { name: "Ada" });
     expectTypeOf(updated).toEqualTypeOf<User | undefined>();
     expectTypeOf(await people.get("ada")).toEqualTypeOf<User | undefined>();

@@ -8,8 +8,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "gramme";
-import { Context, GrammeError, json, openOverlay, resolver } from "gramme";
+import { bytes, Context, GrammeError, json, openOverlay, resolver } from "gramme";
 import type { Store } from "gramme";
+import { richJson } from "gramme/rich-json";
 import { connect } from "gramme/client";
 import { startCluster } from "./api-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
@@ -205,7 +206,7 @@ test("buckets, options, contexts, update, batch, errors", () =>
     await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
     assert.deepEqual(await users.get("ada"), { name: "Ada Lovelace", logins: 2 });
 
-    const results = await users.batch([
+    const results = await users.batchSettled([
       { type: "put", key: "bob", value: { name: "Bob", logins: 0 } },
       { type: "delete", key: "eve" },
     ]);
@@ -305,4 +306,37 @@ test("types", async () => {
   const found = await shop.range({ prefix: ["ada", "order"] }).toArray();
   const ids: number[] = found.map(({ key }) => key[2]); // [17]
   assert.deepEqual(ids, [17]);
+});
+
+test("dates and other types", async () => {
+  await using db = await open({ memory: true });
+  const events = db.bucket("events", richJson<{ at: Date; tags: Set<string> }>());
+  await events.put("launch", { at: new Date(0), tags: new Set(["public"]) });
+  assert.deepEqual(await events.get("launch"), { at: new Date(0), tags: new Set(["public"]) });
+});
+
+test("old values", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("people").put(["uk", 1], { name: "Ada" });
+  await db.bucket("people", bytes).put(["uk", 2], Uint8Array.of(255));
+  await db.bucket("people").put(["uk", 3], { names: ["Bob"] });
+  type Person = { names: string[] };
+  const upgrade = (old: Person | { name: string }) => ("name" in old ? { names: [old.name] } : old);
+  const people = db.bucket("people", json<Person>({ upgrade }));
+  const scanned = await people.scan().toArray();
+  assert.throws(() => scanned[1]!.value, { code: "CODEC_FAILED" });
+  assert.equal((await people.entries({ values: true }).toArray()).length, 3);
+  const inside = await people.transaction((tx) => tx.range({ prefix: ["uk"] }).toArray());
+  assert.deepEqual(inside[2]!.value, { names: ["Bob"] });
+
+  const names: string[] = [];
+  for await (const entry of people.range({ prefix: ["uk"] })) {
+    try {
+      names.push(...entry.value.names);
+    } catch (error) {
+      if (!GrammeError.is(error, "CODEC_FAILED")) throw error;
+      console.error("unreadable", entry.key);
+    }
+  }
+  assert.deepEqual(names, ["Ada", "Bob"]);
 });

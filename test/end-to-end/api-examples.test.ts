@@ -28,7 +28,7 @@ test("embedded-hello", async () => {
     "{ name: 'Ada', logins: 1 }",
     "true [ 'first', 'second', undefined ]",
     "true false",
-    "INVALID_ARGUMENT: a key needs 1 to 4096 bytes, got 0. Use a valid key and bucket name.",
+    "INVALID_ARGUMENT: a key needs 1 to 4096 bytes, got 0.",
   ]);
 });
 

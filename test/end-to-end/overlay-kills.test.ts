@@ -44,7 +44,7 @@ test("overlay: acknowledged writes survive the loss of the nodes that stored the
       key: `${round} ${value}`,
       value,
     }));
-    const results = await staying[1]!.batch(items);
+    const results = await staying[1]!.batchSettled(items);
     for (const [index, { key, value }] of items.entries()) {
       if (results[index]!.ok) acknowledged.set(key, value);
     }

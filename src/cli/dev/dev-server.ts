@@ -167,8 +167,7 @@ async function readAction(request: IncomingMessage): Promise<DevAction> {
 }
 
 function failureResponse(error: unknown): HttpResponse {
-  const hint = "Correct the cause, and try again";
-  return errorResponse(error) ?? errorResponse(new HttpError("INTERNAL", String(error), hint))!;
+  return errorResponse(error) ?? errorResponse(new HttpError("INTERNAL", String(error), ""))!;
 }
 
 function write(response: ServerResponse, { status, headers, type, body }: HttpResponse): void {

@@ -22,7 +22,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
-import { type BatchItem, type BatchResult, checkItems } from "./batch.ts";
+import { type BatchItem, type BatchSuccess, checkItems } from "./batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { rangeBoundsOf, type RangeOptions } from "./range.ts";
 
@@ -50,9 +50,7 @@ export interface AtomicBatchOptions<K extends UserKey = UserKey> extends BatchOp
 }
 
 /** The result of one item of an atomic batch. All items have succeeded. */
-export type AtomicBatchResult =
-  | Extract<BatchResult, { readonly ok: true }>
-  | { readonly ok: true; readonly type: "add" };
+export type AtomicBatchResult = BatchSuccess | { readonly ok: true; readonly type: "add" };
 
 const ADD_FIELDS = new Set(["type", "key", "amount"]);
 const KEY_CHECK_FIELDS = new Set(["key", "ifVersion", "ifAbsent"]);
@@ -69,7 +67,7 @@ export function toAtomicBatch<V>(
   if (!Array.isArray(checks)) throw invalidOption("checks", "an array", checks);
   // For the search for duplicate keys, a delete stands for each addition.
   const plain = items.map((item) =>
-    item.type === "add" ? { type: "delete" as const, key: item.key } : item,
+    item?.type === "add" ? { type: "delete" as const, key: item.key } : item,
   );
   checkItems({ fullKey: (key) => toFullKey(bucket, key) }, plain);
   return {

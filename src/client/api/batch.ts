@@ -30,11 +30,13 @@ export type BatchItem<V, K extends UserKey = UserKey> =
       readonly context?: Context | undefined;
     };
 
-/** The result of one batch item. Check `ok` first, and then `type`. */
-export type BatchResult =
+/** The result of a batch item that has succeeded. */
+export type BatchSuccess =
   | ({ readonly ok: true; readonly type: "put" } & PutResult)
-  | { readonly ok: true; readonly type: "delete"; readonly existed: boolean }
-  | { readonly ok: false; readonly error: GrammeError };
+  | { readonly ok: true; readonly type: "delete"; readonly existed: boolean };
+
+/** The result of one item of {@link Bucket.batchSettled}. Check `ok` first, and then `type`. */
+export type BatchResult = BatchSuccess | { readonly ok: false; readonly error: GrammeError };
 
 const ITEM_FIELDS = {
   put: new Set(["type", "key", "value", "context", "ttlMs"]),
@@ -91,14 +93,14 @@ export function checkItems<V>(
   if (!isArray) throw invalidOption("items", "an array", items);
   const keys = new Set<string>();
   for (const [index, item] of items.entries()) {
-    const { type, key } = item;
+    const type = (item as BatchItem<V> | undefined)?.type;
     if (type !== "put" && type !== "delete") {
       const problem = `batch item ${index} has the unknown type ${JSON.stringify(type)}`;
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use the type put or delete" });
     }
     checkNames(`batch item ${index}`, item, ITEM_FIELDS[type]);
     if (item.type === "put" && item.ttlMs !== undefined) checkTtl(item.ttlMs);
-    keys.add(bucket.fullKey(key));
+    keys.add(bucket.fullKey(item.key));
     if (keys.size > index) continue;
     const hint = "Use one item per key, because a batch is unordered";
     const problem = `batch item ${index} has the same key as an earlier item`;

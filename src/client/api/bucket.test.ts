@@ -338,7 +338,7 @@ test("batch: returns one result per item, in order", async () => {
     return operation === "put" ? STORED : deleted(false);
   });
   const context = new Context(utf8Encode("seen"));
-  const results = await bucket.batch(
+  const results = await bucket.batchSettled(
     [
       { type: "put", key: "a", value: "1", context },
       { type: "put", key: "bad", value: "2" },

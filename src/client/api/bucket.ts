@@ -29,7 +29,7 @@ import type {
   TuplePrefix,
   WithPrefix,
 } from "./type-parameters.ts";
-import type { BatchItem, BatchResult } from "./batch.ts";
+import type { BatchItem, BatchResult, BatchSuccess } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
 import { Call, clockOf, closed } from "../request/call.ts";
@@ -60,6 +60,7 @@ import { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
+import { withValue } from "./listed-entry.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import type { Resolver } from "../request/resolver.ts";
@@ -123,7 +124,7 @@ export type BucketOptions<V, M extends BucketMode = BucketMode> =
 export interface ScanEntry<V, K extends UserKey = UserKey> {
   /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
   readonly key: K;
-  /** The value that `get` returns for the key. */
+  /** The value that `get` returns for the key. Reading it throws if the codec rejects it. */
   readonly value: V;
 }
 
@@ -499,19 +500,29 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   /**
    * Runs several puts and deletes concurrently, and returns one result per item, in the order of
-   * `items`. A batch is not a transaction: each item succeeds or fails independently. A key may
-   * appear only once. To write keys together, see {@link Bucket.transaction}.
+   * `items`. A key may appear only once. If items fail, the others are still written, and the call
+   * then fails with the first error. To write keys together, see {@link Bucket.transaction}.
    *
    * @example
    * ```ts
-   * const results = await users.batch([
+   * await users.batch([
    *   { type: "put", key: "bob", value: { name: "Bob" } },
    *   { type: "delete", key: "eve" },
    * ]);
-   * const failed = results.filter((result) => !result.ok);
    * ```
    */
-  batch(
+  async batch(
+    items: readonly BatchItem<Input, K>[],
+    options?: BatchOptions & ForMode<M>,
+  ): Promise<BatchSuccess[]> {
+    return (await this.batchSettled(items, options)).map((result) => {
+      if (result.ok) return result;
+      throw result.error;
+    });
+  }
+
+  /** Like {@link Bucket.batch}, but returns the error of a failed item as its result. */
+  batchSettled(
     items: readonly BatchItem<Input, K>[],
     options?: BatchOptions & ForMode<M>,
   ): Promise<BatchResult[]> {
@@ -556,8 +567,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /** Returns a handle to the map at this key. Field values use the bucket's codec. */
-  fieldMap(key: K): FieldMap<V> {
-    return new FieldMap<V>(this.#collection("hash", key), this.#codec);
+  fieldMap(key: K): FieldMap<V, Input> {
+    return new FieldMap<V, Input>(this.#collection("hash", key), this.#codec);
   }
 
   /** Returns a handle to the sorted set at this key. It sends no request. */
@@ -566,8 +577,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /** Returns a handle to the list at this key. Its values use the bucket's codec. */
-  valueList(key: K): ValueList<V> {
-    return new ValueList<V>(this.#collection("list", key), this.#codec);
+  valueList(key: K): ValueList<V, Input> {
+    return new ValueList<V, Input>(this.#collection("list", key), this.#codec);
   }
 
   /** Returns a handle that reads the set, map, sorted set or list at this key, as bytes. */
@@ -604,7 +615,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
         },
         get: (key, getOptions) => {
           return this.#listed(key, getOptions, (done, request) => {
-            return { value: this.#readValue(done, request) as V, version: versionIn(done)! };
+            const version = versionIn(done)!;
+            return withValue({ version }, () => ({ value: this.#readValue(done, request) as V }));
           });
         },
       },
@@ -631,9 +643,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const { prefix, limit, cursor, ...readOptions }: ScanOptions & GetOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
-    return this.#scan({ prefix, limit, cursor, signal, r }, async (key) => {
-      const value = await this.#valueOf(key, getOptions);
-      return value === GONE ? GONE : { key: toUserKey(key) as SelectedKey<K, Prefix>, value };
+    return this.#scan({ prefix, limit, cursor, signal, r }, (key) => {
+      return this.#entryOf(key, getOptions, { key: toUserKey(key) as SelectedKey<K, Prefix> });
     });
   }
 
@@ -662,9 +673,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const read = async (listed: Key, type: KeyType = "value") => {
       const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
       const hasValue = type === "value" || type === "counter";
-      if (!hasValue || !values) return entry;
-      const value = await this.#valueOf(listed, getOptions);
-      return value === GONE ? GONE : { ...entry, value };
+      return hasValue && values ? this.#entryOf(listed, getOptions, entry) : entry;
     };
     return this.#scan<TypedEntry<V, SelectedKey<K, Prefix>>>(
       { prefix, limit, cursor, signal, r },
@@ -950,8 +959,14 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return isLocalLevel(level) ? level : undefined;
   }
 
-  #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
-    return this.#listed(key, options, this.#readValue) as Promise<V | typeof GONE>;
+  #entryOf<Fields extends object>(
+    key: Key,
+    options: GetOptions,
+    fields: Fields,
+  ): Promise<(Fields & { value: V }) | typeof GONE> {
+    return this.#listed(key, options, (done, request) => {
+      return withValue(fields, () => ({ value: this.#readValue(done, request) as V }));
+    });
   }
 
   /** Reads a key that a listing has returned. `readFound` gets only outcomes that have a value. */

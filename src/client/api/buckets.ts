@@ -13,7 +13,8 @@ import { declaredSettings } from "../request/declared-settings.ts";
 import type { BucketOptions, StoreScope } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
 import { closed } from "../request/call.ts";
-import type { Codec } from "../request/codec.ts";
+import { checkNames, invalidOption } from "../request/call-options.ts";
+import { type Codec, withReadBack } from "../request/codec.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
@@ -29,6 +30,7 @@ export const BUCKET_DEFAULT = "default";
  */
 const RULES_MAX = 10_000;
 
+const OPTIONS: ReadonlySet<string> = new Set<keyof BucketOptions<unknown>>(["mode", "merge"]);
 const MODES: ReadonlySet<string> = new Set([
   "overwrite",
   "siblings",
@@ -79,6 +81,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     codec: Codec<V, Input> = (name === BUCKET_DEFAULT ? JSON_OR_TEXT : json()) as Codec<V, Input>,
     options: BucketOptions<V, M> = {},
   ): Bucket<V, K, Input, M> {
+    if (typeof name !== "string") throw invalidOption("the name of a bucket", "a string", name);
     toFullKey(name, "any");
     if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
       throw invalid(
@@ -87,7 +90,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
       );
     }
     checkBucketOptions(options as BucketOptions<unknown>);
-    const bucket = new Bucket<V, K, Input, M>(this.#scope, name, codec, options);
+    const bucket = new Bucket<V, K, Input, M>(this.#scope, name, withReadBack(codec), options);
     this.#scope.registerRule(
       name,
       options.merge === undefined ? options.mode : `merge by ${options.merge.name}`,
@@ -170,10 +173,11 @@ export class OpenStoreScope implements StoreScope {
 }
 
 /** Validates options at run time, for JavaScript callers. */
-function checkBucketOptions({ mode, merge, ...others }: BucketOptions<unknown>): void {
-  const unknown = Object.keys(others)[0];
-  if (unknown !== undefined) {
-    throw invalid(`unknown bucket option ${unknown}`, "Valid options are mode and merge");
+function checkBucketOptions(options: BucketOptions<unknown>): void {
+  checkNames("a bucket", options, OPTIONS);
+  const { mode, merge } = options;
+  if (merge !== undefined && typeof merge?.resolve !== "function") {
+    throw invalid("merge is not a resolver", "Pass { merge: resolver(name, (siblings) => value) }");
   }
   if (mode !== undefined && !MODES.has(mode)) {
     throw invalid(

@@ -176,5 +176,5 @@ function toError(
 }
 
 function invalid(problem: string): GrammeError {
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint: "Correct the bucket's settings" });
+  return new GrammeError("INVALID_ARGUMENT", problem);
 }

@@ -7,6 +7,7 @@ import { type Codec, decodeWith } from "../request/codec.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { toUserKey, type UserKey } from "../request/user-key.ts";
 import type { CollectionType } from "./collections/collection-reader.ts";
+import { withValue } from "./listed-entry.ts";
 
 /** The fields of every change of a key. */
 export interface ChangeOfKey<K extends UserKey = UserKey> {
@@ -161,21 +162,6 @@ function collectionFields<V>(
   const collection = TYPE_NAMES[dataType] as CollectionType;
   const expiresAt = expiresMs === Infinity ? null : expiresMs;
   return { type: "collection", collection, members, removed, expiresAt };
-}
-
-/** One value that the codec rejects must not stop the feed, so only reading it throws. */
-function withValue<Target extends object, Fields extends { readonly value: unknown }>(
-  target: Target,
-  decode: () => Fields,
-): Target & Fields {
-  try {
-    return Object.assign(target, decode());
-  } catch (error) {
-    const get = (): never => {
-      throw error;
-    };
-    return Object.defineProperty(target, "value", { get, enumerable: true }) as Target & Fields;
-  }
 }
 
 function textOrBytes(binary: string): string | Uint8Array {

@@ -21,6 +21,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { isTupleKey, toFullKey, type TupleKey, type UserKey } from "../request/user-key.ts";
 import type { TuplePrefix } from "./type-parameters.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
+import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 
@@ -52,7 +53,7 @@ export interface RangeOptions<
 export interface RangeEntry<V, K extends UserKey = TupleKey> {
   /** All parts of the key, including the prefix. */
   readonly key: K;
-  /** The value that `get` returns for the key. */
+  /** The value that `get` returns for the key. Reading it throws if the codec rejects it. */
   readonly value: V;
   /** The version of the key, if `versions` was set. */
   readonly version?: string;
@@ -166,16 +167,18 @@ export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterabl
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
         const key = (this.#prefixKey + suffix) as Key;
+        const version = formatVersion(entry.version);
         const read =
           values.length > 0
-            ? { value: resolve(values, key), version: formatVersion(entry.version) }
+            ? withValue({ version }, () => ({ value: resolve(values, key) }))
             : await get(key, this.#getOptions);
         this.#after = suffix;
         this.#isDone = next === undefined && entry === entries.at(-1);
         if (read === GONE) continue;
         this.#remaining--;
         const tuple = tupleOf(key) as UserKey as K;
-        yield this.#hasVersions ? { key: tuple, ...read } : { key: tuple, value: read.value };
+        const fields = this.#hasVersions ? { key: tuple, version: read.version! } : { key: tuple };
+        yield withValue(fields, () => ({ value: read.value }));
       }
       this.#isDone = next === undefined;
       if (this.#remaining > 0) this.#after = next;

@@ -52,7 +52,7 @@ test("an invalid bucket name or option is named in the error", () => {
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   const open = (name: string, options: object): unknown => store.bucket(name, text, options);
   assert.throws(() => open("a/b", {}), /a bucket name may contain only/);
-  assert.throws(() => open("a", { ttl: 1 }), /unknown bucket option ttl/);
+  assert.throws(() => open("a", { ttl: 1 }), /unknown option ttl for a bucket/);
   assert.throws(() => open("a", { mode: "crdt" }), /unknown bucket mode crdt/);
   assert.throws(() => open("a", { mode: "merge" }), /mode merge needs a resolver/);
   assert.throws(() => open("a", { mode: "lww", merge }), /mode lww takes no resolver/);
@@ -75,7 +75,7 @@ test("close is idempotent, and later calls fail with CLOSED", async () => {
   ]) {
     await assert.rejects(call, { code: "CLOSED" });
   }
-  const [result] = await store.batch([{ type: "delete", key: "k" }]);
+  const [result] = await store.batchSettled([{ type: "delete", key: "k" }]);
   assert.ok(result !== undefined && !result.ok && result.error.code === "CLOSED");
   assert.equal(backend.requests.length, 0);
 });

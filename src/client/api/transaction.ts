@@ -8,7 +8,7 @@ import {
   invalidOption,
   type TransactionOptions,
 } from "../request/call-options.ts";
-import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
+import { type Codec, decodeWith, encodeWith, isDiscardedPromise } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
@@ -28,6 +28,7 @@ import {
   type TransactionSortedSet,
 } from "./collections/transaction-collections.ts";
 import type { SelectedKey, TuplePrefix } from "./type-parameters.ts";
+import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
 import { type RangeOptions, TupleRange } from "./range.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
@@ -119,7 +120,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
         resolve: (siblings, key) => mergedValue(this.#rules, siblings, key) as V,
         get: async (key) => {
           const values = await attempt.values(key);
-          return values.length === 0 ? GONE : { value: mergedValue(this.#rules, values, key) as V };
+          if (values.length === 0) return GONE;
+          return withValue({}, () => ({ value: mergedValue(this.#rules, values, key) as V }));
         },
       },
       options,
@@ -135,7 +137,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
       throw invalidOption("keepTtl", "true or false, and used without ttlMs", keepTtl);
     }
     const at = this.#key(key);
-    const encoded = encodeWith(this.#rules.codec, value, at);
+    // The callback may reuse its bytes before the commit.
+    const encoded = encodeWith(this.#rules.codec, value, at).slice();
     const expiry = keepTtl ? undefined : (ttlMs ?? Infinity);
     this.#attempt.replace(at, { kind: "replace", value: encoded, ttlMs: expiry });
   }
@@ -156,8 +159,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /** Returns a handle to the map at this key. */
-  fieldMap(key: K): TransactionMap<V> {
-    return deferredMap<V>(this.#collection("hash", key), this.#rules.codec);
+  fieldMap(key: K): TransactionMap<V, Input> {
+    return deferredMap<V, Input>(this.#collection("hash", key), this.#rules.codec);
   }
 
   /** Returns a handle to the sorted set at this key. */
@@ -166,8 +169,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /** Returns a handle to the list at this key. */
-  valueList(key: K): TransactionList<V> {
-    return deferredList<V>(this.#collection("list", key), this.#rules.codec);
+  valueList(key: K): TransactionList<V, Input> {
+    return deferredList<V, Input>(this.#collection("list", key), this.#rules.codec);
   }
 
   #key(key: UserKey): Key {
@@ -201,8 +204,7 @@ export function mergedValue<V>(
 
 /** Throws if a callback that must be synchronous has returned a promise. */
 export function synchronous<T>(value: T, callback: "update" | "merge"): T {
-  if (!(value instanceof Promise)) return value;
-  value.catch(() => undefined);
+  if (!isDiscardedPromise(value)) return value;
   const hint = "Do asynchronous work before the call, or in the callback of a transaction";
   throw new GrammeError("INVALID_ARGUMENT", `the ${callback} callback returned a promise`, {
     hint,

@@ -2,6 +2,7 @@
 import { REGION_PATTERN } from "../../core/model/ring/regions.ts";
 import { tokenName } from "../../net/auth/token.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
+import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
 /** Options for {@link connect} and `open({ cluster })`. Each one can be omitted. */
@@ -91,6 +92,9 @@ const BOUNDS: {
 
 /** Throws `INVALID_ARGUMENT` for the first unknown or invalid option. */
 export function checkRemoteOptions(options: Partial<RemoteOptions>): void {
+  if (typeof options !== "object" || options === null) {
+    throw invalidOption("the options for connect", "an object", options);
+  }
   for (const [field, value] of Object.entries(options)) {
     if (field === "clusterId") checkClusterId(value);
     else if (field === "tls") checkTls(value);

@@ -43,7 +43,8 @@ test("text: rejects invalid UTF-8", () => {
   assert.throws(() => decodeWith(text, Uint8Array.of(0x61, 0xff), KEY), {
     message:
       "CODEC_FAILED: codec text could not decode the stored value: found 2 bytes that " +
-      "are not UTF-8. Open the bucket with the codec that wrote its values.",
+      "are not UTF-8. Open the bucket with the codec that wrote the value, or pass upgrade to a " +
+      "JSON codec.",
   });
 });
 

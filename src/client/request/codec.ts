@@ -2,14 +2,14 @@
  * The `Codec` interface, the `bytes` and `text` codecs, and the wrappers that turn codec errors
  * into `CODEC_FAILED`. Errors from the built-in codecs never contain the value.
  */
-import { GrammeError } from "./gramme-error.ts";
+import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
 
 /**
  * Converts the values of a bucket to and from bytes. Reads return `V`, and writes take `Input`.
  *
  * The codec is not stored, so you must open a bucket with the codec that wrote its values. Either
  * method may throw to reject a value. The call then fails with `CODEC_FAILED`, and the thrown error
- * is its `cause`.
+ * is its `cause`. A write also decodes its bytes, and fails if that throws.
  *
  * @example
  * ```ts
@@ -30,8 +30,8 @@ export interface Codec<V, Input = V> {
 }
 
 const HINTS = {
-  encode: "Pass a value that the bucket's codec accepts",
-  decode: "Open the bucket with the codec that wrote its values",
+  encode: "",
+  decode: "Open the bucket with the codec that wrote the value, or pass upgrade to a JSON codec",
 };
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -69,6 +69,45 @@ export const text: Codec<string> = {
  */
 export class CodecRejection extends Error {
   override readonly name = "CodecRejection";
+  readonly hint: string | undefined;
+  /** Private, because the issues may quote the value and this error is printed as a cause. */
+  readonly #issues: readonly SchemaIssue[] | undefined;
+
+  constructor(message: string, hint?: string, issues?: readonly SchemaIssue[]) {
+    super(message);
+    this.hint = hint;
+    this.#issues = issues;
+  }
+
+  get issues(): readonly SchemaIssue[] | undefined {
+    return this.#issues;
+  }
+}
+
+/** The built-in codecs, which reject by themselves what they could not read back. */
+export const SELF_CHECKING: WeakSet<Codec<unknown, never>> = new WeakSet([bytes, text]);
+
+/** Returns a codec that encodes only what it can also decode. */
+export function withReadBack<V, Input>(codec: Codec<V, Input>): Codec<V, Input> {
+  if (SELF_CHECKING.has(codec)) return codec;
+  const encode = (value: Input): Uint8Array => {
+    const encoded = codec.encode(value);
+    try {
+      // `encodeWith` reports a result of another type.
+      if (encoded instanceof Uint8Array) codec.decode(encoded);
+    } catch (cause) {
+      throw Object.assign(new CodecRejection("its decode method rejects the result"), { cause });
+    }
+    return encoded;
+  };
+  return { name: codec.name, encode, decode: (stored) => codec.decode(stored) };
+}
+
+/** Returns true for a promise, whose rejection then does not become an unhandled one. */
+export function isDiscardedPromise(value: unknown): value is Promise<unknown> {
+  if (!(value instanceof Promise)) return false;
+  value.catch(() => undefined);
+  return true;
 }
 
 export function textOf(stored: Uint8Array): string {
@@ -125,8 +164,11 @@ function codecFailure(
   cause: unknown,
 ): GrammeError {
   if (cause instanceof GrammeError) return cause;
-  const because = cause instanceof CodecRejection ? `: ${cause.message}` : "";
+  const rejection = cause instanceof CodecRejection ? cause : undefined;
+  const because = rejection === undefined ? "" : `: ${rejection.message}`;
   const subject = attempt === "encode" ? "the value" : "the stored value";
   const problem = `codec ${codec.name} could not ${attempt} ${subject}${because}`;
-  return new GrammeError("CODEC_FAILED", problem, { hint: HINTS[attempt], key, cause });
+  const hint =
+    rejection === undefined ? "See the error's cause" : (rejection.hint ?? HINTS[attempt]);
+  return new GrammeError("CODEC_FAILED", problem, { hint, key, issues: rejection?.issues, cause });
 }

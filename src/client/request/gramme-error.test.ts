@@ -26,12 +26,13 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
   assert.ok(!error.message.includes("secret"));
 });
 
-test("every node failure code has a hint", () => {
+test("every node failure code that has a general remedy has it as its hint", () => {
   const request = clientRequest({ operation: "get", key: KEY });
   for (const code of FAILURE_CODES) {
     const error = toGrammeError(failed(code, "some detail"), request);
-    assert.equal(error.message, `${code}: get failed, some detail. ${error.hint}.`);
-    assert.ok(error.hint.length > 10);
+    assert.equal(error.hint === "", code === "INVALID_REQUEST");
+    const hint = error.hint && ` ${error.hint}.`;
+    assert.equal(error.message, `${code}: get failed, some detail.${hint}`);
   }
 });
 

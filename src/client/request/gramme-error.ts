@@ -36,6 +36,14 @@ export type ErrorCode =
   | "UNMERGED_SIBLINGS"
   | "INVALID_ARGUMENT";
 
+/** One validation problem reported by a {@link StandardSchema}. */
+export interface SchemaIssue {
+  /** The schema's description. It is left out of error messages, because it may quote the value. */
+  readonly message: string;
+  /** The location of the problem within the value. */
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
 export interface ErrorDetails {
   /** Overrides the default hint for the code. */
   readonly hint?: string;
@@ -46,6 +54,7 @@ export interface ErrorDetails {
   readonly throttleReason?: ThrottleReason;
   readonly key?: string;
   readonly version?: string;
+  readonly issues?: readonly SchemaIssue[] | undefined;
   readonly cause?: unknown;
 }
 
@@ -70,7 +79,7 @@ export class GrammeError extends Error {
   readonly code: ErrorCode;
   /** Whether the failure may be temporary and repeating the same request is safe. */
   readonly retryable: boolean;
-  /** The suggested next step. It is also the last sentence of the message. */
+  /** The suggested next step, which ends the message. It is empty if the problem implies it. */
   readonly hint: string;
   /**
    * For a quorum, the number of replicas required. For a limit, the limit or the amount requested.
@@ -90,6 +99,11 @@ export class GrammeError extends Error {
   declare readonly version?: string;
   /** The affected key as "bucket/key", with one character (0 to 255) per byte of the key. */
   declare readonly key?: string;
+  /**
+   * For `CODEC_FAILED`, the issues that a schema has found. They may quote the value, so a printed
+   * or serialized error does not show them.
+   */
+  declare readonly issues?: readonly SchemaIssue[];
 
   /** Creates an error with the message "CODE: problem. Hint." */
   constructor(code: ErrorCode, problem: string, details: ErrorDetails = {}) {
@@ -103,7 +117,8 @@ export class GrammeError extends Error {
       key,
       version,
     } = details;
-    super(`${code}: ${problem}. ${hint}.`, "cause" in details ? { cause: details.cause } : {});
+    const message = hint === "" ? `${code}: ${problem}.` : `${code}: ${problem}. ${hint}.`;
+    super(message, "cause" in details ? { cause: details.cause } : {});
     this.code = code;
     this.retryable = retryable;
     this.hint = hint;
@@ -114,6 +129,7 @@ export class GrammeError extends Error {
     if (throttleReason !== undefined) this.throttleReason = throttleReason;
     if (key !== undefined) this.key = key;
     if (version !== undefined) this.version = version;
+    if (details.issues) Object.defineProperty(this, "issues", { value: details.issues });
   }
 
   /** A type guard for caught errors. If you pass `code`, the error must also have that code. */
@@ -125,8 +141,9 @@ export class GrammeError extends Error {
   }
 }
 
+/** An invalid argument or request has no general remedy. Its problem states what is expected. */
 const HINTS: { readonly [Code in ErrorCode]: string } = {
-  INVALID_REQUEST: "Correct the request's options or arguments",
+  INVALID_REQUEST: "",
   CONTEXT_INVALID: "Read the key again and use the context of that read",
   VALUE_TOO_LARGE:
     "Store less data, or raise the limit named in the message (a node setting on every node)",
@@ -165,7 +182,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   RESOLVER_FAILED: "Make the resolver handle any list of siblings, and see the error's cause",
   UNMERGED_SIBLINGS:
     "Pass { merge: (siblings) => value } as an option, or open the bucket with a resolver",
-  INVALID_ARGUMENT: "Correct the argument",
+  INVALID_ARGUMENT: "",
 };
 
 /** Converts a backend failure to the error that the API caller receives. */

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import fc from "fast-check";
+import * as v from "valibot";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { decodeWith, encodeWith } from "./codec.ts";
+import { decodeWith, encodeWith, text, withReadBack } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 import type { SchemaResult, StandardSchema } from "./json-codec.ts";
 import { json } from "./json-codec.ts";
@@ -54,6 +56,9 @@ test("json: rejects values that JSON would lose, at any depth", () => {
     new Set([1]),
     new Uint8Array(1),
     /a/,
+    new Date(0),
+    Buffer.from("a"),
+    1n,
     NaN,
     () => 1,
     [undefined],
@@ -61,7 +66,7 @@ test("json: rejects values that JSON would lose, at any depth", () => {
   for (const value of lossy.flatMap((part) => [part, { a: [{ b: part }] }])) {
     assert.throws(() => encodeWith(json(), value, KEY), { code: "CODEC_FAILED" });
   }
-  assert.ok(encodeWith(json(), { at: new Date(0), note: undefined }, KEY));
+  assert.ok(encodeWith(json(), { note: undefined }, KEY));
 });
 
 test("json: rejects invalid JSON without quoting it", () => {
@@ -126,4 +131,57 @@ test("json: rejects an asynchronous schema without an unhandled rejection", () =
 test("json: throws immediately for an argument that is not a schema", () => {
   assert.throws(() => json({} as never), { code: "INVALID_ARGUMENT" });
   assert.throws(() => json(null as never), { code: "INVALID_ARGUMENT" });
+});
+
+test("json: rejects a write that a read would reject or change", () => {
+  const at = new Date(0);
+  assert.throws(() => encodeWith(json(v.object({ at: v.date() })), { at }, KEY), {
+    code: "CODEC_FAILED",
+    message: /a read would fail, because the schema rejected the value at at\..*richJson/,
+  });
+  assert.throws(() => encodeWith(json(v.object({ at: v.any() })), { at }, KEY), /another type/);
+  const cents = v.pipe(
+    v.number(),
+    v.transform((euros) => euros * 100),
+  );
+  assert.throws(() => encodeWith(json(cents), 1, KEY), /read back as another value/);
+  const date = v.pipe(
+    v.union([v.string(), v.date()]),
+    v.transform((given) => new Date(given)),
+  );
+  const coercing = json(v.array(v.object({ at: date, note: v.optional(v.string()) })));
+  assert.deepEqual(coercing.decode(coercing.encode([{ at, note: undefined }])), [{ at }]);
+});
+
+test("json: an error has the schema's issues, and does not print them", () => {
+  assert.throws(
+    () => encodeWith(json(USER), { name: "secret", age: "" } as never, KEY),
+    (error: GrammeError) => {
+      assert.match(error.issues![0]!.message, /secret/);
+      assert.doesNotMatch(inspect(error, { depth: 9 }) + JSON.stringify(error), /secret/);
+      return true;
+    },
+  );
+});
+
+test("json: upgrades old values on reads, and rejects an upgrade that changes current ones", () => {
+  const upgrade = (old: string | User): User =>
+    typeof old === "string" ? { name: old, age: 0 } : old;
+  for (const codec of [json(USER, { upgrade }), json<User>({ upgrade })]) {
+    assert.deepEqual(codec.decode(utf8Encode('"Ada"')), { name: "Ada", age: 0 });
+    assert.deepEqual(codec.decode(codec.encode({ name: "Bob", age: 1 })), { name: "Bob", age: 1 });
+  }
+  const increment = json<number>({ upgrade: (old: number) => old + 1 });
+  assert.throws(() => encodeWith(increment, 1, KEY), /read back as another value/);
+  const forgetful = json({ upgrade: () => undefined });
+  assert.throws(() => decodeWith(forgetful, utf8Encode("1"), KEY), /upgrade returned nothing/);
+});
+
+test("a custom codec cannot write what it cannot decode", () => {
+  const codec = withReadBack<unknown, string>({
+    ...text,
+    decode: (stored) => json().decode(stored),
+  });
+  assert.ok(encodeWith(codec, "1", KEY));
+  assert.throws(() => encodeWith(codec, "a", KEY), /its decode method rejects the result/);
 });

@@ -1,7 +1,15 @@
 /** The JSON codec, with optional validation by any library that implements Standard Schema. */
+import { checkNames } from "./call-options.ts";
 import type { Codec } from "./codec.ts";
-import { CodecRejection, kindOf, LONE_SURROGATE, textOf } from "./codec.ts";
-import { GrammeError } from "./gramme-error.ts";
+import {
+  CodecRejection,
+  isDiscardedPromise,
+  kindOf,
+  LONE_SURROGATE,
+  SELF_CHECKING,
+  textOf,
+} from "./codec.ts";
+import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
 
 /**
  * The subset of Standard Schema version 1 (https://standardschema.dev) that {@link json} uses. Zod,
@@ -24,14 +32,6 @@ export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly SchemaIssue[] };
 
-/** One validation problem reported by a {@link StandardSchema}. */
-export interface SchemaIssue {
-  /** The schema's description. It is left out of error messages, because it may quote the value. */
-  readonly message: string;
-  /** The location of the problem within the value. */
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
-
 /** The type of the values that a schema outputs. */
 export type OutputOf<Schema extends StandardSchema> = NonNullable<
   Schema["~standard"]["types"]
@@ -42,24 +42,46 @@ export type InputOf<Schema extends StandardSchema> = NonNullable<
   Schema["~standard"]["types"]
 >["input"];
 
+/** Options for {@link json}. */
+export interface JsonOptions<V = unknown> {
+  /**
+   * Converts a stored value to the current form. It runs on every read, before the schema, so it
+   * must return a current value unchanged. The stored value stays as it is until the next write.
+   */
+  upgrade(stored: unknown): V;
+}
+
+/** How a codec maps its values to JSON values. */
+export interface JsonFormat {
+  readonly name: string;
+  toJson(value: unknown): unknown;
+  fromJson(stored: unknown): unknown;
+  /** Throws unless `read`, which a read of `value` would return, is equivalent to it. */
+  checkReadBack(value: unknown, read: unknown): void;
+}
+
+const OPTIONS: ReadonlySet<string> = new Set<keyof JsonOptions>(["upgrade"]);
+const RICH_HINT =
+  'For dates, maps, sets, big integers and bytes, use richJson from "gramme/rich-json"';
 const ENCODER = new TextEncoder();
 const PATHS_SHOWN_MAX = 3;
 
 /**
- * Returns a codec that stores values as JSON. The type `V` is not checked at run time.
+ * Returns a codec that stores values as JSON. The type `V` is not checked at run time. It rejects a
+ * value that JSON would change, such as a `Date`.
  *
  * @example
  * ```ts
  * const carts = db.bucket("carts", json<Cart>());
  * ```
  */
-export function json<V = unknown>(): Codec<V>;
+export function json<V = unknown>(options?: JsonOptions<V>): Codec<V>;
 /**
  * Returns a JSON codec that validates values with a schema, and infers their type from it.
  *
  * A write stores the schema's output, with defaults filled in. A read validates the stored value,
- * which another program may have written. The schema must therefore accept its own output, and it
- * must be synchronous.
+ * which another program may have written. A write fails if that read would fail or return another
+ * value. The schema must be synchronous.
  *
  * @example
  * ```ts
@@ -68,45 +90,130 @@ export function json<V = unknown>(): Codec<V>;
  */
 export function json<Schema extends StandardSchema>(
   schema: Schema,
+  options?: JsonOptions,
 ): Codec<OutputOf<Schema>, InputOf<Schema>>;
-export function json(schema?: StandardSchema): Codec<unknown> {
-  if (schema === undefined) return PLAIN;
-  const standard = (schema as Partial<StandardSchema> | null)?.["~standard"];
-  if (typeof standard?.validate !== "function") {
-    const hint = "Pass a schema with a ~standard property, or use json<Type>() without validation";
-    throw new GrammeError("INVALID_ARGUMENT", "the argument of json() is not a Standard Schema", {
-      hint,
-    });
-  }
-  return {
-    name: `json (${standard.vendor})`,
-    encode: (value) => PLAIN.encode(checked(standard, value)),
-    decode: (stored) => checked(standard, PLAIN.decode(stored)),
-  };
+export function json(first?: StandardSchema | JsonOptions, options?: JsonOptions): Codec<unknown> {
+  return first === undefined && options === undefined ? PLAIN : jsonCodec(FORMAT, first, options);
 }
+
+/** Takes the arguments of {@link json}. Each write is read back before it is sent. */
+export function jsonCodec(
+  format: JsonFormat,
+  first: StandardSchema | JsonOptions | undefined,
+  second: JsonOptions | undefined,
+): Codec<unknown> {
+  const standard = (first as Partial<StandardSchema> | null | undefined)?.["~standard"];
+  const hasSchema = typeof standard?.validate === "function";
+  const options = hasSchema ? second : (first as JsonOptions | undefined);
+  if (
+    options === undefined
+      ? !hasSchema && second !== undefined
+      : typeof options?.upgrade !== "function"
+  ) {
+    const problem = `${format.name}() takes a Standard Schema, { upgrade: function }, or both`;
+    throw new GrammeError("INVALID_ARGUMENT", problem);
+  }
+  if (options !== undefined) checkNames(format.name, options, OPTIONS);
+  const validate = (value: unknown): unknown => (hasSchema ? checked(standard, value) : value);
+  const decode = (stored: Uint8Array): unknown => {
+    const value = format.fromJson(parseStored(stored));
+    return validate(options === undefined ? value : upgraded(options, value));
+  };
+  const encode = (input: unknown): Uint8Array => {
+    const value = validate(input);
+    const encoded = stringify(format.toJson(value));
+    format.checkReadBack(value, readBack(decode, encoded));
+    return encoded;
+  };
+  const codec = {
+    name: hasSchema ? `${format.name} (${standard.vendor})` : format.name,
+    encode,
+    decode,
+  };
+  SELF_CHECKING.add(codec);
+  return codec;
+}
+
+const FORMAT: JsonFormat = {
+  name: "json",
+  toJson: (value) => value,
+  fromJson: (stored) => stored,
+  checkReadBack: (value, read) => {
+    checkLossless(value, read);
+    if (isSameJson(value, read)) return;
+    const hint = "Make the schema and the upgrade function leave their own output unchanged";
+    throw new CodecRejection("it would be read back as another value", hint);
+  },
+};
 
 const PLAIN: Codec<unknown> = {
   name: "json",
   encode: (value) => {
-    // `stringify` returns undefined for undefined, functions and symbols, despite its declared
-    // type.
-    const written = JSON.stringify(value) as string | undefined;
-    if (written === undefined) {
-      throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
-    }
-    checkLossless(value);
-    return ENCODER.encode(written);
+    const encoded = stringify(value);
+    checkLossless(value, undefined);
+    return encoded;
   },
-  decode: (stored) => {
-    const written = textOf(stored);
-    try {
-      return JSON.parse(written) as unknown;
-    } catch {
-      // The parser's error is dropped, because its message quotes the value.
-      throw new CodecRejection(`found ${stored.length} bytes that are not JSON`);
-    }
-  },
+  decode: parseStored,
 };
+
+function stringify(value: unknown): Uint8Array {
+  let written: string | undefined;
+  try {
+    written = JSON.stringify(value);
+  } catch {
+    // The error is dropped, because its message quotes the names of fields.
+    throw new CodecRejection("JSON cannot represent a big integer or a cycle", RICH_HINT);
+  }
+  // The result is undefined for undefined, functions and symbols, despite its declared type.
+  if (written !== undefined) return ENCODER.encode(written);
+  throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
+}
+
+function parseStored(stored: Uint8Array): unknown {
+  const written = textOf(stored);
+  try {
+    return JSON.parse(written) as unknown;
+  } catch {
+    // The parser's error is dropped, because its message quotes the value.
+    throw new CodecRejection(`found ${stored.length} bytes that are not JSON`);
+  }
+}
+
+function upgraded(options: JsonOptions, stored: unknown): unknown {
+  const value = options.upgrade(stored);
+  if (value !== undefined && !isDiscardedPromise(value)) return value;
+  const hint = "Return every value, also a current one, without async";
+  throw new CodecRejection("upgrade returned nothing or a promise", hint);
+}
+
+function readBack(decode: (stored: Uint8Array) => unknown, encoded: Uint8Array): unknown {
+  try {
+    return decode(encoded);
+  } catch (error) {
+    if (!(error instanceof CodecRejection) || error.issues === undefined) throw error;
+    const hint = `Use a schema that accepts its own output after it was stored. ${RICH_HINT}`;
+    throw new CodecRejection(`a read would fail, because ${error.message}`, hint, error.issues);
+  }
+}
+
+/** Ignores the order of fields, and fields that are undefined. */
+function isSameJson(one: unknown, other: unknown): boolean {
+  if (!isObject(one) || !isObject(other)) return one === other;
+  if (hasToJson(one)) return JSON.stringify(one) === JSON.stringify(other);
+  const names = [...Object.keys(one), ...Object.keys(other).filter((name) => !(name in one))];
+  return (
+    Array.isArray(one) === Array.isArray(other) &&
+    names.every((name) => isSameJson(one[name], other[name]))
+  );
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null;
+}
+
+function hasToJson(value: unknown): boolean {
+  return isObject(value) && typeof value["toJSON"] === "function";
+}
 
 /** Matches the start of every JSON text. It saves most plain text a slow, failing parse. */
 const JSON_START = /^\s*(?:[-\d"[{]|true|false|null)/;
@@ -130,6 +237,8 @@ export const JSON_OR_TEXT: Codec<unknown> = {
   },
 };
 
+SELF_CHECKING.add(PLAIN).add(JSON_OR_TEXT);
+
 function parse(written: string): unknown {
   try {
     return JSON_START.test(written) ? JSON.parse(written) : NOT_JSON;
@@ -141,37 +250,46 @@ function parse(written: string): unknown {
 /**
  * Rejects the parts that `stringify` drops or replaces with `{}` or `null`. An undefined property
  * is allowed, because it reads back as undefined. `stringify` has already rejected any cycle.
+ *
+ * An object with `toJSON`, such as a `Date`, is allowed only if a schema has restored it in `read`.
  */
-function checkLossless(value: unknown): void {
+function checkLossless(value: unknown, read: unknown): void {
   if (typeof value === "string" || typeof value === "boolean" || value === null) return;
   if (typeof value === "number") {
     if (Number.isFinite(value)) return;
-    throw new CodecRejection("JSON cannot represent NaN or an infinite number");
+    throw new CodecRejection("JSON cannot represent NaN or an infinite number", RICH_HINT);
   }
-  if (typeof value === "object" && "toJSON" in value && typeof value.toJSON === "function") return;
+  const twin = isObject(read) ? read : undefined;
+  if (hasToJson(value)) {
+    if (twin?.constructor === (value as object).constructor) return;
+    const problem = "an object with toJSON, such as a Date, would be read back as another type";
+    throw new CodecRejection(problem, RICH_HINT);
+  }
   if (Array.isArray(value)) {
-    for (const item of value) checkLossless(item);
+    for (let index = 0; index < value.length; index++) checkLossless(value[index], twin?.[index]);
     return;
   }
   const tag = Object.prototype.toString.call(value);
   if (tag !== "[object Object]") {
     const type = tag.slice("[object ".length, -1);
-    throw new CodecRejection(`JSON cannot represent a value of type ${type}`);
+    throw new CodecRejection(`JSON cannot represent a value of type ${type}`, RICH_HINT);
   }
-  for (const item of Object.values(value as object)) if (item !== undefined) checkLossless(item);
+  for (const name of Object.keys(value as object)) {
+    const item = (value as Record<string, unknown>)[name];
+    if (item !== undefined) checkLossless(item, twin?.[name]);
+  }
 }
 
 function checked(standard: StandardSchema["~standard"], value: unknown): unknown {
   const result = standard.validate(value);
-  if (result instanceof Promise) {
-    // The result is discarded, so a rejection must not become an unhandled one.
-    result.catch(() => undefined);
+  if (isDiscardedPromise(result)) {
     throw new GrammeError("INVALID_ARGUMENT", `the ${standard.vendor} schema is asynchronous`, {
       hint: "Use a schema without asynchronous checks",
     });
   }
   if (result.issues === undefined) return result.value;
-  throw new CodecRejection(`the schema rejected the value${formatIssuePaths(result.issues)}`);
+  const problem = `the schema rejected the value${formatIssuePaths(result.issues)}`;
+  throw new CodecRejection(problem, undefined, result.issues);
 }
 
 /**

@@ -1,4 +1,6 @@
 /** Resolvers, which merge the siblings of a key on the client when a `merge` bucket is read. */
+import { invalidOption } from "./call-options.ts";
+import { isDiscardedPromise } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 /** A named function that merges concurrent values. Create one with {@link resolver}. */
@@ -27,20 +29,27 @@ const NAME = /^[A-Za-z0-9._-]{1,64}$/;
  * ```
  */
 export function resolver<V>(name: string, resolve: (siblings: readonly V[]) => V): Resolver<V> {
-  if (!NAME.test(name)) {
+  if (typeof name !== "string" || !NAME.test(name)) {
     const shown = JSON.stringify(name);
     const problem =
       `a resolver name must have 1 to 64 characters ` + `from A-Z a-z 0-9 . _ -, got ${shown}`;
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a name such as cart-union" });
   }
+  if (typeof resolve !== "function") throw invalidOption("resolve", "a function", resolve);
   return { name, resolve };
 }
 
 export function resolveWith<V>(rule: Resolver<V>, siblings: readonly V[], key: string): V {
+  let merged: V;
   try {
-    return rule.resolve(siblings);
+    merged = rule.resolve(siblings);
   } catch (cause) {
     const problem = `resolver ${rule.name} threw on ${siblings.length} siblings`;
     throw new GrammeError("RESOLVER_FAILED", problem, { key, cause });
   }
+  // An update would replace all siblings with whatever it derives from such a result.
+  if (merged !== undefined && !isDiscardedPromise(merged)) return merged;
+  const problem = `resolver ${rule.name} returned nothing or a promise`;
+  const hint = "Return the merged value, without async";
+  throw new GrammeError("RESOLVER_FAILED", problem, { key, hint });
 }

@@ -37,7 +37,7 @@ export function toFullKey(bucket: string, userKey: UserKey): Key {
     // Both parts were just validated. `keyOf` would validate them again on every call.
     return `${bucket}/${binary}` as Key;
   }
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
+  throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 
 /** Validates the option `prefix`, and returns it in the form of `isSelected`. */
@@ -64,7 +64,7 @@ export function toUserKey(key: Key): UserKey {
 function toTupleKey(bucket: string, tuple: TupleKey): Key {
   const problem = checkTuple(bucket, tuple);
   if (problem === undefined) return tupleKeyOf(bucket, tuple);
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
+  throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 
 function binaryOf(userKey: PlainKey): string {

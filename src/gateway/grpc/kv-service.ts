@@ -123,7 +123,9 @@ export class KvService {
       ...toCallOptions(options, allowManyListeners(scope)),
       ...ttlOption(ttlMs),
     };
-    return { results: (await into.batch(items.map(toBatchItem), callOptions)).map(toBatchResult) };
+    return {
+      results: (await into.batchSettled(items.map(toBatchItem), callOptions)).map(toBatchResult),
+    };
   };
 
   readonly atomicBatch: ServiceImpl<typeof KV>["atomicBatch"] = async (

@@ -153,7 +153,7 @@ export const BATCH_ROUTES: readonly Route[] = [
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseBatchOptions(request);
   const { bucket, items } = await readJsonBody(request, BATCH_BODY, { hasValues: true });
-  const results = await ctx.bucket(bucket, mode).batch(items, options);
+  const results = await ctx.bucket(bucket, mode).batchSettled(items, options);
   return jsonResponse({ results: results.map(resultDocument) });
 }
 

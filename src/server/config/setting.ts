@@ -156,7 +156,7 @@ export function validate<Value>(
     );
   }
   const value = path.length === 0 ? input : path.at(-1)!.value;
-  const hint = "correct the setting; see docs/reference/configuration.md";
+  const hint = "see docs/reference/configuration.md";
   throw new SettingsError(field, field === "secret" ? undefined : value, message, hint);
 }
 

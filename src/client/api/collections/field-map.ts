@@ -19,17 +19,17 @@ import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.t
  * await user.entries(); // Map { "name" => "Ada", "visits" => 1 }
  * ```
  */
-export class FieldMap<V> {
+export class FieldMap<V, Input = V> {
   readonly #collection: CollectionHandle;
-  readonly #codec: Codec<V>;
+  readonly #codec: Codec<V, Input>;
 
-  constructor(collection: CollectionHandle, codec: Codec<V>) {
+  constructor(collection: CollectionHandle, codec: Codec<V, Input>) {
     this.#collection = collection;
     this.#codec = codec;
   }
 
   /** Sets a field. Of concurrent writes to one field, the newest by the nodes' clocks wins. */
-  async set(field: string, value: V, options?: ChangeOptions): Promise<void> {
+  async set(field: string, value: Input, options?: ChangeOptions): Promise<void> {
     const encoded = encodeWith(this.#codec, value, field);
     const path = this.#collection.path(field);
     await this.#collection.mutate([{ kind: "put", path, value: encoded, when: "always" }], options);

@@ -36,9 +36,12 @@ export interface TransactionSet extends Pick<MemberSet, CommonReads | "has" | "m
 }
 
 /** A {@link FieldMap} in a transaction. Its writes take effect with the commit. */
-export interface TransactionMap<V> extends Pick<FieldMap<V>, CommonReads | "get" | "entries"> {
+export interface TransactionMap<V, Input = V> extends Pick<
+  FieldMap<V>,
+  CommonReads | "get" | "entries"
+> {
   /** Sets a field. */
-  set(field: string, value: V): void;
+  set(field: string, value: Input): void;
   /** Adds `amount`, which is 1 by default, to a numeric field. */
   add(field: string, amount?: number): void;
   /** Deletes a field. */
@@ -65,13 +68,16 @@ export interface TransactionSortedSet extends Pick<
 }
 
 /** A {@link ValueList} in a transaction. Its writes take effect with the commit. */
-export interface TransactionList<V> extends Pick<ValueList<V>, CommonReads | "at" | "values"> {
+export interface TransactionList<V, Input = V> extends Pick<
+  ValueList<V>,
+  CommonReads | "at" | "values"
+> {
   /** Appends a value. */
-  push(value: V): void;
+  push(value: Input): void;
   /** Appends several values. */
-  pushAll(values: readonly V[]): void;
+  pushAll(values: readonly Input[]): void;
   /** Prepends a value. */
-  unshift(value: V): void;
+  unshift(value: Input): void;
   /** Reads and removes the last value. */
   pop(): Promise<V | undefined>;
   /** Reads and removes the first value. */
@@ -108,10 +114,10 @@ export function deferredSet({ handle, defer }: DeferredHandle): TransactionSet {
   };
 }
 
-export function deferredMap<V>(
+export function deferredMap<V, Input>(
   { handle, defer }: DeferredHandle,
-  codec: Codec<V>,
-): TransactionMap<V> {
+  codec: Codec<V, Input>,
+): TransactionMap<V, Input> {
   const map = new FieldMap(handle, codec);
   return {
     ...bound(map, ["size", "scan", "page", "get", "entries"]),
@@ -134,10 +140,10 @@ export function deferredSortedSet({ handle, defer }: DeferredHandle): Transactio
   };
 }
 
-export function deferredList<V>(
+export function deferredList<V, Input>(
   { handle, defer }: DeferredHandle,
-  codec: Codec<V>,
-): TransactionList<V> {
+  codec: Codec<V, Input>,
+): TransactionList<V, Input> {
   const list = new ValueList(handle, codec);
   const take = async (index: number, remove: () => Promise<unknown>): Promise<V | undefined> => {
     // The read is built before the removal is added, and so does not see it.

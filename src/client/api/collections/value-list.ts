@@ -20,28 +20,28 @@ const ELEMENT = "list element";
  * await db.valueList("jobs").shift(); // "resize"
  * ```
  */
-export class ValueList<V> {
+export class ValueList<V, Input = V> {
   readonly #collection: CollectionHandle;
-  readonly #codec: Codec<V>;
+  readonly #codec: Codec<V, Input>;
 
-  constructor(collection: CollectionHandle, codec: Codec<V>) {
+  constructor(collection: CollectionHandle, codec: Codec<V, Input>) {
     this.#collection = collection;
     this.#codec = codec;
   }
 
   /** Appends a value and returns the new size. */
-  push(value: V, options?: ChangeOptions): Promise<number> {
+  push(value: Input, options?: ChangeOptions): Promise<number> {
     return this.#push("last", [value], options);
   }
 
   /** Appends several values in one write and returns the new size. */
-  async pushAll(values: readonly V[], options?: ChangeOptions): Promise<number> {
+  async pushAll(values: readonly Input[], options?: ChangeOptions): Promise<number> {
     if (!Array.isArray(values)) throw invalidOption("values", "an array", values);
     return this.#push("last", values, options);
   }
 
   /** Prepends a value and returns the new size. */
-  unshift(value: V, options?: ChangeOptions): Promise<number> {
+  unshift(value: Input, options?: ChangeOptions): Promise<number> {
     return this.#push("first", [value], options);
   }
 
@@ -106,7 +106,7 @@ export class ValueList<V> {
 
   async #push(
     end: "first" | "last",
-    values: readonly V[],
+    values: readonly Input[],
     options: ChangeOptions | undefined,
   ): Promise<number> {
     const steps = values.map((value): MutationStep => {

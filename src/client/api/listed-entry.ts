@@ -1,0 +1,21 @@
+/** Builds the entries of ranges, scans and feeds, whose values may be unreadable. */
+import { GrammeError } from "../request/gramme-error.ts";
+
+/**
+ * Adds the fields that `decode` returns. One value that the codec rejects must not hide its key or
+ * the entries after it, so only reading its `value` throws.
+ */
+export function withValue<Target extends object, Fields extends { readonly value: unknown }>(
+  target: Target,
+  decode: () => Fields,
+): Target & Fields {
+  try {
+    return Object.assign(target, decode());
+  } catch (error) {
+    if (GrammeError.is(error, "UNMERGED_SIBLINGS")) throw error;
+    const get = (): never => {
+      throw error;
+    };
+    return Object.defineProperty(target, "value", { get, enumerable: true }) as Target & Fields;
+  }
+}

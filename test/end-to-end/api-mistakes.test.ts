@@ -1,0 +1,66 @@
+/** Mistakes of a caller must fail with a typed error, and must not change or lose data. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bytes, connect, json, open, openOverlay, resolver } from "gramme";
+import * as v from "valibot";
+
+test("mistakes: a missing argument fails with INVALID_ARGUMENT", async () => {
+  await using db = await open({ memory: true });
+  const missing = undefined as never;
+  const calls = [
+    () => open(missing),
+    () => openOverlay(missing),
+    () => connect(missing),
+    () => connect([missing]),
+    () => connect(["127.0.0.1:1"], null as never),
+    () => db.bucket(missing),
+    () => db.bucket("a", json(), null as never),
+    () => db.bucket("a", json(), { merge: (() => 1) as never }),
+    () => db.batch([missing]),
+    () => db.atomicBatch([missing]),
+    () => resolver("name", missing),
+  ];
+  for (const call of calls) {
+    await assert.rejects(async () => call(), { code: "INVALID_ARGUMENT" }, String(call));
+  }
+});
+
+test("mistakes: a batch fails if an item fails, after it has written the others", async () => {
+  await using db = await open({ memory: true });
+  const items = [NaN, 1].map((value, index) => ({ type: "put", key: `k${index}`, value }) as const);
+  await assert.rejects(db.batch(items), { code: "CODEC_FAILED", key: "default/k0" });
+  assert.equal(await db.get("k1"), 1);
+  assert.deepEqual(
+    (await db.batchSettled(items)).map(({ ok }) => ok),
+    [false, true],
+  );
+});
+
+test("mistakes: a resolver that returns nothing or a promise cannot discard siblings", async () => {
+  for (const resolve of [() => undefined, () => Promise.reject(new Error("late"))]) {
+    await using db = await open({ memory: true });
+    const bucket = db.bucket("merged", json(), { merge: resolver<unknown>("broken", resolve) });
+    for (const value of [1, 2]) await bucket.put("key", value);
+    await assert.rejects(bucket.get("key"), { code: "RESOLVER_FAILED" });
+    await assert.rejects(
+      bucket.update("key", () => 0),
+      { code: "RESOLVER_FAILED" },
+    );
+    assert.equal((await bucket.getSiblings("key")).values.length, 2);
+  }
+});
+
+test("mistakes: a transaction may reuse a buffer between its puts", async () => {
+  await using db = await open({ memory: true });
+  const [bucket, buffer] = [db.bucket("raw", bytes), new Uint8Array(1)];
+  await bucket.transaction((tx) => {
+    for (const part of [1, 2]) tx.put(["a", part], buffer.fill(part));
+  });
+  assert.deepEqual(await bucket.get(["a", 1]), Uint8Array.of(1));
+});
+
+test("mistakes: update returns the stored value, with the defaults of its schema", async () => {
+  await using db = await open({ memory: true });
+  const users = db.bucket("users", json(v.object({ logins: v.optional(v.number(), 0) })));
+  assert.deepEqual(await users.update("ada", () => ({})), { logins: 0 });
+});
