@@ -12,12 +12,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { EmptyBucketProof } from "../../core/model/ring/unsharded.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
-import {
-  type AdminMethod,
-  type AdminParams,
-  type AdminResult,
-  checkAdminParams,
-} from "../../net/admin-methods.ts";
+import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
 /** Calls admin methods on the members of a cluster. */
@@ -52,6 +47,7 @@ export class CatalogueClient {
     input: BucketSettingsChange,
     client?: RequestClient,
   ): Promise<BucketSettings> {
+    const { checkAdminParams } = await import("../../net/admin-methods.ts");
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();

@@ -30,12 +30,7 @@ import type { AdminFrame } from "../../core/wire/admin.ts";
 import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
-import {
-  type AdminMethod,
-  type AdminParams,
-  type AdminResult,
-  parseAdminResult,
-} from "../../net/admin-methods.ts";
+import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { TransportSecurity } from "../../net/tcp/security.ts";
@@ -184,6 +179,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     );
     if (!("response" in reply)) return reply;
     const { connection, response } = reply;
+    // Most applications call no admin method, so the schemas and their library load on first use.
+    const { parseAdminResult } = await import("../../net/admin-methods.ts");
     const result = parseAdminResult(method, response);
     if (result === undefined) {
       const problem = `invalid response to ${method}; check that the node runs the same version`;
