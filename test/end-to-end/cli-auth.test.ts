@@ -142,7 +142,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         { partition: 0, keyHash: 0 },
         { action: "backup", result: "started" },
         { keys: 1, slowRequests: 1 },
-        { buckets: [], partitions: [] },
+        { partitions: [] },
         { span: "5m" },
         { bucket: "b", sharded: false },
         { bucket: "b", epoch: 0 },
