@@ -21,7 +21,7 @@ import { openContext, sealContext } from "../core/model/causality/sealed-context
 import type { NodeId } from "../core/model/ring/node-id.ts";
 import { type Failed, type Outcome, type CoreReceipt, failed } from "../core/protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../core/protocol/requests.ts";
-import { levelCount } from "../core/replication/coordinator/quorum.ts";
+import { levelCount } from "../core/model/ring/level.ts";
 
 /** Values shared by all requests of a process. */
 export interface OverlayOperationEnv {

@@ -1,7 +1,7 @@
 /** `gramme overlay put`, `get` and `delete`: the key commands, sent through one overlay node. */
 import { Option, type Command } from "commander";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { bitCount } from "../../core/replication/coordinator/quorum.ts";
+import { bitCount } from "../../core/base/bit-count.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { OVERLAY_RECORD_BYTES_MAX } from "../../core/kademlia/messages.ts";
 import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";

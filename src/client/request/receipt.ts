@@ -1,5 +1,5 @@
 /** The public form of a receipt, which has counts where the core has replica bitmasks. */
-import { bitCount } from "../../core/replication/coordinator/quorum.ts";
+import { bitCount } from "../../core/base/bit-count.ts";
 import type { CoreReceipt, Failed, Outcome } from "../../core/protocol/outcomes.ts";
 
 /**

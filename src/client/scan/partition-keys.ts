@@ -11,12 +11,11 @@
  * listed first: a hint that has been delivered by then is found on its replica, which is queried
  * afterwards.
  */
-import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { boundAfter, isOrdered, userKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isLocalLevel } from "../../core/model/ring/level.ts";
+import { isLocalLevel, levelCount } from "../../core/model/ring/level.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { NO_TUPLES } from "../../core/wire/bulk-codec.ts";
 import { sleep } from "../request/clock.ts";

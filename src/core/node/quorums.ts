@@ -3,10 +3,9 @@
  * `lacksQuorum`, and differ only in the replicas that they count.
  */
 import type { Layout } from "../model/ring/layout.ts";
-import { isLocalLevel } from "../model/ring/level.ts";
+import { isLocalLevel, levelCount } from "../model/ring/level.ts";
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { regionsOf } from "../model/ring/regions.ts";
-import { levelCount } from "../replication/coordinator/quorum.ts";
 import type { DefaultLevel, NodeCondition } from "./condition.ts";
 
 export interface QuorumRule {

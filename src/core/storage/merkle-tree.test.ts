@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { Random } from "../base/random.ts";
 import { type RecordDigest, ABSENT_DIGEST } from "../model/causality/record-codec.ts";
 import { type Key, keyOf } from "../model/ring/key.ts";
-import { BRANCHES, keyHash, LeafHashes, leafOf, LEAVES, MerkleTree } from "./merkle-tree.ts";
+import { BRANCHES, LEAVES } from "./merkle-shape.ts";
+import { keyHash, LeafHashes, leafOf, MerkleTree } from "./merkle-tree.ts";
 
 const ALL_BRANCHES = Array.from({ length: BRANCHES }, (_, branch) => branch);
 

@@ -21,15 +21,13 @@
  * An absent key and a record with an empty context add zero. A tombstone counts like any other
  * record.
  */
+import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "./merkle-shape.ts";
 import { assert } from "../base/assert.ts";
 import { Chaskey, type ChaskeyHash } from "../base/chaskey.ts";
 import type { SipHash } from "../base/siphash.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 
-export const BRANCHES = 64;
-export const LEAVES_PER_BRANCH = 64;
-export const LEAVES: number = BRANCHES * LEAVES_PER_BRANCH;
 const LEAF_BITS = 12;
 
 /** The constants are the first digits of pi. They are part of the disk and wire formats. */

@@ -19,7 +19,8 @@ import {
   type RowScanner,
   type ScanPosition,
 } from "./engine.ts";
-import { keyHash, leafOf, LEAVES, MerkleTree } from "./merkle-tree.ts";
+import { LEAVES } from "./merkle-shape.ts";
+import { keyHash, leafOf, MerkleTree } from "./merkle-tree.ts";
 import { PartitionTable } from "./partition-table.ts";
 import { collectableFromMs, rowDigest } from "./row.ts";
 

@@ -37,7 +37,7 @@ import {
   u64,
   varint,
 } from "./schema.ts";
-import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "../storage/merkle-tree.ts";
+import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "../storage/merkle-shape.ts";
 
 const HASH_BYTES = 8;
 const WORD_BITS = 32;

@@ -30,7 +30,7 @@ import {
   TOKENS_PER_NODE_DEFAULT,
 } from "../../core/model/ring/strategies.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import { levelCount } from "../../core/replication/coordinator/quorum.ts";
+import { levelCount } from "../../core/model/ring/level.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { StorageSettings } from "../disk/storage-settings.ts";
 import {

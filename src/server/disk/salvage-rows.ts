@@ -1,7 +1,7 @@
 /** Reads every row of a partition that is still readable, and reports those that are not. */
 import { boundAfter, type Key, type KeyBounds } from "../../core/model/ring/key.ts";
 import { DAMAGED, type Engine, type RangeRow } from "../../core/storage/engine.ts";
-import { LEAVES } from "../../core/storage/merkle-tree.ts";
+import { LEAVES } from "../../core/storage/merkle-shape.ts";
 import { KEYS_END } from "../../core/storage/ordered-keys.ts";
 import { PartitionCursor } from "../../core/storage/partition-cursor.ts";
 import { leafKey, parseKey, rowKey } from "./engines/database-keys.ts";

@@ -1,5 +1,6 @@
 /** Injected bugs in rebalancing. Each omits or breaks one step of a layout change. */
-import { bitCount, QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
+import { bitCount } from "../../core/base/bit-count.ts";
+import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
 import { ClusterLayout } from "../../core/cluster/rebalance/cluster-layout.ts";

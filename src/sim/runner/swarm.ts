@@ -9,7 +9,7 @@
  * existing seeds draw for the others. Renaming a generator does.
  */
 import { Random } from "../../core/base/random.ts";
-import { levelCount } from "../../core/replication/coordinator/quorum.ts";
+import { levelCount } from "../../core/model/ring/level.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketMode, Level } from "../../core/protocol/requests.ts";
 import { CORRUPTIONS } from "../storage/simulated-storage.ts";

@@ -31,3 +31,11 @@ export function isNamedLevel(value: unknown): value is NamedLevel {
 export function isLocalLevel(level: number | string | undefined): boolean {
   return level === "local-one" || level === "local-quorum";
 }
+
+/** Converts a consistency level to a replica count. Returns undefined if it is out of range. */
+export function levelCount(level: number | NamedLevel, replicas: number): number | undefined {
+  if (level === "one" || level === "local-one") return 1;
+  if (level === "all") return replicas;
+  if (isNamedLevel(level)) return (replicas >> 1) + 1;
+  return Number.isInteger(level) && level >= 1 && level <= replicas ? level : undefined;
+}

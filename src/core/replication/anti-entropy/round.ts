@@ -37,7 +37,8 @@ import type { AntiEntropyResult } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { KeyComparison } from "./key-comparison.ts";
 import type { LeafListing } from "./leaf-listing.ts";
-import { LEAVES_PER_BRANCH, type MerkleTree } from "../../storage/merkle-tree.ts";
+import { LEAVES_PER_BRANCH } from "../../storage/merkle-shape.ts";
+import { type MerkleTree } from "../../storage/merkle-tree.ts";
 import { LOAD_POLL_MS } from "../../storage/row-cache.ts";
 import {
   type BranchesResponse,

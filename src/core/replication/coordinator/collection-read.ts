@@ -21,7 +21,8 @@ import {
   readTracker,
   writeTracker,
 } from "./operation.ts";
-import { type QuorumTracker, bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { type QuorumTracker } from "./quorum.ts";
 import { queryOutcome } from "./read-outcomes.ts";
 
 /** A queued request fails this early, so that its sender learns the reason. */

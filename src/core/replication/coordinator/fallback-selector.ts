@@ -18,7 +18,7 @@ import { assert } from "../../base/assert.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
-import { bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
 
 export class FallbackSelector {
   readonly #env: CoordinatorEnv;

@@ -41,7 +41,7 @@ import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
-import { bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
 import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";

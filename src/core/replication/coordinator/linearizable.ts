@@ -29,7 +29,7 @@ import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
 import { PreparedKeys, type Reads } from "./prepare.ts";
 import type { QueuedProgram } from "./program-queues.ts";
-import { bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 

@@ -38,7 +38,7 @@ import type { LocalCollection, CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, emptyReceipt, contextFor } from "./operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
-import { bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
 import { checkAnswerSize, partsOutcome } from "./read-outcomes.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 

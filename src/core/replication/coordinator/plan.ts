@@ -13,7 +13,7 @@ import type { RowChange } from "../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import type { PreparedKeys, Reads } from "./prepare.ts";
-import { bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
 
 /** A plan declares what it reads and writes before it runs, and uses no other rows. */
 export interface Plan {

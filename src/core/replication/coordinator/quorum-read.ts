@@ -29,7 +29,8 @@ import { type ReplicationMessage, type RejectReason, hintRead } from "../../prot
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, readTracker, remainingMs } from "./operation.ts";
-import { bitCount, type QuorumTracker } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { type QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
 
 /**

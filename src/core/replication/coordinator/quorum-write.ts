@@ -26,7 +26,8 @@ import {
 } from "../../protocol/messages.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
-import { bitCount, type QuorumTracker } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { type QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
 import { relayWrite } from "./relay.ts";
 

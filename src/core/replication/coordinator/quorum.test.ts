@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bitCount, levelCount, QuorumTracker } from "./quorum.ts";
+import { levelCount } from "../../model/ring/level.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { QuorumTracker } from "./quorum.ts";
 
 test("quorum tracker: is correct for every combination of responses from up to five replicas", () => {
   for (let replicas = 1; replicas <= 5; replicas++) {

@@ -20,9 +20,8 @@
  *
  * A local level has one set, the replicas of its region. `each-quorum` has one set per region.
  */
+import { bitCount } from "../../base/bit-count.ts";
 import { assert } from "../../base/assert.ts";
-import { isNamedLevel } from "../../model/ring/level.ts";
-import type { Level } from "../../protocol/requests.ts";
 
 /** A set of replicas as a bitmask, with the quorum that it must reach. */
 export interface QuorumSet {
@@ -190,18 +189,4 @@ export class QuorumTracker {
     if (bitCount((this.acked | this.hinted) & mask) < needed) return false;
     return (this.hinted & mask) === 0 || bitCount(this.acked & mask) >= primaries;
   }
-}
-
-/** Converts a consistency level to a replica count. Returns undefined if it is out of range. */
-export function levelCount(level: Exclude<Level, "default">, replicas: number): number | undefined {
-  if (level === "one" || level === "local-one") return 1;
-  if (level === "all") return replicas;
-  if (isNamedLevel(level)) return (replicas >> 1) + 1;
-  return Number.isInteger(level) && level >= 1 && level <= replicas ? level : undefined;
-}
-
-export function bitCount(mask: number): number {
-  let count = 0;
-  for (let rest = mask; rest !== 0; rest &= rest - 1) count++;
-  return count;
 }

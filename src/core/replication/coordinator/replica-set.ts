@@ -17,11 +17,12 @@ import type { ClientRequest, Level } from "../../protocol/requests.ts";
 import { isReadOnly } from "../../protocol/requests.ts";
 import { DRAINING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { isLocalLevel, type NamedLevel } from "../../model/ring/level.ts";
+import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest, RegionRoute } from "./operation.ts";
-import { levelCount, type QuorumSet, bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { type QuorumSet } from "./quorum.ts";
 
 export type ReplicaSet = Pick<
   AdmittedRequest,

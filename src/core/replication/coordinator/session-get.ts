@@ -23,7 +23,8 @@ import { failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
-import { type QuorumTracker, bitCount } from "./quorum.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { type QuorumTracker } from "./quorum.ts";
 
 export class SessionGetOperation extends GetOperation {
   #writeBack: WriteBack | undefined = undefined;

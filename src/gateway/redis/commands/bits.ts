@@ -2,7 +2,7 @@
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { Part } from "../../../core/model/crdt/answer.ts";
-import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
+import { bitCount } from "../../../core/base/bit-count.ts";
 import { optionValue, parseInteger, parseLong, parseChoice } from "../resp/arguments.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";

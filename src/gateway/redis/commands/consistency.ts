@@ -12,7 +12,7 @@ import { toFullKey } from "../../../client/request/user-key.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
-import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
+import { bitCount } from "../../../core/base/bit-count.ts";
 import { parseCount, parseInteger, textOf } from "../resp/arguments.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";

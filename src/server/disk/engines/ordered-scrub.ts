@@ -10,7 +10,7 @@ import { type BackgroundJob, SLICE_ROWS } from "../../../core/base/background-sc
 import { boundAfter, type KeyBounds } from "../../../core/model/ring/key.ts";
 import { DAMAGED } from "../../../core/storage/engine.ts";
 import type { ScrubResult } from "../../../core/storage/log/scrub.ts";
-import { LEAVES } from "../../../core/storage/merkle-tree.ts";
+import { LEAVES } from "../../../core/storage/merkle-shape.ts";
 import { KEYS_END } from "../../../core/storage/ordered-keys.ts";
 import type { Scrubbed } from "../scrub-schedule.ts";
 import { leafKey, parseKey, rowKey } from "./database-keys.ts";
