@@ -105,6 +105,12 @@ function describeStep(step: MutationStep, type: DataType | undefined, key: strin
       return [`pops from ${key}`];
     case "remove-range":
       return [`removes a range from ${key}`];
+    case "append":
+      return [`appends an entry to ${key}`];
+    case "trim":
+      return [`trims ${key}`];
+    case "ensure-expiry":
+      return [`sets the expiry of ${key} if it has none`];
     case "clear":
       return [`deletes ${key}`];
     case "expire-at":

@@ -13,10 +13,17 @@ export { connect } from "./connect.ts";
 export type { RemoteOptions } from "./remote/remote-options.ts";
 export type { TlsFiles } from "../net/tls/credentials.ts";
 export type { Store } from "./api/store.ts";
-export type { Counter } from "./api/collections/counter.ts";
+export type { Counter, CounterAddOptions } from "./api/collections/counter.ts";
 export type { FieldMap } from "./api/collections/field-map.ts";
 export type { MemberSet } from "./api/collections/member-set.ts";
 export type { SortedSet } from "./api/collections/sorted-set.ts";
+export type {
+  AppendOptions,
+  Stream,
+  StreamEntry,
+  StreamRetention,
+  StreamSelection,
+} from "./api/collections/stream.ts";
 export type { ValueList } from "./api/collections/value-list.ts";
 export type {
   CollectionReader,
@@ -69,6 +76,7 @@ export type {
   TransactionMap,
   TransactionSet,
   TransactionSortedSet,
+  TransactionStream,
 } from "./api/collections/transaction-collections.ts";
 export type { BatchItem, BatchResult, BatchSuccess } from "./api/batch.ts";
 export { DELETE } from "./api/update.ts";

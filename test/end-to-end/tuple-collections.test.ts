@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Change, UserKey } from "gramme";
 import { connect } from "gramme/client";
-import { Sets } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
+import { Counters, Sets } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
 import { newDirectory } from "../support/backups.ts";
 import { Dev, grammeJson } from "../support/cli.ts";
 import { freeBasePort } from "../support/ports.ts";
@@ -115,6 +115,23 @@ test("tuple collections: a feed reports the members of chunks under their own ke
   }
 });
 
+test("tuple collections: a tuple prefix selects their chunks in a watch and a clear", async () => {
+  const bucket = db.bucket("selected");
+  const prefix = ["ada", "cart"];
+  using watch = await bucket.watch({ prefix });
+  for (const key of KEYS) await bucket.memberSet(key).add(membersOf(key));
+  await bucket.put([...prefix, "end"], 1);
+  const names = new Set<unknown>();
+  for await (const change of watch) {
+    if (change.type !== "collection") break;
+    for (const { name } of change.members) names.add(name);
+  }
+  assert.deepEqual(names, new Set(KEYS.slice(2).flatMap(membersOf)));
+  assert.equal(await bucket.clear({ prefix }), 3);
+  const sizes = await Promise.all(KEYS.map((key) => bucket.memberSet(key).size()));
+  assert.deepEqual(sizes, [150, 150, 0, 0]);
+});
+
 test("tuple collections: a restore brings back their chunks", async () => {
   const bucket = db.bucket("saved");
   for (const key of KEYS) await bucket.memberSet(key).add(membersOf(key));
@@ -156,4 +173,23 @@ test("tuple collections: HTTP, gRPC and the CLI use the same key", async () => {
     await grammeJson(["collection", "show", ...key]),
     await (await fetch(url)).json(),
   );
+});
+
+test("tuple collections: HTTP, gRPC and the CLI give a counter a TTL", async () => {
+  const ttlMs = 600_000;
+  await fetch(`http://127.0.0.1:${httpPort}/v1/collections/limits/["http"]?tuple=true`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ op: "counter.add", amount: 1, ttlMs }),
+  });
+  const transport = createGrpcTransport({ baseUrl: `http://127.0.0.1:${grpcPort}` });
+  await createClient(Counters, transport).add({
+    location: { bucket: "limits", tuple: [{ kind: { case: "text", value: "grpc" } }] },
+    ttlMs: BigInt(ttlMs),
+  });
+  const key = ['["cli"]', "--tuple", "-b", "limits", ...node];
+  await grammeJson(["collection", "change", ...key, "counter.add", "1", `${ttlMs}`]);
+  for (const name of ["http", "grpc", "cli"]) {
+    assert.ok((await db.bucket("limits").ttl([name]))! <= ttlMs, name);
+  }
 });

@@ -41,6 +41,7 @@ const MUTATION: CrdtMutation = {
     { kind: "add", path: "fb", amount: 2, arithmetic: "integer" },
     { kind: "add", path: "fb", amount: "9007199254740993", arithmetic: "exact" },
     { kind: "expire-after", ms: 5_000 },
+    { kind: "ensure-expiry", ms: 5_000 },
     { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },
     { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
@@ -53,6 +54,13 @@ const MUTATION: CrdtMutation = {
 const PUSH: CrdtMutation = {
   dataType: undefined,
   steps: [{ kind: "clear" }, { kind: "push", end: "last", value: utf8Encode("v") }],
+};
+const APPEND: CrdtMutation = {
+  dataType: "stream",
+  steps: [
+    { kind: "trim", maxLength: 3, minId: 7n },
+    { kind: "append", id: 7n, value: utf8Encode("v") },
+  ],
 };
 const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as { delta: CausalRecord }).delta;
 const HUGE = 2 ** 29;
@@ -118,7 +126,7 @@ fuzz("queries", QUERIES, (input) => {
   return query !== undefined && !("code" in runQuery(viewOfRow(RECORD, 0), query));
 });
 
-fuzz("mutations", [encodeMutation(MUTATION), encodeMutation(PUSH)], (input) => {
+fuzz("mutations", [MUTATION, PUSH, APPEND].map(encodeMutation), (input) => {
   const mutation = decodeMutation(input);
   const changed = mutation && applyMutation(RECORD, mutation, { ...AUTHOR, n: 9 });
   if (changed === undefined || "code" in changed) return false;

@@ -161,6 +161,14 @@ const STEPS = Object.values({
     return { kind: "pop", select: values.pick(SELECTIONS)(values), claimMs: values.unsigned() };
   },
   "remove-range": (values) => ({ kind: "remove-range", range: rangeFor(values) }),
+  "ensure-expiry": (values) => ({ kind: "ensure-expiry", ms: values.unsigned(2 ** 30) }),
+  append: (values) => {
+    const id = values.pick([undefined, undefined, BigInt(values.unsigned()), 2n ** 128n - 1n]);
+    return { kind: "append", id, value: valueFor(values) };
+  },
+  trim: (values) => {
+    return { kind: "trim", maxLength: values.unsigned(), minId: BigInt(values.unsigned()) << 64n };
+  },
 } satisfies Generators<MutationStep, number>);
 
 const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Array> = {

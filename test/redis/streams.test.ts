@@ -1,6 +1,7 @@
 /** Tests blocking reads, long streams, and streams outside of their own commands, on one node. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { connect as connectStore, text } from "gramme/client";
 import { Redis } from "ioredis";
 import { redisNode } from "../support/raw-redis-client.ts";
 import { eventually } from "../support/eventually.ts";
@@ -159,4 +160,24 @@ test("streams: key commands keep the entries, groups and pending entries", async
     await call(`XADD ${key} 1-0 f v`);
     assert.deepEqual([await call(`XLEN ${key}`), await call(`XINFO GROUPS ${key}`)], [1, []]);
   }
+});
+
+test("streams: the TypeScript API and the Redis commands share entries and groups", async () => {
+  await using db = await connectStore([node.address]);
+  const stream = db.bucket("db0", text).stream("shared");
+  await call("XGROUP CREATE shared g $ MKSTREAM");
+  const { reply } = await blocked("XREADGROUP GROUP g c BLOCK 0 STREAMS shared >");
+  const first = await stream.append({ from: "api", to: "é" });
+  assert.deepEqual(await reply, [["shared", [[first, ["from", "api", "to", "é"]]]]]);
+  const second = (await call("XADD shared 9000000000000-5 from redis")) as string;
+  assert.equal(await stream.append({ from: "api" }), "9000000000000-6");
+  assert.deepEqual(await stream.entries({ after: first, limit: 1 }), [
+    { id: second, fields: { from: "redis" } },
+  ]);
+  assert.deepEqual([await stream.size(), await stream.trim({ maxSize: 1 })], [3, 2]);
+  const rest = [["9000000000000-6", ["from", "api"]]];
+  assert.deepEqual(await call("XRANGE shared - +"), rest);
+  assert.deepEqual(await call("XREADGROUP GROUP g c STREAMS shared >"), [["shared", rest]]);
+  await call("XADD shared 18446744073709551615-18446744073709551615 from redis");
+  await assert.rejects(stream.append({ from: "api" }), /cannot have an ID above the last one/);
 });

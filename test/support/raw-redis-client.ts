@@ -12,6 +12,8 @@ import type { RespSettings } from "#src/gateway/redis/resp-settings.ts";
 
 export interface RedisNode extends AsyncDisposable {
   readonly port: number;
+  /** The address of the native port. */
+  readonly address: string;
   readonly server: RespServer;
 }
 
@@ -32,6 +34,7 @@ export async function redisNode(
   const server = await RespServer.start(node, { listen: "127.0.0.1:0", ...settings });
   return {
     port: server.port,
+    address: node.address,
     server,
     [Symbol.asyncDispose]: async () => {
       await server.close();

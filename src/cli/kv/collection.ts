@@ -41,7 +41,7 @@ interface ShowFlags extends CollectionFlags {
 
 /** The arguments of each operation. Brackets mark an optional one, and dots a repeated one. */
 const OPERATIONS: Readonly<Record<CollectionChange["op"], string>> = {
-  "counter.add": "amount",
+  "counter.add": "amount [ttlMs]",
   "set.add": "members...",
   "set.delete": "members...",
   "map.set": "field value",
@@ -56,7 +56,7 @@ const OPERATIONS: Readonly<Record<CollectionChange["op"], string>> = {
   "list.shift": "",
   "list.trim": "start [end]",
 };
-const NUMBERS = new Set(["amount", "score", "start", "end"]);
+const NUMBERS = new Set(["amount", "score", "start", "end", "ttlMs"]);
 const COUNT = integerIn(0, 2 ** 48);
 /** A node returns fewer members if they are large. */
 const PAGE_MEMBERS = 256;

@@ -55,6 +55,7 @@ import {
 } from "./collections/collection-handle.ts";
 import { CollectionReader } from "./collections/collection-reader.ts";
 import { ValueList } from "./collections/value-list.ts";
+import { Stream } from "./collections/stream.ts";
 import { SortedSet } from "./collections/sorted-set.ts";
 import { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -132,7 +133,7 @@ export interface ScanEntry<V, K extends UserKey = UserKey> {
 export interface TypedEntry<V, K extends UserKey = UserKey> {
   /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
   readonly key: K;
-  /** What the key holds. Only Redis clients create lists. */
+  /** What the key holds. */
   readonly type: KeyType;
   /** The value of a plain value or counter, if `values` was set. */
   readonly value?: V;
@@ -581,7 +582,12 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return new ValueList<V, Input>(this.#collection("list", key), this.#codec);
   }
 
-  /** Returns a handle that reads the set, map, sorted set or list at this key, as bytes. */
+  /** Returns a handle to the stream at this key. Field values use the bucket's codec. */
+  stream(key: K): Stream<V, Input> {
+    return new Stream<V, Input>(this.#collection("stream", key), this.#codec);
+  }
+
+  /** Returns a handle that reads a collection of any type at this key, as bytes. */
   collection(key: K): CollectionReader {
     return new CollectionReader(this.#collection(undefined, key));
   }
@@ -592,6 +598,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
+   * Like `scan`, it skips all collections except counters. `keys` and `entries` list them.
    *
    * @example
    * ```ts

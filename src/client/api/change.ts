@@ -2,6 +2,9 @@
 import { binaryToBytes, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { PartsChange, KeyChange } from "../../core/feed/key-changes.ts";
 import { TYPE_NAMES } from "../../core/model/crdt/data-type.ts";
+import type { Part } from "../../core/model/crdt/answer.ts";
+import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
+import { decodeFields, entryIdOf, readableEntries } from "./collections/entry-fields.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";
 import { type Codec, decodeWith } from "../request/codec.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
@@ -47,14 +50,16 @@ export interface DeleteChange<K extends UserKey = UserKey> extends ChangeOfKey<K
 export interface ChangedMember<V> {
   /**
    * A member or field, as bytes if it is not UTF-8. For a list it is the element's position, as
-   * text that sorts in the order of the list.
+   * text that sorts in the order of the list. For a stream it is the ID of an entry.
    */
   readonly name: string | Uint8Array;
   /** The value of a field or a list element. Reading it throws if the codec rejects the value. */
   readonly value?: V;
   /** The score in a sorted set. */
   readonly score?: number;
-  /** The stored form of a part of a Redis stream. */
+  /** The fields of a stream's entry. Reading them throws if the codec rejects a value. */
+  readonly fields?: Record<string, V>;
+  /** The fields of a stream's entry and their encoded values, as a JSON array. */
   readonly bytes?: Uint8Array;
 }
 
@@ -152,16 +157,34 @@ function collectionFields<V>(
   const members: ChangedMember<V>[] = [];
   const removed: (string | Uint8Array)[] = [];
   for (const [binary, bytes] of parts) {
+    if (dataType === "stream") {
+      // The metadata and the consumer groups of a stream are parts too, but not members.
+      if (!binary.startsWith(ENTRIES)) continue;
+      if (bytes === undefined) removed.push(entryIdOf(binary));
+      else members.push(changedEntry([binary, bytes], codec));
+      continue;
+    }
     const name = dataType === "list" ? positionText(binary) : textOrBytes(binary);
     if (bytes === undefined) removed.push(name);
     else if (dataType === "set") members.push({ name });
     else if (dataType === "sorted-set") members.push({ name, score: scoreOf(bytes) });
-    else if (dataType === "stream") members.push({ name, bytes });
     else members.push(withValue({ name }, () => ({ value: decodeWith(codec, bytes, key) })));
   }
   const collection = TYPE_NAMES[dataType] as CollectionType;
   const expiresAt = expiresMs === Infinity ? null : expiresMs;
   return { type: "collection", collection, members, removed, expiresAt };
+}
+
+function changedEntry<V>(part: Part, codec: Codec<V, never>): ChangedMember<V> {
+  return {
+    name: entryIdOf(part[0]),
+    get fields() {
+      return decodeFields(codec, part[1]);
+    },
+    get bytes() {
+      return readableEntries([part])[0]![1];
+    },
+  };
 }
 
 function textOrBytes(binary: string): string | Uint8Array {

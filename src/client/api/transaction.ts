@@ -20,12 +20,14 @@ import {
   deferredMap,
   deferredSet,
   deferredSortedSet,
+  deferredStream,
   type DeferredHandle,
   type TransactionCounter,
   type TransactionList,
   type TransactionMap,
   type TransactionSet,
   type TransactionSortedSet,
+  type TransactionStream,
 } from "./collections/transaction-collections.ts";
 import type { SelectedKey, TuplePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
@@ -171,6 +173,11 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   /** Returns a handle to the list at this key. */
   valueList(key: K): TransactionList<V, Input> {
     return deferredList<V, Input>(this.#collection("list", key), this.#rules.codec);
+  }
+
+  /** Returns a handle to the stream at this key. */
+  stream(key: K): TransactionStream<V, Input> {
+    return deferredStream<V, Input>(this.#collection("stream", key), this.#rules.codec);
   }
 
   #key(key: UserKey): Key {

@@ -114,7 +114,7 @@ export interface UpdateOptions<V = unknown> extends TransactionOptions<V> {
   readonly ttlMs?: number | undefined;
 }
 
-/** Options for mutations of counters, maps, sets, sorted sets and lists. */
+/** Options for mutations of counters and collections. */
 export interface ChangeOptions extends WriteOptions {}
 
 /** The union of all options, used for validation. */
@@ -136,7 +136,9 @@ type CallName =
   | "atomicBatch"
   | "touch"
   | "clear"
-  | "mutate";
+  | "mutate"
+  | "add"
+  | "append";
 type OptionName = keyof AnyOptions;
 
 const CALL: readonly OptionName[] = [
@@ -178,6 +180,8 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   touch: READ_WRITE,
   clear: new Set([...READ_WRITE, "prefix", "all"]),
   mutate: CHANGE,
+  add: new Set([...CHANGE, "ttlMs"]),
+  append: new Set([...CHANGE, "maxSize"]),
 };
 
 /** Returns the options, or an empty object if there are none. Throws for the first invalid one. */

@@ -10,12 +10,15 @@ const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
   push: true,
   "put-score": true,
   "put-member": true,
+  append: true,
+  trim: false,
   pop: false,
   "remove-range": false,
   remove: false,
   clear: false,
   "expire-at": false,
   "expire-after": false,
+  "ensure-expiry": false,
   require: false,
 };
 

@@ -5,7 +5,7 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { keyFrom } from "./keys.ts";
-import { bucketFor, type GrpcCallContext, toCallOptions } from "./request-options.ts";
+import { bucketFor, type GrpcCallContext, toCallOptions, ttlOption } from "./request-options.ts";
 import type { RequestOptions } from "./generated/gramme/v1/call_pb.ts";
 import type {
   Collections,
@@ -49,8 +49,9 @@ export function counters(backend: GatewayBackend): ServiceImpl<typeof Counters> 
   };
   return {
     add: async (request, scope) => {
-      const { amount = 1, options } = request;
-      return { value: await at(request, scope).add(amount, toCallOptions(options, scope)) };
+      const { amount = 1, ttlMs } = request;
+      const options = { ...toCallOptions(request.options, scope), ...ttlOption(ttlMs) };
+      return { value: await at(request, scope).add(amount, options) };
     },
     get: async (request, scope) => {
       return { value: await at(request, scope).value(toCallOptions(request.options, scope)) };

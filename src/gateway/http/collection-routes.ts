@@ -44,7 +44,7 @@ const VALUE = v.pipe(
   v.transform(({ value }) => value),
 );
 const CHANGE: v.GenericSchema<unknown, CollectionChange> = v.variant("op", [
-  v.strictObject({ op: v.literal("counter.add"), amount: NUMBER }),
+  v.strictObject({ op: v.literal("counter.add"), amount: NUMBER, ttlMs: v.exactOptional(INDEX) }),
   v.strictObject({ op: v.literal("set.add"), members: MEMBERS }),
   v.strictObject({ op: v.literal("set.delete"), members: MEMBERS }),
   withValue({ op: v.literal("map.set"), field: v.string() }),

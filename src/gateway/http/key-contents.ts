@@ -1,6 +1,6 @@
 /** Describes a stored record of any type as JSON, with bounded sizes. */
 import type { PartsPage } from "../../client/api/collections/collection-handle.ts";
-import { readableEntries } from "../../client/api/collections/stream-entries.ts";
+import { readableEntries } from "../../client/api/collections/entry-fields.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";

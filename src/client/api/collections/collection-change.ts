@@ -5,7 +5,7 @@ import type { Bucket } from "../bucket.ts";
 
 /** `op` names the collection and the method of the TypeScript API. */
 export type CollectionChange =
-  | { readonly op: "counter.add"; readonly amount: number }
+  | { readonly op: "counter.add"; readonly amount: number; readonly ttlMs?: number | undefined }
   | { readonly op: "set.add"; readonly members: readonly string[] }
   | { readonly op: "set.delete"; readonly members: readonly string[] }
   | { readonly op: "map.set"; readonly field: string; readonly value: Uint8Array }
@@ -29,7 +29,7 @@ export function changeCollection(
 ): Promise<number | boolean | Uint8Array | void> {
   switch (change.op) {
     case "counter.add":
-      return bucket.counter(key).add(change.amount, options);
+      return bucket.counter(key).add(change.amount, { ...options, ttlMs: change.ttlMs });
     case "set.add":
       return bucket.memberSet(key).add(change.members, options);
     case "set.delete":

@@ -31,7 +31,8 @@ import {
   type Selector,
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
-import { ENTRIES, readableEntries, section } from "./stream-entries.ts";
+import { ENTRIES, section } from "../../../core/model/crdt/stream-entries.ts";
+import { readableEntries } from "./entry-fields.ts";
 import { type KeyRef, sendRequest } from "../key-request.ts";
 
 /** Sends an encoded query or mutation of one key. */
@@ -149,10 +150,15 @@ export class CollectionHandle {
   ): AsyncGenerator<Item, undefined> {
     const shape = this.#shape;
     const names = shape === "sorted-set" ? [...ORDER_OPTIONS, ...SCORE_OPTIONS] : ORDER_OPTIONS;
-    let range: PartRange | undefined = rangeOf(selector, names);
+    for await (const part of this.read(rangeOf(selector, names), options)) yield toItem(part);
+  }
+
+  /** Like `scan`, for a range that is already valid. */
+  async *read(first: PartRange, options: GetOptions | undefined): AsyncGenerator<Part, undefined> {
+    let range: PartRange | undefined = first;
     while (range !== undefined) {
       const page: PartsPage = await this.select({ kind: "range", range }, options);
-      for (const part of page.parts) yield toItem(part);
+      yield* page.parts;
       range = restOfRange(range, page.parts, page.summary);
     }
   }

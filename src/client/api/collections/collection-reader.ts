@@ -7,7 +7,7 @@ import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
-import { ENTRIES, idRange, matchId } from "./stream-entries.ts";
+import { ENTRIES, idRange, matchId } from "../../../core/model/crdt/stream-entries.ts";
 
 export type CollectionType = "map" | "set" | "sorted-set" | "list" | "stream";
 

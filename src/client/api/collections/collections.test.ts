@@ -24,6 +24,31 @@ test("counter: counts every increment, and a plain get returns the total", async
   assert.equal(await db.get("visits"), undefined);
 });
 
+test("counter: ttlMs applies only to a counter without an expiry", async () => {
+  await using db = await open({ memory: true });
+  const [hourMs, key] = [3_600_000, ["ada", "logins"]] as const;
+  const logins = db.counter(key);
+  const hoursLeft = async (): Promise<number> => Math.round((await db.ttl(key))! / hourMs);
+  assert.equal(await logins.add(1, { ttlMs: hourMs }), 1);
+  assert.equal(await logins.add(1, { ttlMs: 9 * hourMs }), 2);
+  await db.transaction((tx) => tx.counter(key).add(1, { ttlMs: 9 * hourMs }));
+  assert.deepEqual([await logins.value(), await hoursLeft()], [3, 1]);
+  await logins.expire();
+  await logins.add(1, { ttlMs: 2 * hourMs });
+  assert.deepEqual([await logins.value(), await hoursLeft()], [4, 2]);
+  await logins.expire(1);
+  while (await db.has(key)) await sleep(1);
+  await db.transaction((tx) => {
+    for (const hours of [3, 9]) tx.counter(key).add(1, { ttlMs: hours * hourMs });
+  });
+  assert.deepEqual([await logins.value(), await hoursLeft()], [2, 3]);
+  for (const options of [{ ttlMs: 0 }, hourMs as never]) {
+    await assert.rejects(logins.add(1, options), { code: "INVALID_ARGUMENT" });
+    const transaction = db.transaction((tx) => tx.counter(key).add(1, options));
+    await assert.rejects(transaction, { code: "INVALID_ARGUMENT" });
+  }
+});
+
 test("set, map, sorted set: parts are added and removed independently", async () => {
   await using db = await open({ memory: true });
   const online = db.memberSet("online");

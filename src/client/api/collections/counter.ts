@@ -1,7 +1,17 @@
 /** The client API of replicated counters. */
 import { parseNumber } from "../../../core/model/causality/counter.ts";
-import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
+import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import { type ChangeOptions, checkOptions, type GetOptions } from "../../request/call-options.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
+
+/** Options for {@link Counter.add}. */
+export interface CounterAddOptions extends ChangeOptions {
+  /**
+   * Makes the counter expire after this many milliseconds, unless it has an expiry already. Later
+   * additions therefore do not extend it. The amount and the expiry are one atomic write.
+   */
+  readonly ttlMs?: number | undefined;
+}
 
 /**
  * A number that many clients can add to concurrently without losing increments. Get one from
@@ -11,6 +21,7 @@ import type { CollectionHandle } from "./collection-handle.ts";
  * ```ts
  * await db.counter("visits").add(); // 1
  * await db.counter("visits").add(10); // 11
+ * const isAllowed = (await db.counter(["ada", "logins"]).add(1, { ttlMs: 60_000 })) <= 5;
  * ```
  */
 export class Counter {
@@ -28,9 +39,11 @@ export class Counter {
    * network partition or a failover, two callers may get the same total. A total beyond 2^53 is
    * stored exactly, but returned as the nearest number.
    */
-  async add(amount = 1, options?: ChangeOptions): Promise<number> {
-    const step = { kind: "add", path: "", amount, arithmetic: "double" } as const;
-    return counterValue(await this.#collection.mutate([step], options)) + amount;
+  async add(amount = 1, options?: CounterAddOptions): Promise<number> {
+    const { ttlMs, ...rest } = checkOptions("add", options);
+    const steps: MutationStep[] = [{ kind: "add", path: "", amount, arithmetic: "double" }];
+    if (ttlMs !== undefined) steps.push({ kind: "ensure-expiry", ms: ttlMs });
+    return counterValue(await this.#collection.mutate(steps, rest)) + amount;
   }
 
   /** Returns the current total, or 0 if the key does not exist. */

@@ -3,13 +3,15 @@
  * build their mutation before they first wait. A write returns nothing, because its result would be
  * a read: two transactions that only add to the same counter do not conflict.
  */
+import { checkNames } from "../../request/call-options.ts";
 import type { Codec } from "../../request/codec.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
-import { Counter } from "./counter.ts";
+import { Counter, type CounterAddOptions } from "./counter.ts";
 import { FieldMap } from "./field-map.ts";
 import { MemberSet } from "./member-set.ts";
 import type { OrderOptions, ScoreRange } from "./page-options.ts";
 import { SortedSet } from "./sorted-set.ts";
+import { type AppendOptions, Stream, type StreamRetention } from "./stream.ts";
 import { ValueList } from "./value-list.ts";
 
 /** The reads that all collections have. */
@@ -17,8 +19,8 @@ type CommonReads = "size" | "scan" | "page";
 
 /** A {@link Counter} in a transaction. Its writes take effect with the commit. */
 export interface TransactionCounter extends Pick<Counter, "value"> {
-  /** Adds `amount`, which is 1 by default. */
-  add(amount?: number): void;
+  /** Adds `amount`, which is 1 by default. `ttlMs` applies if the counter has no expiry. */
+  add(amount?: number, options?: Pick<CounterAddOptions, "ttlMs">): void;
   /** Resets the counter to 0. */
   reset(): void;
   /** Sets the time to live, or removes it. */
@@ -88,6 +90,19 @@ export interface TransactionList<V, Input = V> extends Pick<
   expire(ttlMs?: number): void;
 }
 
+/** A {@link Stream} in a transaction. Its writes take effect with the commit. */
+export interface TransactionStream<V, Input = V> extends Pick<
+  Stream<V>,
+  "size" | "scan" | "entries"
+> {
+  /** Appends an entry. The commit assigns its ID, which differs from the one that reads show. */
+  append(fields: Readonly<Record<string, Input>>, options?: Pick<AppendOptions, "maxSize">): void;
+  /** Removes the oldest entries. */
+  trim(keep: StreamRetention): void;
+  /** Sets the time to live, or removes it. */
+  expire(ttlMs?: number): void;
+}
+
 /** A handle whose mutations go to a transaction, and the function that runs a write method. */
 export interface DeferredHandle {
   readonly handle: CollectionHandle;
@@ -98,7 +113,10 @@ export function deferredCounter({ handle, defer }: DeferredHandle): TransactionC
   const counter = new Counter(handle);
   return {
     ...bound(counter, ["value"]),
-    add: (amount) => defer(() => counter.add(amount)),
+    add: (amount, options = {}) => {
+      checkNames("an addition in a transaction", options, new Set(["ttlMs"]));
+      defer(() => counter.add(amount, options));
+    },
     reset: () => defer(() => counter.reset()),
     expire: (ttlMs) => defer(() => counter.expire(ttlMs)),
   };
@@ -162,6 +180,22 @@ export function deferredList<V, Input>(
     shift: () => take(0, () => list.shift()),
     trim: (start, end) => defer(() => list.trim(start, end)),
     expire: (ttlMs) => defer(() => list.expire(ttlMs)),
+  };
+}
+
+export function deferredStream<V, Input>(
+  { handle, defer }: DeferredHandle,
+  codec: Codec<V, Input>,
+): TransactionStream<V, Input> {
+  const stream = new Stream(handle, codec);
+  return {
+    ...bound(stream, ["size", "scan", "entries"]),
+    append: (fields, options = {}) => {
+      checkNames("an append in a transaction", options, new Set(["maxSize"]));
+      defer(() => stream.append(fields, options));
+    },
+    trim: (keep) => defer(() => stream.trim(keep)),
+    expire: (ttlMs) => defer(() => stream.expire(ttlMs)),
   };
 }
 

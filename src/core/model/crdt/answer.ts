@@ -45,7 +45,7 @@ export interface Answer {
 }
 
 export interface MutationError {
-  readonly code: "WRONG_TYPE" | "NOT_A_NUMBER";
+  readonly code: "WRONG_TYPE" | "NOT_A_NUMBER" | "INVALID_REQUEST";
   readonly detail: string;
 }
 

@@ -19,6 +19,9 @@
  *    10 remove-range       range                            removes and counts a range of parts
  *    11 put-score          less u8 │ when u8 │ path │ value puts a score if it is greater or less
  *    12 put-member         when u8 │ path │ value           a put that may keep the key's history
+ *    13 ensure-expiry      ms varint                        sets the key TTL if it has none
+ *    14 append             id │ value                       adds an entry to a stream
+ *    15 trim               max length varint │ min id       removes the oldest entries of a stream
  *
  *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
  *
@@ -38,6 +41,7 @@ import {
   writeRange,
   writeSelection,
 } from "./selection.ts";
+import { decodeId, encodeId, ID_BYTES } from "./stream-entries.ts";
 
 /** Conditions on the existence of a part (for `put`) or of the key (for `require`). */
 export const MUTATION_CONDITIONS = ["always", "if-absent", "if-present"] as const;
@@ -93,7 +97,13 @@ export type MutationStep =
       readonly path: string;
       readonly value: Uint8Array;
       readonly when: MutationCondition;
-    };
+    }
+  /** Like `expire-after`, unless the key had an expiry before the mutation. */
+  | { readonly kind: "ensure-expiry"; readonly ms: number }
+  /** The coordinator assigns the ID unless it is given. The answer has the entry's name. */
+  | { readonly kind: "append"; readonly id: bigint | undefined; readonly value: Uint8Array }
+  /** Keeps at most the last `maxLength` entries, and none below `minId`. It counts the others. */
+  | { readonly kind: "trim"; readonly maxLength: number; readonly minId: bigint };
 
 export interface CrdtMutation {
   /** The type that the key must have if it exists, or undefined to accept any type. */
@@ -116,6 +126,9 @@ const KINDS = [
   "remove-range",
   "put-score",
   "put-member",
+  "ensure-expiry",
+  "append",
+  "trim",
 ] as const satisfies readonly MutationStep["kind"][];
 const ENDS = ["first", "last"] as const;
 const COMPARISONS = ["greater", "less"] as const;
@@ -157,7 +170,7 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
       writer.binary(step.path);
     } else if (step.kind === "remove") writer.binary(step.path);
     else if (step.kind === "expire-at") writer.varint(step.untilMs);
-    else if (step.kind === "expire-after") writer.varint(step.ms);
+    else if (step.kind === "expire-after" || step.kind === "ensure-expiry") writer.varint(step.ms);
     else if (step.kind === "require") writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
     else if (step.kind === "replace") {
       const { ttlMs } = step;
@@ -175,6 +188,12 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
       writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
       writer.binary(step.path);
       writer.blob(step.value);
+    } else if (step.kind === "append") {
+      writer.binary(step.id === undefined ? "" : encodeId(step.id));
+      writer.blob(step.value);
+    } else if (step.kind === "trim") {
+      writer.varint(step.maxLength);
+      writer.binary(encodeId(step.minId));
     }
   }
   return writer.finish();
@@ -234,7 +253,8 @@ function readStep(reader: ByteReader): MutationStep | undefined {
     case "expire-at":
       return { kind: "expire-at", untilMs: reader.varint() };
     case "expire-after":
-      return { kind: "expire-after", ms: reader.varint() };
+    case "ensure-expiry":
+      return { kind, ms: reader.varint() };
     case "require": {
       const when = MUTATION_CONDITIONS[reader.u8()];
       return when === undefined ? undefined : { kind: "require", when };
@@ -264,9 +284,23 @@ function readStep(reader: ByteReader): MutationStep | undefined {
         when && { kind: "put-score", only, when, path: readPath(reader), value: reader.blob() }
       );
     }
+    case "append":
+      return { kind, id: readId(reader), value: reader.blob() };
+    case "trim": {
+      const [maxLength, minId] = [reader.varint(), readId(reader)];
+      return minId === undefined ? undefined : { kind, maxLength, minId };
+    }
     default:
       return undefined;
   }
+}
+
+/** Returns undefined for an empty ID. */
+function readId(reader: ByteReader): bigint | undefined {
+  const id = reader.binary();
+  if (id.length === ID_BYTES) return decodeId(id);
+  if (id !== "") reader.fail();
+  return undefined;
 }
 
 /** A client must not write a marker or a TTL as if it were a part. */

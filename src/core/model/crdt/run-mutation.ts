@@ -5,6 +5,7 @@
  * The removal of a large range does not fit in one write. Only its first parts are removed then,
  * and the result names the rest of the mutation, which runs after those rows are stored.
  */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Answer, MutationError, Part } from "./answer.ts";
 import { dataTypeOfPath, partName, partPath, typeMismatch } from "./data-type.ts";
 import { withDefaultTtl } from "./default-ttl.ts";
@@ -15,9 +16,10 @@ import type { CrdtMutation, MutationStep } from "./mutation.ts";
 import { viewAnswer, checkType, partsAt, type RankSpan, select, spanOf } from "./run-query.ts";
 import { scoreOf } from "./score.ts";
 import type { PartRange } from "./selection.ts";
+import { StreamSteps } from "./stream-steps.ts";
 
 export interface MutationOptions {
-  /** A text that no concurrent mutation of the key uses. It makes list positions unique. */
+  /** A text that no concurrent mutation of the key uses. It makes new names unique. */
   readonly origin: string;
   /** The default TTL of the key's bucket. */
   readonly defaultTtlMs: number | undefined;
@@ -36,7 +38,10 @@ type Step<Kind> = Extract<MutationStep, { kind: Kind }>;
 
 /** A step that no longer depends on the state before the mutation. */
 type ResolvedStep =
-  | Exclude<MutationStep, Step<"require" | "push" | "pop" | "remove-range">>
+  | Exclude<
+      MutationStep,
+      Step<"require" | "push" | "pop" | "remove-range" | "ensure-expiry" | "append" | "trim">
+    >
   | { readonly kind: "remove-span"; readonly span: RankSpan; paths: readonly string[] };
 
 export function runMutation(
@@ -52,7 +57,9 @@ export function runMutation(
     view.dropHidden(hidden);
     if (rows.size >= options.removalRows) return { answer: undefined, rest: mutation };
   }
-  const { steps, answer } = resolve(view, mutation, options);
+  const resolved = resolve(view, mutation, options);
+  if ("code" in resolved) return resolved;
+  const { steps, answer } = resolved;
   const rest = boundRemovals(view, steps, options.removalRows);
   if (rest !== undefined) return { answer, rest: { dataType: mutation.dataType, steps: rest } };
   // A single step fails before it changes anything. Several are checked first.
@@ -65,12 +72,13 @@ function resolve(
   view: KeyView,
   mutation: CrdtMutation,
   { origin, defaultTtlMs }: MutationOptions,
-): { readonly steps: readonly ResolvedStep[]; readonly answer: Answer } {
+): { readonly steps: readonly ResolvedStep[]; readonly answer: Answer } | MutationError {
   const exists = view.dataType !== undefined;
   const steps: ResolvedStep[] = [];
-  const popped: Part[] = [];
+  const selected: Part[] = [];
   const ends: { first?: string | undefined; last?: string | undefined } = {};
   let [count, cursor] = [0, 0];
+  let stream: StreamSteps | undefined;
   for (const step of mutation.steps) {
     if (step.kind === "require") {
       if (step.when === (exists ? "if-absent" : "if-present")) break;
@@ -86,7 +94,7 @@ function resolve(
     } else if (step.kind === "pop") {
       for (const part of step.select.kind === "record" ? [] : select(view, step.select).parts) {
         const path = partPath(view.dataType!, part[0]);
-        popped.push(part);
+        selected.push(part);
         if (step.claimMs !== undefined && view.dataType === "list") {
           cursor ||= Math.floor(view.wallMs) + step.claimMs;
           // The claim comes first, so that the list is never empty and keeps its TTL.
@@ -99,10 +107,28 @@ function resolve(
       if (span === undefined || span.from === span.to) continue;
       count += span.to - span.from;
       steps.push({ kind: "remove-span", span, paths: [] });
+    } else if (step.kind === "ensure-expiry") {
+      if (view.expiresAtMs === Infinity) steps.push({ kind: "expire-after", ms: step.ms });
+    } else if (step.kind === "append" || step.kind === "trim") {
+      const problem = checkType(view, "stream");
+      if (problem !== undefined) return problem;
+      stream ??= new StreamSteps(view);
+      if (step.kind === "append") {
+        const appended = stream.append(step, origin);
+        if ("code" in appended) return appended;
+        selected.push([appended.name, EMPTY_BYTES]);
+        for (const put of appended.puts) steps.push(put);
+        continue;
+      }
+      const trimmed = stream.trim(step);
+      if (trimmed === undefined) continue;
+      count += trimmed.count;
+      for (const span of trimmed.spans) steps.push({ kind: "remove-span", span, paths: [] });
+      steps.push(trimmed.put);
     } else steps.push(step);
   }
   const answer = viewAnswer(view, {
-    parts: [...popped, ...namedParts(view, mutation)],
+    parts: [...selected, ...namedParts(view, mutation)],
     count,
     cursor,
   });

@@ -1,5 +1,5 @@
 /** XGROUP, which manages the consumer groups of a stream and their consumers. */
-import { section } from "../../../client/api/collections/stream-entries.ts";
+import { section } from "../../../core/model/crdt/stream-entries.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseLong, parseOption, textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -9,7 +9,8 @@ import type { TransactionSession } from "../session/data-session.ts";
 import { type CommandOverrides, type BlockingCommand, isolatedCommand } from "./command.ts";
 import { ConsumerGroup, UNKNOWN } from "./support/consumer-group.ts";
 import { parseId, parseIdOrEdge } from "./support/stream-id.ts";
-import { groupPrefix, GROUPS, StreamPages } from "./support/stream.ts";
+import { groupPrefix, GROUPS } from "../../../core/model/crdt/stream-steps.ts";
+import { StreamPages } from "./support/stream.ts";
 import type { RedisSession } from "../session/session.ts";
 import { DECIDED } from "./support/concurrency-notes.ts";
 import { mutationRequest } from "../session/key-snapshot.ts";

@@ -1,10 +1,5 @@
 /** XINFO, which describes a stream, its groups and their consumers. */
-import {
-  decodeId,
-  ENTRIES,
-  formatId,
-  ID_MAX,
-} from "../../../client/api/collections/stream-entries.ts";
+import { decodeId, ENTRIES, formatId, ID_MAX } from "../../../core/model/crdt/stream-entries.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -15,7 +10,7 @@ import { type DataCommand, isolatedCommand } from "./command.ts";
 import { noSuchGroup, SUBCOMMAND_KEY, subcommandSyntaxError } from "./stream-groups.ts";
 import { BLOCK_ENTRIES } from "./streams.ts";
 import { ConsumerGroup, UNKNOWN } from "./support/consumer-group.ts";
-import { entryReply, idReply, Stream, type StreamHead } from "./support/stream.ts";
+import { entryReply, idReply, StreamEditor, type StreamHead } from "./support/stream.ts";
 
 const FULL_COUNT_DEFAULT = 10;
 
@@ -56,8 +51,8 @@ function mapsOf<Item>(items: readonly Item[], describe: (item: Item) => Fields):
   return items.map((item) => mapOf(describe(item)));
 }
 
-function open(session: TransactionSession, args: CommandArgs): [Stream, StreamHead] {
-  const stream = new Stream(session, args[2]!);
+function open(session: TransactionSession, args: CommandArgs): [StreamEditor, StreamHead] {
+  const stream = new StreamEditor(session, args[2]!);
   const head = stream.head();
   if (!head.exists) throw new RedisError("ERR no such key");
   return [stream, head];

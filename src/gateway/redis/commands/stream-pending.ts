@@ -6,7 +6,7 @@ import {
   ID_MAX,
   idRange,
   matchId,
-} from "../../../client/api/collections/stream-entries.ts";
+} from "../../../core/model/crdt/stream-entries.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseChoice, parseInteger, parseLong, parseOption, textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";

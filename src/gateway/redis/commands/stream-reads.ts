@@ -1,5 +1,5 @@
 /** XREAD and XREADGROUP, which read several streams, one after the other. */
-import { ENTRIES, ID_MAX, matchId } from "../../../client/api/collections/stream-entries.ts";
+import { ENTRIES, ID_MAX, matchId } from "../../../core/model/crdt/stream-entries.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseInteger, parseLong, parseOption } from "../resp/arguments.ts";
@@ -19,7 +19,8 @@ import {
 import { ConsumerGroup, noGroup } from "./support/consumer-group.ts";
 import { pagedReply, isEmptyList } from "./support/paged-reply.ts";
 import { parseId } from "./support/stream-id.ts";
-import { entryReply, idReply, GROUPS, readHead, StreamPages } from "./support/stream.ts";
+import { GROUPS } from "../../../core/model/crdt/stream-steps.ts";
+import { entryReply, idReply, readHead, StreamPages } from "./support/stream.ts";
 import { type Task, waitFor } from "../session/task.ts";
 
 /** One command delivers at most this many entries of a stream, so that its transaction is short. */

@@ -1,7 +1,7 @@
 /** Commands that add, read and remove the entries of a stream. */
 import {
   decodeId,
-  encodeId,
+  encodeFields,
   ENTRIES,
   formatId,
   ID_MAX,
@@ -9,8 +9,8 @@ import {
   section,
   SEQUENCES,
   type NameRange,
-} from "../../../client/api/collections/stream-entries.ts";
-import { ByteWriter } from "../../../core/base/bytes.ts";
+} from "../../../core/model/crdt/stream-entries.ts";
+import { groupPrefix } from "../../../core/model/crdt/stream-steps.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseChoice, parseInteger, parseLong, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -28,15 +28,7 @@ import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { ConsumerGroup } from "./support/consumer-group.ts";
 import { greater, parseDistinctIds, parseId, parseInterval } from "./support/stream-id.ts";
-import {
-  ENTRY_NAME_BYTES,
-  entryReply,
-  groupPrefix,
-  Stream,
-  type StreamHead,
-  readHead,
-  StreamPages,
-} from "./support/stream.ts";
+import { entryReply, StreamEditor, readHead, StreamPages } from "./support/stream.ts";
 import type { RedisSession } from "../session/session.ts";
 import { DECIDED } from "./support/concurrency-notes.ts";
 import { type Task, waitFor } from "../session/task.ts";
@@ -46,7 +38,6 @@ export const BLOCK_ENTRIES = 100;
 const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
 /** A trim of this many entries fits in a transaction, even if each of them has its own row. */
 const TRIM_STEP = 10 * BLOCK_ENTRIES;
-const FIRST_SEQUENCES = 1e12;
 const streams = new CollectionOps("stream");
 
 export const STREAM_COMMANDS: readonly BlockingCommand[] = [
@@ -159,41 +150,26 @@ function add(session: TransactionSession, args: CommandArgs): RespReply {
   if (options.id === 0n && options.isSequenceOpen !== true) {
     throw new RedisError("ERR The ID specified in XADD must be greater than 0-0");
   }
-  const stream = new Stream(session, args[1]!);
+  const stream = new StreamEditor(session, args[1]!);
   const head = stream.head();
   if (!head.exists && options.mustExist) return null;
-  const id = nextId(head.lastId, options);
-  const groups = stream.groupNames(head);
+  const id = explicitId(head.lastId, options);
+  const append = { kind: "append", id, value: encodeFields(fields) } as const;
+  const added = decodeId(stream.mutate(append).ordered[0]![0].slice(ENTRIES.length));
   options.limit = Math.min(options.limit || TRIM_STEP, TRIM_STEP);
-  const excess = excessOf((range) => stream.count(range), options, head.length + 1, id);
-  removeOldest(stream, head, groups, Math.min(excess, head.length));
-  // The metadata comes first, so that it stays in the header, which every write changes anyway.
-  stream.putState({ ...head, lastId: id, entriesAdded: head.entriesAdded + 1n });
-  if (excess <= head.length) {
-    let name = encodeId(id);
-    while (name.length < ENTRY_NAME_BYTES) name += String.fromCharCode(Math.random() * 256);
-    const writer = new ByteWriter();
-    for (const field of fields) writer.blob(field);
-    stream.put(ENTRIES + name, writer.finish());
-    for (const group of groups) stream.put(groupPrefix(group, "u") + name);
-  }
-  stream.save();
-  return formatId(id);
+  removeExcess(stream, options, head.length + 1);
+  return formatId(added);
 }
 
-function nextId(lastId: bigint, { id, isSequenceOpen }: AddOptions): bigint {
+/** Returns undefined if the ID is left to the coordinator. */
+function explicitId(lastId: bigint, { id, isSequenceOpen }: AddOptions): bigint | undefined {
   if (lastId === ID_MAX) {
     throw new RedisError(
       "ERR The stream has exhausted the last possible ID, unable to add more items",
     );
   }
   const least = lastId + 1n;
-  if (id === undefined) {
-    const now = BigInt(Date.now()) * SEQUENCES;
-    // Two coordinators that both started at sequence 0 would assign the same ID.
-    return now < least ? least : now + BigInt(Math.floor(Math.random() * FIRST_SEQUENCES));
-  }
-  if (id >= least) return id;
+  if (id === undefined || id >= least) return id;
   if (isSequenceOpen === true && least - id < SEQUENCES) return least;
   throw new RedisError(
     "ERR The ID specified in XADD is equal or smaller than the target stream top item",
@@ -204,47 +180,29 @@ function below(id: bigint): NameRange {
   return idRange(ENTRIES, 0n, id - 1n);
 }
 
-/** Returns the number of entries to trim. `length` includes the new entry `addedId`, if any. */
+/** Returns the number of entries to trim. */
 function excessOf(
   countOf: (range: NameRange) => number,
   { maxLength = Infinity, minId, isApproximate, limit = TRIM_LIMIT_DEFAULT }: AddOptions,
   length: number,
-  addedId: bigint = ID_MAX,
 ): number {
-  let excess = Math.max(0, length - maxLength);
-  if (minId !== undefined) {
-    excess = addedId < minId ? length : countOf(below(minId));
-  }
+  let excess = minId === undefined ? Math.max(0, length - maxLength) : countOf(below(minId));
   if (isApproximate !== true) return excess;
   excess = Math.min(excess, limit || Infinity);
   return excess === length ? excess : excess - (excess % BLOCK_ENTRIES);
 }
 
-function removeOldest(
-  stream: Stream,
-  head: StreamHead,
-  groups: readonly string[],
-  count: number,
-): void {
-  if (count === 0) return;
-  const [last] = stream.list(ENTRIES, { offset: count - 1, limit: 1 });
-  if (last === undefined) return;
-  head.trimmedId = greater(head.trimmedId, decodeId(last[0]));
-  for (const prefix of [ENTRIES, ...groups.map((name) => groupPrefix(name, "u"))]) {
-    stream.removeRange({ ...section(prefix), max: { name: prefix + last[0] } });
-  }
+/** Trims a stream of this length, and returns the number of entries removed. */
+function removeExcess(stream: StreamEditor, options: AddOptions, length: number): number {
+  const excess = excessOf((range) => stream.count(range), options, length);
+  if (excess > 0) stream.mutate({ kind: "trim", maxLength: length - excess, minId: 0n });
+  return excess;
 }
 
 function trim(session: TransactionSession, args: CommandArgs): RespReply {
   const options = parseOptions(args, false);
-  const stream = new Stream(session, args[1]!);
-  const head = stream.head();
-  const excess = excessOf((range) => stream.count(range), options, head.length);
-  if (excess === 0) return 0;
-  removeOldest(stream, head, stream.groupNames(head), excess);
-  stream.putState(head);
-  stream.save();
-  return excess;
+  const stream = new StreamEditor(session, args[1]!);
+  return removeExcess(stream, options, stream.count(section(ENTRIES)));
 }
 
 /** Outside of scripts and `MULTI`, a long trim takes several transactions. */
@@ -272,7 +230,7 @@ function* trimInSteps(session: RedisSession, args: CommandArgs): Task<RespReply>
 }
 
 function remove(session: TransactionSession, args: CommandArgs): RespReply {
-  const stream = new Stream(session, args[1]!);
+  const stream = new StreamEditor(session, args[1]!);
   const head = stream.head();
   if (!head.exists) return 0;
   const ids = parseDistinctIds(args.slice(2));
@@ -322,7 +280,7 @@ function setId(session: TransactionSession, args: CommandArgs): RespReply {
       if (lastId < maxDeletedId) throw tooSmall("the provided max_deleted_entry_id");
     }
   }
-  const stream = new Stream(session, args[1]!);
+  const stream = new StreamEditor(session, args[1]!);
   const head = stream.head();
   if (!head.exists) throw new RedisError("ERR no such key");
   if (lastId < head.maxDeletedId) throw tooSmall("current max_deleted_entry_id");

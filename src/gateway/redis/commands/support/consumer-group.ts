@@ -11,7 +11,7 @@ import {
   ID_MAX,
   idRange,
   section,
-} from "../../../../client/api/collections/stream-entries.ts";
+} from "../../../../core/model/crdt/stream-entries.ts";
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
 import type { Part } from "../../../../core/model/crdt/answer.ts";
 import { textOf } from "../../resp/arguments.ts";
@@ -24,11 +24,8 @@ import {
   ENTRY_NAME_BYTES,
   groupPrefix,
   GROUPS,
-  Stream,
-  type StreamHead,
-  versionsOf,
-  wordsOf,
-} from "./stream.ts";
+} from "../../../../core/model/crdt/stream-steps.ts";
+import { StreamEditor, type StreamHead, versionsOf, wordsOf } from "./stream.ts";
 
 /** The value of `entriesRead` if it is not known. */
 export const UNKNOWN = -1n;
@@ -51,7 +48,7 @@ export interface Consumer {
 }
 
 export class ConsumerGroup {
-  readonly stream: Stream;
+  readonly stream: StreamEditor;
   readonly head: StreamHead;
   readonly name: string;
   lastId = 0n;
@@ -63,7 +60,7 @@ export class ConsumerGroup {
   /** The stream's last ID at that time. Entries up to this ID may have no mark. */
   #setAtId = 0n;
 
-  constructor(stream: Stream, head: StreamHead, name: string) {
+  constructor(stream: StreamEditor, head: StreamHead, name: string) {
     this.stream = stream;
     this.head = head;
     this.name = name;
@@ -74,8 +71,8 @@ export class ConsumerGroup {
     session: TransactionSession,
     key: Uint8Array,
     arg: Uint8Array,
-  ): { stream: Stream; head: StreamHead; group: ConsumerGroup | undefined } {
-    const [stream, name] = [new Stream(session, key), bytesToBinary(arg)];
+  ): { stream: StreamEditor; head: StreamHead; group: ConsumerGroup | undefined } {
+    const [stream, name] = [new StreamEditor(session, key), bytesToBinary(arg)];
     const head = stream.head(GROUPS + name);
     return { stream, head, group: new ConsumerGroup(stream, head, name).#load(head.snapshot) };
   }
@@ -94,7 +91,7 @@ export class ConsumerGroup {
     throw noGroup(key, arg, where);
   }
 
-  static all(stream: Stream, head: StreamHead): readonly ConsumerGroup[] {
+  static all(stream: StreamEditor, head: StreamHead): readonly ConsumerGroup[] {
     const groups: ConsumerGroup[] = [];
     for (const name of stream.groupNames(head)) {
       groups.push(new ConsumerGroup(stream, head, name).#load(stream.query([GROUPS + name]))!);

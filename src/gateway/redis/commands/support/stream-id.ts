@@ -1,5 +1,5 @@
 /** Parses the stream IDs and intervals in command arguments. */
-import { ID_MAX, matchId, SEQUENCES } from "../../../../client/api/collections/stream-entries.ts";
+import { ID_MAX, matchId, SEQUENCES } from "../../../../core/model/crdt/stream-entries.ts";
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 

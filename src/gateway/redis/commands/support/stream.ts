@@ -1,28 +1,20 @@
 /**
- * A stream, stored as the parts of one collection. The first byte of a name selects its section.
+ * Reads and changes the parts of a stream. Besides those in `core/model/crdt/stream-steps.ts`, a
+ * consumer group has these:
  *
- *     e entry                         the fields and values of an entry
- *     g group                         the position of a consumer group
- *     m                               last ID, greatest deleted ID, entries added, last trimmed ID
  *     s ‹group› c consumer            the times at which the consumer was last seen and active
  *     s ‹group› o ‹consumer› entry    nothing; lists the pending entries of one consumer
  *     s ‹group› p entry consumer      delivery time, delivery count
- *     s ‹group› u entry               nothing; the entry has not been delivered to the group
- *
- * `‹name›` is a name after its length, and `entry` is an ID and a random suffix. If two
- * coordinators assign the same ID, the suffix keeps both entries. See
- * docs/internals/decisions/0061-streams.md.
  */
 import {
   decodeId,
   ENTRIES,
   fieldsOf,
   formatId,
-  ID_BYTES,
   idRange,
   type NameRange,
   section,
-} from "../../../../client/api/collections/stream-entries.ts";
+} from "../../../../core/model/crdt/stream-entries.ts";
 import { EMPTY_BYTES } from "../../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import type { Part } from "../../../../core/model/crdt/answer.ts";
@@ -30,6 +22,13 @@ import { partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../../../core/model/crdt/query.ts";
 import type { PartRange } from "../../../../core/model/crdt/selection.ts";
+import {
+  encodeStreamState,
+  GROUPS,
+  METADATA,
+  type StreamState,
+  streamStateOf,
+} from "../../../../core/model/crdt/stream-steps.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { clientRequest, type ClientRequest } from "../../../../core/protocol/requests.ts";
 import type { RespReply } from "../../resp/reply.ts";
@@ -37,22 +36,10 @@ import type { DataSession, TransactionSession } from "../../session/data-session
 import { KeySnapshot, mutationRequest } from "../../session/key-snapshot.ts";
 import { redisKey } from "../../session/redis-key.ts";
 import { mapPages, type Pages, PartPages, loaded } from "./part-pages.ts";
-import { greater } from "./stream-id.ts";
 import type { Task } from "../../session/task.ts";
 
-/** The length of an ID with its suffix. */
-export const ENTRY_NAME_BYTES: number = ID_BYTES + 6;
-export const GROUPS = "g";
-const METADATA = "m";
 const LAST_ENTRY: PartRange = { ...section(ENTRIES), reverse: true, limit: 1 };
 const WRITE_STEPS_MAX = 1_024;
-
-export interface StreamState {
-  lastId: bigint;
-  maxDeletedId: bigint;
-  entriesAdded: bigint;
-  trimmedId: bigint;
-}
 
 export interface StreamHead extends StreamState {
   readonly exists: boolean;
@@ -125,20 +112,13 @@ function streamQuery(key: Key, names: readonly string[], range?: PartRange): Cli
   return clientRequest({ operation: "query", key, value });
 }
 
-/** Concurrent writes leave several versions of the metadata. The greatest values count. */
 function headOf(snapshot: KeySnapshot): StreamHead {
   const { dataType, count: length, size } = snapshot.summary;
   const entry = [...snapshot.parts("stream")].find(([name]) => name.startsWith(ENTRIES));
   const lastEntry: Part | undefined = entry && [entry[0].slice(ENTRIES.length), entry[1]];
-  const versions = versionsOf(snapshot, METADATA);
-  const greatest = (at: number, least: bigint): bigint => {
-    return versions.reduce((most, words) => greater(most, words[at]!), least);
-  };
+  const versions = snapshot.siblings(METADATA);
   return {
-    lastId: greatest(0, lastEntry === undefined ? 0n : decodeId(lastEntry[0])),
-    maxDeletedId: greatest(1, 0n),
-    entriesAdded: greatest(2, BigInt(length)),
-    trimmedId: greatest(3, 0n),
+    ...streamStateOf(versions, lastEntry === undefined ? 0n : decodeId(lastEntry[0]), length),
     length,
     exists: dataType !== undefined,
     lastEntry,
@@ -148,7 +128,7 @@ function headOf(snapshot: KeySnapshot): StreamHead {
 }
 
 /** Reads one stream in a transaction, and collects changes until `save` writes them. */
-export class Stream {
+export class StreamEditor {
   readonly #transaction: TransactionSession;
   readonly #key: Key;
   readonly #pages: StreamPages;
@@ -212,8 +192,13 @@ export class Stream {
     this.put(name, binaryToBytes(words.join(" ")));
   }
 
-  putState({ lastId, maxDeletedId, entriesAdded, trimmedId }: StreamState): void {
-    this.putWords(METADATA, lastId, maxDeletedId, entriesAdded, trimmedId);
+  putState(state: StreamState): void {
+    this.put(METADATA, encodeStreamState(state));
+  }
+
+  /** Runs the steps at once, and returns their answer. */
+  mutate(...steps: readonly MutationStep[]): KeySnapshot {
+    return new KeySnapshot(this.#transaction.step(mutationRequest(this.#key, "stream", steps)));
   }
 
   remove(name: string): void {
@@ -237,15 +222,6 @@ export class Stream {
 /** In a transaction, pages yield a promise only to let other work run, which is optional. */
 function* withoutPauses(pages: Pages): Iterable<readonly Part[]> {
   for (const page of pages) if (!(page instanceof Promise)) yield page;
-}
-
-export function delimited(name: string): string {
-  return `${name.length}:${name}:`;
-}
-
-/** Returns the prefix of a section of a group, or without `letter` that of all its sections. */
-export function groupPrefix(group: string, letter: "c" | "o" | "p" | "u" | "" = ""): string {
-  return `s${delimited(group)}${letter}`;
 }
 
 export function wordsOf(value: Uint8Array): readonly string[] {

@@ -1211,7 +1211,7 @@ export type ChangedMember = Message<"gramme.v1.ChangedMember"> & {
   name: Uint8Array;
 
   /**
-   * The value of a field or a list element, or the stored form of a part of a stream.
+   * The value of a field or a list element, or the fields of a stream's entry as a JSON array.
    *
    * @generated from field: bytes value = 2;
    */

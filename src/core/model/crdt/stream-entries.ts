@@ -1,20 +1,18 @@
 /**
- * The entries of a stream, which are some of its parts. The Redis gateway defines the others.
+ * The entries of a stream, which are some of its parts. `stream-steps.ts` lists the others.
  *
  *     name     "e" │ milliseconds u64 │ sequence u64 │ 6 random bytes
  *     value    the fields and their values, each after its length
  *
  * In memory, the ID `ms-seq` is one 128-bit integer, with the milliseconds in its upper half.
  */
-import { ByteReader } from "../../../core/base/bytes.ts";
-import { utf8Encode } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
-import type { PartRange } from "../../../core/model/crdt/selection.ts";
+import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import type { PartRange } from "./selection.ts";
 
 export type NameRange = Extract<PartRange, { by: "name" }>;
 
 export const ENTRIES = "e";
-export const SEQUENCES: bigint = 2n ** 64n;
+export const SEQUENCES: bigint = 1n << 64n;
 export const ID_MAX: bigint = SEQUENCES * SEQUENCES - 1n;
 export const ID_BYTES = 16;
 const ID_TEXT_MAX = 127;
@@ -34,12 +32,27 @@ export function matchId(text: string, missingSequence = 0n): bigint | undefined 
 
 /** Returns a binary string that sorts like the ID. */
 export function encodeId(id: bigint): string {
-  return Buffer.from(id.toString(16).padStart(2 * ID_BYTES, "0"), "hex").toString("latin1");
+  let name = "";
+  for (let shift = 96n; shift >= 0n; shift -= 32n) {
+    const word = Number(BigInt.asUintN(32, id >> shift));
+    name += String.fromCharCode(
+      word >>> 24,
+      (word >>> 16) & 0xff,
+      (word >>> 8) & 0xff,
+      word & 0xff,
+    );
+  }
+  return name;
 }
 
 /** Reads the ID at the start of a binary string. */
 export function decodeId(name: string): bigint {
-  return BigInt(`0x0${Buffer.from(name, "latin1").toString("hex", 0, ID_BYTES)}`);
+  let id = 0n;
+  for (let at = 0; at < ID_BYTES; at += 4) {
+    const byte = (offset: number): number => name.charCodeAt(at + offset);
+    id = (id << 32n) | BigInt(((byte(0) << 24) | (byte(1) << 16) | (byte(2) << 8) | byte(3)) >>> 0);
+  }
+  return id;
 }
 
 /** Returns the range of all names with a prefix, which must end with an ASCII character. */
@@ -55,26 +68,16 @@ export function idRange(prefix: string, from: bigint, to: bigint): NameRange {
   return { ...all, min: { name: boundAt(from) }, max: { name: boundAt(to + 1n), isOpen: true } };
 }
 
+/** Returns the value of an entry. Fields and their values alternate. */
+export function encodeFields(fields: readonly Uint8Array[]): Uint8Array {
+  const writer = new ByteWriter();
+  for (const field of fields) writer.blob(field);
+  return writer.finish();
+}
+
 export function fieldsOf(value: Uint8Array): readonly Uint8Array[] {
   const reader = new ByteReader(value);
   const fields: Uint8Array[] = [];
   while (reader.remaining > 0 && !reader.failed) fields.push(reader.blob());
   return fields;
-}
-
-/**
- * Returns the entries among the parts as tools show them: the ID, and the fields and values as a
- * JSON array. Bytes that are not UTF-8 appear as `{"base64": …}`.
- */
-export function readableEntries(parts: readonly Part[]): readonly Part[] {
-  return parts
-    .filter(([name]) => name.startsWith(ENTRIES))
-    .map(([name, value]) => {
-      const fields = fieldsOf(value).map((field) => {
-        const bytes = Buffer.from(field);
-        const text = bytes.toString();
-        return bytes.equals(Buffer.from(text)) ? text : { base64: bytes.toString("base64") };
-      });
-      return [formatId(decodeId(name.slice(ENTRIES.length))), utf8Encode(JSON.stringify(fields))];
-    });
 }
