@@ -18,6 +18,7 @@ import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from ".
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
+import { benchIndexes, formatIndexes } from "./indexes.ts";
 import { benchJournal, formatJournal } from "./journal.ts";
 import { benchLarge } from "./large/steps.ts";
 import { benchLua } from "./lua.ts";
@@ -111,6 +112,9 @@ switch (name) {
   case "changes":
     await changes();
     break;
+  case "indexes":
+    await indexes();
+    break;
   case "journal":
     await journal();
     break;
@@ -172,9 +176,8 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
-        "import, " +
-        "updates, journal, refill, scaling, console, expiry, gateways, package, lua, micro " +
-        "or simulation",
+        "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
+        "lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -260,6 +263,16 @@ async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
   console.log(formatChanges(result));
   record("changes", [result]);
+}
+
+async function indexes(): Promise<void> {
+  const result = await benchIndexes(
+    positive("rounds", values.rounds ?? "5"),
+    positive("seconds", values.seconds ?? "3"),
+    positive("range-keys", values["range-keys"]),
+  );
+  console.log(formatIndexes(result));
+  record("indexes", [result]);
 }
 
 async function journal(): Promise<void> {

@@ -57,7 +57,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/core/cluster": ["membership rebalance identity"],
   "src/core/replication": [
     "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
-      "key-watch admission",
+      "key-watch admission secondary-index",
     "journal",
   ],
   "src/core/consensus": ["commit-log", "paxos"],

@@ -86,6 +86,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/range.ts")).defineRange,
     },
     {
+      name: "index",
+      summary: "Add, remove and query secondary indexes",
+      load: async () => (await import("./kv/index-commands.ts")).defineIndex,
+    },
+    {
       name: "import",
       summary: "Store the rows of an NDJSON or CSV file",
       load: async () => (await import("./transfer/import.ts")).defineImport,

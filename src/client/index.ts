@@ -59,6 +59,20 @@ export type {
   Gap,
   PutChange,
 } from "./api/change.ts";
+export type {
+  IndexDefinitionsOf,
+  IndexMatch,
+  IndexPath,
+  IndexRangeOptions,
+  IndexReadOptions,
+  IndexReadyOptions,
+  IndexSelector,
+  IndexStatus,
+  IndexValue,
+  IndexValues,
+} from "./api/indexes/index-contract.ts";
+export type { IndexRange, SecondaryIndex } from "./api/indexes/secondary-index.ts";
+export type { IndexDefinition, IndexDefinitions } from "../core/model/ring/index-definition.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";

@@ -265,6 +265,12 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
   maxKeys: v.nullish(COUNT),
   policy: v.nullish(v.picklist(LIMIT_POLICIES)),
   journal: v.nullish(v.strictObject({ retentionMs: COUNT, maxBytes: v.exactOptional(COUNT) })),
+  indexes: v.nullish(
+    v.record(
+      v.string(),
+      v.strictObject({ paths: v.array(v.string()), unique: v.exactOptional(v.boolean()) }),
+    ),
+  ),
 });
 
 const KEY_COUNTS = v.object({

@@ -35,6 +35,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "range --token-file",
       "collection show|change --token-file",
       "changes --token-file",
+      "index list|add|remove|range|count --token-file",
       "watch --token-file",
       "bucket list|show|set|unset|count|drop --token-file",
       "locate --token-file",
@@ -67,6 +68,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "restore --tls-ca --tls-cert --tls-key",
       "bench --tls-ca --tls-cert --tls-key",
       "changes --tls-ca --tls-cert --tls-key",
+      "index list|add|remove|range|count --tls-ca --tls-cert --tls-key",
       "watch --tls-ca --tls-cert --tls-key",
       "range --tls-ca --tls-cert --tls-key",
       "bucket list|show|set|unset|count|drop --tls-ca --tls-cert --tls-key",
@@ -88,6 +90,16 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["changes --bucket --mode --prefix --count --json --cursor --snapshot"],
   ],
   ["test/end-to-end/cli-changes", "consumer: ", ["changes --consumer --remove-consumer"]],
+  [
+    "test/end-to-end/indexes",
+    "indexes: the CLI",
+    [
+      "index list|add|remove|range|count --bucket --json",
+      "index add --unique",
+      "index range|count --start --end --r",
+      "index range --reverse --limit --cursor",
+    ],
+  ],
   ["test/end-to-end/unsharded", "unsharded: every interface", ["bucket set --sharded"]],
   [
     "test/end-to-end/bucket-settings",
@@ -265,6 +277,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "status --timeout --node",
       "scan --node",
       "changes --node --timeout",
+      "index list|add|remove|range|count --node --timeout",
       "watch --node --timeout",
       "bucket list|show|set|unset|count|drop --node --timeout",
       "locate --node",
@@ -592,7 +605,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/large-collections",
     "large collections: the simulator checks them",
-    ["sim --collections", "sim --transactions", "sim --journal"],
+    ["sim --collections", "sim --transactions", "sim --journal", "sim --indexes"],
   ],
   [
     "test/end-to-end/cli-certs",

@@ -114,6 +114,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     ...["list", "show b", "set b --ttl 1s", "unset b", "count b", "drop b --yes"].map(
       (each) => `bucket ${each}`,
     ),
+    ...["list", "add i p", "remove i", "range i", "count i"].map((each) => `index ${each}`),
     "ring",
     "safe-to-stop n0",
     "finalize-upgrade --yes",

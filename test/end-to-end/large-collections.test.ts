@@ -82,6 +82,7 @@ test("large collections: the simulator checks them", async () => {
     ["--collections", "S50"],
     ["--transactions", "S53"],
     ["--journal", "S61"],
+    ["--indexes", "S63"],
   ] as const) {
     const { code, stdout } = await gramme(["sim", flag, "--seed", "3", "--json"]);
     assert.equal(code, 0);

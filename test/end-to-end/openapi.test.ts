@@ -179,6 +179,17 @@ async function callListingRoutes(api: CheckedClient): Promise<void> {
   await api.call("GET /v1/buckets/shop/count");
 }
 
+async function callIndexRoutes(api: CheckedClient): Promise<void> {
+  const indexes = { byN: { paths: ["n"] } };
+  await api.call("PATCH /v1/buckets/indexed/settings", { body: { indexes } });
+  await api.call("PUT /v1/kv/indexed/a", { body: '{"n":1}' });
+  await eventually("the index is built", async () => {
+    return (await api.call("GET /v1/indexes/indexed/byN"))[0]!["isReady"] === true;
+  });
+  assert.equal((await api.call("GET /v1/indexes/indexed/byN/range?prefix=[1]")).length, 2);
+  await api.call("GET /v1/indexes/indexed/byN/count");
+}
+
 async function callFeedRoutes(api: CheckedClient, base: string): Promise<void> {
   const [ready] = await api.call("GET /v1/watch/shop", { until: /event: ready/ });
   const cursor = ready!["cursor"] as string;
@@ -234,6 +245,7 @@ test("openapi: the requests and responses of every operation match the document"
   await api.call("GET /v1/safe-to-stop");
   await callValueRoutes(api);
   await callListingRoutes(api);
+  await callIndexRoutes(api);
   await callFeedRoutes(api, base);
   await callNodeRoutes(api);
   await api.call("DELETE /v1/buckets/shop/settings");

@@ -391,6 +391,18 @@ const BULK_REQUESTS = Object.values({
     consumerTime: values.unsigned(),
     waits: false,
   }),
+  "index-request": (values) => ({
+    kind: "index-request",
+    id: values.unsigned(),
+    epoch: values.unsigned(),
+    bucket: "default",
+    paths: [values.text("a")],
+    from: values.text(""),
+    to: values.text("\xff"),
+    reverse: values.flag(),
+    isLinearizable: values.flag(),
+    limit: values.unsigned(20),
+  }),
   "versions-request": (values) => {
     return {
       kind: "versions-request",

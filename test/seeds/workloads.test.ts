@@ -6,6 +6,7 @@ import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { withCounters } from "#src/sim/runner/counter-run.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { withIndexes } from "#src/sim/runner/index-run.ts";
 import { withJournal } from "#src/sim/runner/journal-run.ts";
 import { withLinearizable } from "#src/sim/runner/linearizable-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
@@ -54,6 +55,21 @@ test("large collections: runs with faults pass their checkers", () => {
     const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
     assert.ok(checked.has("S50"));
+  }
+});
+
+test("indexes: queries and unique indexes pass their checkers", () => {
+  const runs = [withOrderedKeys(drawRun(1)), withLinearizable(drawRun(3)), drawElasticRun(56)];
+  const results = runs.map((options) => runSeed(options.simulation.seed, withIndexes(options)));
+  assert.deepEqual(
+    results.flatMap(({ findings }) => findings),
+    [],
+  );
+  for (const id of ["S63", "S64"]) {
+    assert.ok(
+      results.some(({ checked }) => checked.get(id)! > 20),
+      id,
+    );
   }
 });
 

@@ -12,7 +12,7 @@ import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings, dropBucket } from "./requests.ts";
 import { SidePanel } from "./side-panel.tsx";
 
-type Name = keyof BucketSettings;
+type Name = Exclude<keyof BucketSettings, "indexes">;
 type Value = string | number | boolean | JournalSettings | null;
 type Change = Partial<Record<Name, Value>>;
 

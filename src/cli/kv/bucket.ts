@@ -30,7 +30,7 @@ import { bucketOf } from "./scan.ts";
 
 type SettingName = (typeof SETTING_NAMES)[number];
 
-interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs" | "journal"> {
+interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs" | "journal" | "indexes"> {
   readonly ttl?: number;
   readonly journal?: number;
   readonly journalMaxBytes?: number;
@@ -53,6 +53,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   maxKeys: "max-keys",
   policy: "policy",
   journal: "journal",
+  indexes: "indexes",
 };
 
 export function defineBucket(command: Command): void {
@@ -229,6 +230,7 @@ function printSettings(name: string, settings: BucketSettings, { json }: Cluster
 }
 
 function formatSetting(settings: BucketSettings, name: SettingName): string {
+  if (name === "indexes") return Object.keys(settings.indexes ?? {}).join() || "-";
   const value = settings[name];
   if (typeof value === "object") {
     const { retentionMs, maxBytes = JOURNAL_BYTES_DEFAULT } = value;

@@ -69,11 +69,13 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "OUTCOME_UNKNOWN":
       return EXIT.unknownOutcome;
     case "CONFLICT":
+    case "UNIQUE_VIOLATION":
       return EXIT.conflict;
     case "OUT_OF_MEMORY":
     case "DISK_FULL":
     case "BUCKET_FULL":
     case "QUORUM_NOT_MET":
+    case "INDEX_NOT_READY":
     case "OVERLOADED":
     case "NOT_OWNER":
     case "STALE_EPOCH":

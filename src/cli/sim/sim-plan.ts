@@ -12,6 +12,7 @@ import { withCache } from "../../sim/runner/cache-run.ts";
 import { withLinearizable } from "../../sim/runner/linearizable-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
+import { withIndexes } from "../../sim/runner/index-run.ts";
 import { withJournal } from "../../sim/runner/journal-run.ts";
 import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
 import { withRegions } from "../../sim/runner/region-run.ts";
@@ -47,6 +48,8 @@ export interface SimPlan {
   readonly regions?: boolean;
   /** Adds change feeds and a continuous backup (`journal-run.ts`). */
   readonly journal?: boolean;
+  /** Adds secondary indexes and their queries (`index-run.ts`). */
+  readonly indexes?: boolean;
 }
 
 export function optionsOf(seed: number, plan: SimPlan): RunOptions {
@@ -64,6 +67,7 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (plan.transactions === true) options = withTransactions(options);
   if (plan.sequential === true) options = withSequentialClient(options);
   if (plan.regions === true) options = withRegions(options);
+  if (plan.indexes === true) options = withIndexes(options);
   if (plan.journal === true) options = withJournal(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };

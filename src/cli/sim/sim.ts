@@ -12,6 +12,7 @@
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
  *     --blocking           add workers that block on lists
+ *     --indexes            with secondary indexes
  *     --journal            with change feeds and a continuous backup
  *     --transactions       like --collections, with scripts
  *     --sequential         compare the commands of one client with a single server
@@ -59,6 +60,7 @@ interface SimFlags {
   readonly transactions?: true;
   readonly sequential?: true;
   readonly journal?: true;
+  readonly indexes?: true;
   readonly json?: true;
 }
 
@@ -81,6 +83,7 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
   ["--collections", "also check large collections", ["linearizable", "ordered", "cache"]],
   ["--transactions", "also check scripts", ["linearizable", "ordered", "cache", "blocking"]],
+  ["--indexes", "also check the queries of secondary indexes", ["cache", "sequential"]],
   ["--journal", "also check change feeds and restored backups"],
   ["--blocking", "also check blocking pops", ["linearizable", "ordered", "cache", "collections"]],
   [
@@ -165,6 +168,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     transactions: flags.transactions === true,
     sequential: flags.sequential === true,
     journal: flags.journal === true,
+    indexes: flags.indexes === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -252,6 +256,7 @@ function replayCommand(plan: SimPlan): string {
   if (plan.blocking === true) args.push("--blocking");
   if (plan.transactions === true) args.push("--transactions");
   if (plan.sequential === true) args.push("--sequential");
+  if (plan.indexes === true) args.push("--indexes");
   if (plan.journal === true) args.push("--journal");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");

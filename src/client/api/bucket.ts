@@ -85,6 +85,13 @@ import type { UserKey } from "../request/user-key.ts";
 import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toFullPrefix, toUserKey } from "../request/user-key.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
+import type {
+  IndexDefinitionsOf,
+  IndexReadyOptions,
+  IndexSource,
+  IndexValues,
+} from "./indexes/index-contract.ts";
+import { SecondaryIndex } from "./indexes/secondary-index.ts";
 import { Changes } from "./changes.ts";
 import type { ChangesOptions, ChangesSource, WatchOptions } from "./feed-contract.ts";
 import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
@@ -257,14 +264,21 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
    * voters, unless nothing changes. A change of `sharded` needs an empty bucket and a response from
-   * every member.
+   * every member. A new index is built in the background, but the call waits for a unique one.
    *
    * @example
    * ```ts
    * await sessions.configure({ ttlMs: 30 * 60_000, maxKeys: 100_000, policy: "lru" });
    * ```
    */
-  async configure(change: BucketSettingsChange): Promise<BucketSettings> {
+  configure(change: BucketSettingsChange): Promise<BucketSettings> {
+    return this.#configure(change, {});
+  }
+
+  async #configure(
+    change: BucketSettingsChange,
+    options: IndexReadyOptions,
+  ): Promise<BucketSettings> {
     const scope = this.#scope;
     if (scope.isClosed) throw closed();
     if (scope.catalogue === undefined) {
@@ -272,7 +286,90 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       const hint = "Use a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
-    return scope.catalogue.change(this.name, change, scope.client);
+    const { catalogue, client } = scope;
+    const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
+      catalogue.change(this.name, each, client);
+    if (!change?.indexes) return apply(change);
+    const { configureIndexes } = await import("./indexes/configure-indexes.ts");
+    return configureIndexes(this.#indexSource(), change, apply, options);
+  }
+
+  /**
+   * Makes these the bucket's secondary indexes, and removes any others. It resolves once they are
+   * built, with a handle for each one whose queries know the types of its fields. Call it when your
+   * program starts. If the indexes exist already, it changes nothing and needs no `admin` grant.
+   *
+   * @example
+   * ```ts
+   * const { byStatus } = await orders.configureIndexes({
+   *   byStatus: { paths: ["status", "createdAt"] },
+   * });
+   * const open = await byStatus.range({ prefix: ["open"], limit: 20 }).toArray();
+   * ```
+   */
+  async configureIndexes<const Indexes extends IndexDefinitionsOf<V>>(
+    indexes: Indexes,
+    options: IndexReadyOptions = {},
+  ): Promise<{
+    readonly [Name in keyof Indexes]: SecondaryIndex<
+      V,
+      K,
+      IndexValues<V, K, Indexes[Name]["paths"]>
+    >;
+  }> {
+    if (!indexes) throw invalidOption("indexes", "an object", indexes);
+    await this.#configure({ indexes }, options);
+    const handles = Object.keys(indexes).map((name) => [name, this.index(name)] as const);
+    for (const [, handle] of handles) await handle.ready(options);
+    return Object.fromEntries(handles) as never;
+  }
+
+  /**
+   * Returns a handle to a secondary index that the bucket's settings declare. It sends no request.
+   *
+   * @example
+   * ```ts
+   * const count = await orders.index("byStatus").count({ prefix: ["open"] });
+   * ```
+   */
+  index(name: string): SecondaryIndex<V, K> {
+    return new SecondaryIndex(this.#indexSource(), name);
+  }
+
+  #indexSource(): IndexSource<V> {
+    const decode = (siblings: readonly Uint8Array[], key: Key): V => this.#resolve(siblings, key);
+    return {
+      bucket: this.name,
+      mode: () => this.mode,
+      rows: () => this.#journals().rows,
+      read: (key, options) => {
+        const ref = { scope: this.#scope, mode: this.mode, key };
+        return sendRequest(ref, { operation: "get", value: EMPTY_BYTES }, options, (done) => {
+          if (done.kind !== "found") return undefined;
+          return { siblings: done.siblings.map(({ value }) => value), version: versionIn(done)! };
+        }).catch((error: unknown) => {
+          if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+          return undefined;
+        });
+      },
+      decode,
+      encoded: (siblings, key) => {
+        if (siblings.length === 1 || this.#merge === undefined) return siblings[0]!;
+        try {
+          return encodeWith(this.#codec, decode(siblings, key), key);
+        } catch (error) {
+          // The match then throws when its value is read.
+          if (GrammeError.is(error, "CODEC_FAILED")) return siblings[0]!;
+          throw error;
+        }
+      },
+    };
+  }
+
+  #resolve(siblings: readonly Uint8Array[], key: Key): V {
+    const used = this.#merge === undefined ? siblings.slice(0, 1) : siblings;
+    const values = used.map((value) => decodeWith(this.#codec, value, key));
+    return this.#fold(values, key) as V;
   }
 
   /**
@@ -615,11 +712,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
         page: (key, query, getOptions) => {
           return readRangePage({ scope: this.#scope, mode: this.mode, key }, query, getOptions);
         },
-        resolve: (siblings, key) => {
-          const used = this.#merge === undefined ? siblings.slice(0, 1) : siblings;
-          const values = used.map((value) => decodeWith(this.#codec, value, key));
-          return this.#fold(values, key) as V;
-        },
+        resolve: (siblings, key) => this.#resolve(siblings, key),
         get: (key, getOptions) => {
           return this.#listed(key, getOptions, (done, request) => {
             const version = versionIn(done)!;
@@ -1048,7 +1141,7 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 }
 
 function scanUnsupported(): GrammeError {
-  const hint = "Use a store from open() or connect() for scans and change feeds";
+  const hint = "Use a store from open() or connect() for scans, indexes and change feeds";
   const problem = "a Kademlia overlay store or a simulated store cannot list or watch keys";
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

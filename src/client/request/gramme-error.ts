@@ -23,6 +23,7 @@ import { decodeBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts
  * - `RESOLVER_FAILED`: a merge resolver threw.
  * - `UNMERGED_SIBLINGS`: a transaction or `update` found concurrent values and has no rule to merge
  * them.
+ * - `INDEX_NOT_READY`: a secondary index is still being built.
  * - `INVALID_ARGUMENT`: a key, option or setting is invalid.
  */
 export type ErrorCode =
@@ -34,6 +35,7 @@ export type ErrorCode =
   | "CODEC_FAILED"
   | "RESOLVER_FAILED"
   | "UNMERGED_SIBLINGS"
+  | "INDEX_NOT_READY"
   | "INVALID_ARGUMENT";
 
 /** One validation problem reported by a {@link StandardSchema}. */
@@ -172,6 +174,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   CROSS_PARTITION:
     'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +
     "with the same hash tag, such as {ada}:cart and {ada}:total, or a bucket with sharded: false",
+  UNIQUE_VIOLATION: "Use other values, or query the index for the key that has them",
+  INDEX_NOT_READY: "Wait for the index's ready(), or see gramme index list",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
   FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
   ABORTED: "A write that was already sent may still be stored, so read the key to check",

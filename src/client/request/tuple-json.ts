@@ -46,6 +46,16 @@ export function parsePrefix(text: string): string | TupleKey {
   return typeof json === "string" ? json : tupleFromJson(json, "the prefix");
 }
 
+/** Parses the values that select entries of a secondary index. The query checks their types. */
+export function parseIndexValues(text: string, name: string): readonly (string | number | null)[] {
+  try {
+    return JSON.parse(text) as [];
+  } catch {
+    const hint = 'Write it like ["open",17]';
+    throw new GrammeError("INVALID_ARGUMENT", `${name} must be a JSON array`, { hint });
+  }
+}
+
 function invalid(problem: string): GrammeError {
   const hint = 'Write it like ["ada",17,{"base64":"AP8="}]';
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });

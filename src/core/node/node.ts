@@ -65,6 +65,8 @@ import { Journals, JOURNAL_TOKENS_MIN } from "../replication/journal/journals.ts
 import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
 import { Replica, type ReplicaWriteResult } from "../replication/replica/replica.ts";
+import { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
+import type { IndexQuery, IndexResult } from "../protocol/index-page.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
@@ -129,6 +131,7 @@ export class Node {
   readonly #deps: Pick<NodeDeps, "config" | "rows">;
   readonly #loader: RowLoader;
   readonly #journals: Journals;
+  readonly #indexes: LocalIndexes;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** Orders the commits of linearizable buckets. */
@@ -189,6 +192,7 @@ export class Node {
     this.#deps = deps;
     this.#loader = this.#createLoader(deps);
     this.#journals = this.#createJournals(deps);
+    this.#indexes = this.#createIndexes(deps);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(
@@ -237,6 +241,7 @@ export class Node {
     this.#isStarted = true;
     this.#now = now;
     this.#journals.start(now);
+    this.#indexes.onLayout(now);
     this.#handoff.start(now);
     this.#membership.start(now);
     this.#antiEntropy.onLayout(now);
@@ -411,6 +416,8 @@ export class Node {
       case "range-read":
         this.background.onClientOperation(now);
         return this.#handler.onRangeRead(from, message);
+      case "index-read":
+        return this.#handler.onIndexRead(from, message);
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
       case "read-response":
@@ -602,6 +609,13 @@ export class Node {
     this.#now = now;
     this.#wall.observe(wallMs);
     return this.#journals.read(query);
+  }
+
+  /** Reads this member's part of a secondary index. */
+  readIndex(now: Instant, query: IndexQuery): IndexResult {
+    this.#now = now;
+    this.background.onClientOperation(now);
+    return this.#indexes.read(query);
   }
 
   journalReport(now: Instant): readonly JournalReport[] {
@@ -857,6 +871,25 @@ export class Node {
     });
   }
 
+  #createIndexes(deps: NodeDeps): LocalIndexes {
+    return new LocalIndexes({
+      ...deps,
+      self: deps.id,
+      deadlines: this.#deadlines,
+      job: this.background.job("scans"),
+      layout: () => this.layout,
+      isRefilling: (partition) => this.isRefilling(partition),
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
+      hasLostVotes: (partition) => {
+        const { recovery } = this.logs;
+        // A damaged row has not taken the entries that the log has chosen since.
+        const isDamaged = deps.rows.hasDamagedRows(partition);
+        return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
+      },
+      loggedRows: (bucket) => this.logs.unmergedRows(bucket),
+    });
+  }
+
   #createKeyWatches(deps: NodeDeps): KeyWatches {
     return new KeyWatches({
       self: deps.id,
@@ -873,6 +906,7 @@ export class Node {
       effects: this.#effects,
       replica: this.#replica,
       handoff: this.#handoff,
+      indexes: this.#indexes,
       layout: () => this.layout,
       now: () => this.#now,
       isRefilling: (partition) => this.isRefilling(partition),
@@ -884,15 +918,19 @@ export class Node {
   }
 
   #createReplica(deps: NodeDeps): Replica {
+    const monitored = withDiskMonitoring(
+      deps.effects,
+      () => this.#now,
+      () => this.#load.disk,
+    );
     return new Replica({
       identity: deps.actor,
       epochs: deps.epochs,
       rows: deps.rows,
-      effects: withDiskMonitoring(
-        deps.effects,
-        () => this.#now,
-        () => this.#load.disk,
-      ),
+      effects: {
+        ...monitored,
+        persist: (writes, token) => monitored.persist(this.#indexes.withIndexRows(writes), token),
+      },
       journals: this.#journals,
       acknowledger: this,
       recordBytesMax: deps.config.recordBytesMax,
@@ -993,6 +1031,7 @@ export class Node {
       localReplica: this.#replica,
       hints: this.#handoff,
       journals: this.#journals,
+      indexes: this.#indexes,
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
       logs: this.logs,
@@ -1049,6 +1088,7 @@ export class Node {
     this.background.setMemberCount(layout.nodes.length);
     this.#membership.onLayout(now, layout.nodes, layout.removed);
     this.#journals.onLayout(now);
+    this.#indexes.onLayout(now);
     this.logs.onLayout(now, before);
     this.#coordinator.onLayout(now);
     this.#handoff.onLayout(now);

@@ -13,7 +13,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import { bucketOf, type Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
@@ -22,6 +22,7 @@ import {
   type HintMessage,
   type HintReadMessage,
   type RangeReadMessage,
+  type IndexReadMessage,
   type ReadMessage,
   type ReadRepairMessage,
   type WriteMessage,
@@ -34,6 +35,8 @@ import {
 } from "../protocol/messages.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
+import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
+import { encodeKeys } from "../protocol/key-codec.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { detached } from "./messages.ts";
 
@@ -42,6 +45,7 @@ export interface ReplicaHandlerDeps {
   readonly effects: Effects;
   readonly replica: Replica;
   readonly handoff: Handoff;
+  readonly indexes: LocalIndexes;
   readonly layout: () => Layout;
   readonly now: () => Instant;
   readonly isRefilling: (partition: number) => boolean;
@@ -132,6 +136,15 @@ export class ReplicaHandler {
     effects.send(from, isSame ? digestMatch(id) : readResponse(id, page.encode()));
   }
 
+  onIndexRead(from: NodeId, message: IndexReadMessage): void {
+    const { id, key } = message;
+    const partition = this.#partitionOf(key);
+    if (!this.#admitRead(from, partition, message)) return;
+    const keys = this.#deps.indexes.holdersOf(partition, bucketOf(key), message);
+    if (keys === undefined) return this.#reject(from, id, "damaged");
+    this.#deps.effects.send(from, readResponse(id, encodeKeys(keys)));
+  }
+
   onReadRepair(from: NodeId, message: ReadRepairMessage): void {
     const { epoch, gcEpoch, key, record: bytes } = message;
     if (this.#deps.isGcEpochExpired(from, gcEpoch)) return this.#drop(from, "late");
@@ -194,7 +207,11 @@ export class ReplicaHandler {
   }
 
   /** Returns false if the read was dropped, buffered or rejected. */
-  #admitRead(from: NodeId, partition: number, message: ReadMessage | RangeReadMessage): boolean {
+  #admitRead(
+    from: NodeId,
+    partition: number,
+    message: ReadMessage | RangeReadMessage | IndexReadMessage,
+  ): boolean {
     if (this.#deps.hasExpired(message.remainingMs)) {
       this.#drop(from, "expired");
       return false;
@@ -258,6 +275,7 @@ type PartitionMessage =
   | WriteMessage
   | ReadMessage
   | RangeReadMessage
+  | IndexReadMessage
   | ReadRepairMessage
   | HintMessage
   | HintReadMessage;

@@ -4,7 +4,8 @@
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
  *     bucket      name · mode, sharded, r, w (u8) · ttlMs, maxBytes, maxKeys (varint) · policy u8
- *                 · journal
+ *                 · journal · count u8 · indexes, sorted by name …
+ *     index       name · unique u8 · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
  *
@@ -24,6 +25,8 @@ import {
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../model/ring/catalogue.ts";
+import { toBinary, utf8Decode } from "../base/utf8.ts";
+import type { IndexDefinition, IndexDefinitions } from "../model/ring/index-definition.ts";
 import { readName } from "./field-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
@@ -45,6 +48,7 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     writer.u8(codeOf(LIMIT_POLICIES, policy));
     writer.varint(journal?.retentionMs ?? 0);
     if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
+    writeIndexes(writer, settings.indexes ?? {});
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -70,6 +74,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       maxKeys: reader.varint() || undefined,
       policy: readChoice(reader, LIMIT_POLICIES),
       journal: readJournal(reader),
+      indexes: readIndexes(reader),
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
@@ -92,11 +97,32 @@ function readJournal(reader: ByteReader): JournalSettings | undefined {
   return maxBytes === 0 ? { retentionMs } : { retentionMs, maxBytes };
 }
 
+function writeIndexes(writer: ByteWriter, indexes: IndexDefinitions): void {
+  writer.u8(Object.keys(indexes).length);
+  for (const [name, { paths, unique }] of Object.entries(indexes)) {
+    writer.binary(name);
+    writer.u8(unique === true ? 1 : 0);
+    writer.u8(paths.length);
+    for (const path of paths) writer.binary(toBinary(path));
+  }
+}
+
+function readIndexes(reader: ByteReader): IndexDefinitions {
+  const indexes: [string, IndexDefinition][] = [];
+  for (let left = reader.u8(); left > 0 && !reader.failed; left--) {
+    const [name, unique, length] = [readName(reader), reader.u8(), reader.u8()];
+    const paths = Array.from({ length }, () => utf8Decode(reader.blob()) ?? "");
+    if (unique > 1 || name <= (indexes.at(-1)?.[0] ?? "")) reader.fail();
+    indexes.push([name, { paths, unique: unique === 1 }]);
+  }
+  return Object.fromEntries(indexes);
+}
+
 function codeOf<Name>(names: readonly Name[], name: Name | undefined): number {
   return name === undefined ? 0 : names.indexOf(name) + 1;
 }
 
-function levelCodeOf(level: DeclaredLevel | undefined): number {
+export function levelCodeOf(level: DeclaredLevel | undefined): number {
   return typeof level === "number" ? NAMED_LEVELS.length + level : codeOf(NAMED_LEVELS, level);
 }
 
@@ -106,7 +132,7 @@ function readChoice<Name>(reader: ByteReader, names: readonly Name[]): Name | un
   return names[code - 1];
 }
 
-function readLevel(reader: ByteReader): DeclaredLevel | undefined {
+export function readLevel(reader: ByteReader): DeclaredLevel | undefined {
   const code = reader.u8();
   return code > NAMED_LEVELS.length ? code - NAMED_LEVELS.length : NAMED_LEVELS[code - 1];
 }

@@ -5,8 +5,7 @@
  *
  * The reader validates a plain key in one pass, before it allocates a string.
  */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { decodeBinaryString } from "../base/bytes.ts";
+import { ByteReader, ByteWriter, decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import {
   BUCKET_LENGTH_MAX,
@@ -52,4 +51,17 @@ function decodeKey(bytes: Uint8Array, start: number, end: number): Key | undefin
   if (slash - start > BUCKET_LENGTH_MAX || !isBucketName(bytes, start, slash)) return undefined;
   if (userKeyBytes < 1 || userKeyBytes > USER_KEY_BYTES_MAX) return undefined;
   return decodeBinaryString(bytes, start, end) as Key;
+}
+
+export function encodeKeys(keys: readonly Key[]): Uint8Array {
+  const writer = new ByteWriter();
+  for (const key of keys) writeKey(writer, key);
+  return writer.finish();
+}
+
+export function decodeKeys(bytes: Uint8Array): Key[] | undefined {
+  const reader = new ByteReader(bytes);
+  const keys: Key[] = [];
+  while (reader.remaining > 0 && !reader.failed) keys.push(readKey(reader));
+  return reader.failed ? undefined : keys;
 }

@@ -131,6 +131,18 @@ export interface RangeReadMessage extends Omit<ReadMessage, "kind"> {
   readonly query: RangeQuery;
 }
 
+/** An entry of the secondary index with these paths. */
+export interface IndexEntry {
+  readonly paths: readonly string[];
+  readonly entry: string;
+}
+
+/** Asks for the keys in the partition of `key` that may hold an entry of a unique index. */
+export interface IndexReadMessage
+  extends IndexEntry, Omit<ReadMessage, "kind" | "digestHigh" | "digestLow"> {
+  readonly kind: "index-read";
+}
+
 export interface DigestMatch {
   readonly kind: "digest-match";
   readonly id: number;
@@ -139,7 +151,10 @@ export interface DigestMatch {
 export interface ReadResponse {
   readonly kind: "read-response";
   readonly id: number;
-  /** An encoded record. It is empty if the key is absent. A `range-read` gets a page instead. */
+  /**
+   * An encoded record. It is empty if the key is absent. A `range-read` gets a page instead, and an
+   * `index-read` gets keys.
+   */
   readonly record: Uint8Array;
   /** The replica has live chunks of the key, although the record has no marker. */
   readonly hasChunks: boolean;
@@ -277,6 +292,7 @@ export type ReplicationMessage =
   | WriteConflict
   | ReadMessage
   | RangeReadMessage
+  | IndexReadMessage
   | DigestMatch
   | ReadResponse
   | RequestBatch

@@ -114,6 +114,7 @@ export const FAILURE_CODES = [
   "BUCKET_FULL",
   "CROSS_PARTITION",
   "DISK_FULL",
+  "UNIQUE_VIOLATION",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

@@ -30,6 +30,8 @@ export type RowRead = Uint8Array | undefined | typeof DAMAGED;
 
 /** The reserved partition of the journals. It follows those of the hints and other system rows. */
 export const JOURNAL_PARTITION: number = 2 * PARTITION_COUNT_MAX + 4;
+/** The reserved partition of the secondary indexes. */
+export const INDEX_PARTITION: number = JOURNAL_PARTITION + 1;
 
 export const SMALL_ROW_BYTES = 4_096;
 

@@ -14,6 +14,12 @@ import {
 } from "./pubsub-codec.ts";
 import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import {
+  INDEX_REQUEST,
+  INDEX_RESPONSE,
+  type IndexRequest,
+  type IndexResponse,
+} from "./index-codec.ts";
+import {
   JOURNAL_REQUEST,
   JOURNAL_RESPONSE,
   type JournalRequest,
@@ -168,11 +174,13 @@ export type BulkRequest =
   | BulkRecordRequest
   | BulkMergeRequest
   | BulkVersionsRequest
+  | IndexRequest
   | JournalRequest
   | PubSubRequest;
 export type BulkResponse =
   | BulkRowsResponse
   | BulkMergeResponse
+  | IndexResponse
   | JournalResponse
   | PubSubResponse
   | BulkRejected;
@@ -184,6 +192,7 @@ export type BulkRequestBody =
   | Omit<BulkRecordRequest, "id">
   | Omit<BulkMergeRequest, "id">
   | Omit<BulkVersionsRequest, "id">
+  | Omit<IndexRequest, "id">
   | Omit<JournalRequest, "id">
   | Omit<PubSubRequest, "id">;
 
@@ -227,6 +236,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     code: FRAME_KIND.versionsRequest,
     fields: { id: u64, keys: restList(key, VERSION_KEYS_MAX) },
   },
+  "index-request": INDEX_REQUEST,
   "journal-request": JOURNAL_REQUEST,
   "pubsub-request": PUBSUB_REQUEST,
 });
@@ -245,6 +255,7 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
     code: FRAME_KIND.mergeResponse,
     fields: { id: u64, results: list(inRange(varint, 0, MERGE_RECORDS_MAX), oneOf(MERGE_RESULTS)) },
   },
+  "index-response": INDEX_RESPONSE,
   "journal-response": JOURNAL_RESPONSE,
   "pubsub-response": PUBSUB_RESPONSE,
   "bulk-rejected": {

@@ -90,6 +90,9 @@ export const FRAME_KIND = {
   journalRequest: 91,
   journalResponse: 92,
   versionsRequest: 93,
+  indexRequest: 94,
+  indexResponse: 95,
+  indexRead: 96,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

@@ -116,6 +116,18 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     },
   ],
   [
+    "index-read",
+    {
+      kind: "index-read",
+      id: 7,
+      epoch: 1,
+      remainingMs: 9,
+      key: keyOf("b", "k"),
+      paths: ["a.b"],
+      entry: "\x02c\x00",
+    },
+  ],
+  [
     "request-batch",
     messages.requestBatch([
       messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES),
@@ -440,6 +452,35 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
   ],
   ["record-request", { kind: "record-request", id: 1, epoch: 300, key: keyOf("a", "b") }],
   ["versions-request", { kind: "versions-request", id: 1, keys: [keyOf("a", "b")] }],
+  [
+    "index-request",
+    {
+      kind: "index-request",
+      id: 1,
+      epoch: 2,
+      bucket: "a",
+      paths: ["b", "c.d"],
+      from: "\x01",
+      to: "\xff",
+      reverse: true,
+      isLinearizable: false,
+      limit: 20,
+    },
+  ],
+  [
+    "index-response",
+    {
+      kind: "index-response",
+      id: 1,
+      epoch: 2,
+      r: "quorum",
+      progress: 1_000,
+      lacking: [3],
+      unindexed: [keyOf("a", "b")],
+      positions: ["\x00\x00/c\x00\x02"],
+      hasMore: true,
+    },
+  ],
   [
     "journal-request",
     {
@@ -797,7 +838,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 60]]);
+  const kindsByVersion = new Map([[1, 63]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

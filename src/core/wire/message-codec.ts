@@ -55,6 +55,7 @@ import {
   type ReadResponse,
   type HintMessage,
   type HintReadMessage,
+  type IndexReadMessage,
   type RangeReadMessage,
   type ReadMessage,
   type RejectedMessage,
@@ -87,6 +88,7 @@ import { readCollectionMessage, writeCollectionMessage } from "./collection-code
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
+import { INDEX_READ } from "./index-codec.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
@@ -111,6 +113,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "read":
     case "range-read":
       return encodeRead(writer, message);
+    case "index-read":
+      return encodeIndexRead(writer, message);
     case "digest-match":
       return encodeId(writer, FRAME_KIND.digestMatch, message.id);
     case "read-response":
@@ -195,6 +199,8 @@ export function decodeMessage(
       return decodeId(reader, writeConflict);
     case FRAME_KIND.read:
       return decodeRead(reader);
+    case FRAME_KIND.indexRead:
+      return decodeIndexRead(reader);
     case FRAME_KIND.rangeRead:
       return decodeRangeRead(reader);
     case FRAME_KIND.digestMatch:
@@ -382,6 +388,17 @@ function decodeRangeRead(reader: ByteReader): RangeReadMessage | undefined {
   const query = decodeRangeQuery(readRest(reader));
   if (!reader.finished || query === undefined || kindOf(fields.key) !== "tuple") return undefined;
   return { ...fields, kind: "range-read", wallMs, query };
+}
+
+function encodeIndexRead(writer: ByteWriter, message: IndexReadMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.indexRead);
+  INDEX_READ.write(writer, { ...message, remainingMs: Math.ceil(message.remainingMs) });
+  endFrame(writer, frame);
+}
+
+function decodeIndexRead(reader: ByteReader): IndexReadMessage | undefined {
+  const fields = INDEX_READ.read(reader);
+  return reader.finished ? { kind: "index-read", ...fields } : undefined;
 }
 
 function readReadFields(reader: ByteReader): ReadMessage {

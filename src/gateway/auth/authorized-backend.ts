@@ -74,8 +74,8 @@ export class AuthorizedScanPages implements ScanPages {
 }
 
 /**
- * Checks the requests of a change feed, which do not count toward the rate limit. A feed makes some
- * every second, so it ends soon after its token is revoked.
+ * Checks the requests of indexes and change feeds. Those of a feed do not count toward the rate
+ * limit. A feed makes some every second, so it ends soon after its token is revoked.
  */
 export class AuthorizedRows implements RowBackend {
   readonly #rows: RowBackend;
@@ -84,6 +84,10 @@ export class AuthorizedRows implements RowBackend {
   constructor(rows: RowBackend, access: TokenAccess) {
     this.#rows = rows;
     this.#access = access;
+  }
+
+  get region(): string {
+    return this.#rows.region ?? "";
   }
 
   layout(): Layout {
@@ -96,6 +100,7 @@ export class AuthorizedRows implements RowBackend {
     timeoutMs: number,
   ): ReturnType<RowBackend["copy"]> {
     throwRejection(checkBulkPermission(this.#access, request));
+    if (request.kind === "index-request") assertWithinRate(this.#access);
     return this.#rows.copy(node, request, timeoutMs);
   }
 }

@@ -81,6 +81,11 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
     maxBytes: BigInt(maxBytes),
     maxKeys: BigInt(maxKeys),
     policy: policy === undefined ? LimitPolicy.UNSPECIFIED : POLICIES[policy],
+    indexes: Object.fromEntries(
+      Object.entries(settings.indexes ?? {}).map(([name, { paths, unique = false }]) => {
+        return [name, { paths: [...paths], unique }];
+      }),
+    ),
     ...(journal !== undefined && {
       journal: {
         retentionMs: BigInt(journal.retentionMs),
@@ -107,6 +112,9 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
     maxKeys: Number(maxKeys) || null,
     policy: toPolicy(message.policy) ?? null,
     journal: journal === undefined ? null : toJournal(journal),
+    indexes: Object.fromEntries(
+      Object.entries(message.indexes).map(([name, { paths, unique }]) => [name, { paths, unique }]),
+    ),
   };
 }
 

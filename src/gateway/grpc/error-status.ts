@@ -26,10 +26,12 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   MODE_MISMATCH: Code.FailedPrecondition,
   BUCKET_FULL: Code.ResourceExhausted,
   NOT_A_NUMBER: Code.FailedPrecondition,
+  UNIQUE_VIOLATION: Code.AlreadyExists,
   FORBIDDEN: Code.PermissionDenied,
   // In gRPC, ABORTED means that the client should restart its read-modify-write sequence.
   CONFLICT: Code.Aborted,
   QUORUM_NOT_MET: Code.Unavailable,
+  INDEX_NOT_READY: Code.Unavailable,
   NOT_OWNER: Code.Unavailable,
   STALE_EPOCH: Code.Unavailable,
   DAMAGED: Code.Unavailable,

@@ -211,7 +211,7 @@ interface EntryPage {
  * Always ends with a final message, even one without entries. Its token is empty if the listing is
  * complete.
  */
-async function* pagesOf(
+export async function* pagesOf(
   listing: AsyncIterable<ScanItem> & Pick<Scan<ScanItem>, "isDone" | "cursor">,
 ): AsyncGenerator<EntryPage> {
   let entries: ScanEntry[] = [];

@@ -16,6 +16,8 @@ import {
   Sets,
   SortedSets,
 } from "./generated/gramme/v1/collections_pb.ts";
+import { Indexes } from "./generated/gramme/v1/indexes_pb.ts";
+import { indexes } from "./index-service.ts";
 import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
@@ -37,6 +39,7 @@ const COLLECTIONS = [Counters, Sets, Maps, SortedSets, Lists, Collections];
 export const SERVICES: readonly DescService[] = [
   KV,
   ...COLLECTIONS,
+  Indexes,
   Catalogue,
   Replica,
   Admin,
@@ -62,6 +65,7 @@ export function registerServices(
     .service(SortedSets, sortedSets(backend))
     .service(Lists, lists(backend))
     .service(Collections, collections(backend))
+    .service(Indexes, indexes(backend))
     .service(Catalogue, catalogue(backend))
     .service(Replica, replica(backend))
     .service(Admin, admin(backend))

@@ -40,6 +40,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   WRONG_TYPE: 409,
   NOT_A_NUMBER: 409,
   MODE_MISMATCH: 409,
+  UNIQUE_VIOLATION: 409,
   OUT_OF_MEMORY: 507,
   DISK_FULL: 507,
   BUCKET_FULL: 507,
@@ -54,6 +55,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   NOT_IMPLEMENTED: 501,
   // The client may retry after the delay in Retry-After.
   QUORUM_NOT_MET: 503,
+  INDEX_NOT_READY: 503,
   OVERLOADED: 503,
   NOT_OWNER: 503,
   STALE_EPOCH: 503,

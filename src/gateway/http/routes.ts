@@ -6,6 +6,7 @@ import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
 import { CHANGES_ROUTES } from "./changes-routes.ts";
 import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
+import { INDEX_ROUTES } from "./index-routes.ts";
 import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
@@ -19,6 +20,7 @@ export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   SCAN_ROUTE,
   RANGE_ROUTE,
+  ...INDEX_ROUTES,
   ...COLLECTION_ROUTES,
   ...INSPECT_ROUTES,
   ...BUCKET_CONTENTS_ROUTES,

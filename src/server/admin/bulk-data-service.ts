@@ -5,6 +5,7 @@
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     journal-request, versions-request ─▶ journal-service.ts
+ *     index-request ─▶ a page of a secondary index, at once ─▶ index-response
  *     pubsub-request ─▶ pubsub-buffer.ts ─▶ pubsub-response
  *
  * Reads are the background job `scans`, so client requests continue however much bulk work is
@@ -153,6 +154,11 @@ export class BulkDataService {
   handle(request: BulkRequest, requester: BulkRequester): void {
     if (request.kind === "versions-request") {
       return requester.respond(this.#journals.versions(request));
+    }
+    if (request.kind === "index-request") {
+      const result = this.#host.readIndex(request);
+      if (result === undefined) return this.#reject(request, requester, "busy");
+      return requester.respond({ kind: "index-response", id: request.id, ...result });
     }
     if (request.kind === "journal-request") {
       return this.#journals.read(request, requester.tokenName ?? requester, (response) =>

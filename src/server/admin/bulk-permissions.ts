@@ -24,6 +24,8 @@ export function checkBulkPermission(
   switch (request.kind) {
     case "keys-request":
       return check("read", request.prefix);
+    case "index-request":
+      return check("read", `${request.bucket}/`);
     case "pubsub-request":
       return check("read");
     case "journal-request":

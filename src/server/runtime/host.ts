@@ -12,6 +12,7 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { BackgroundJob, BackgroundScheduler } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
@@ -409,6 +410,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readJournal(query: JournalQuery): JournalResult | undefined {
     if (!this.#isStarted) return undefined;
     return this.#callNode((now) => this.#node.readJournal(now, Date.now(), query));
+  }
+
+  /** Returns undefined unless the node is running. */
+  readIndex(query: IndexQuery): IndexResult | undefined {
+    if (!this.#isStarted) return undefined;
+    return this.#callNode((now) => this.#node.readIndex(now, query));
   }
 
   /** See `Node.isJournalDurable`. */

@@ -16,7 +16,7 @@ import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";
-import { DAMAGED, type Engine, type RowWrite } from "../../core/storage/engine.ts";
+import { DAMAGED, type Engine, INDEX_PARTITION, type RowWrite } from "../../core/storage/engine.ts";
 import { BufferBudget } from "./buffer-budget.ts";
 
 const CLIENT_WRITES_SHARE = 0.4;
@@ -131,7 +131,7 @@ export class MemoryBudget {
     if (this.#engine.keepsOnlyKeys && this.#engine.get(partition, key) !== undefined) return true;
     // A log entry becomes rows later. Promises and the entries of deletes can use the reserve.
     if (partition === LOG_PARTITION) return false;
-    if (partition >= SYSTEM_PARTITIONS_FROM) return true;
+    if (partition >= SYSTEM_PARTITIONS_FROM) return partition !== INDEX_PARTITION;
     const before = this.#engine.get(partition, key);
     if (before === DAMAGED || (before !== undefined && row.length <= before.length)) return true;
     // At time 0 no value has expired, so this is true only for a tombstone.

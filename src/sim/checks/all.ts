@@ -22,6 +22,7 @@ import { recordGrowth } from "./record-growth.ts";
 import { hintDurability } from "./hint-durability.ts";
 import { phantomValues } from "./phantom-values.ts";
 import { requestLeaks } from "./request-leaks.ts";
+import { indexQueries, uniqueIndexes } from "./secondary-indexes.ts";
 import { changeFeeds, restoredStates } from "./journals.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./monotonic-identity.ts";
@@ -121,3 +122,5 @@ export const CACHE_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, evict
 
 /** The checkers that a run with journals has in addition. */
 export const JOURNAL_CHECKERS: readonly CheckerFactory[] = [changeFeeds, restoredStates];
+/** The checkers that a run with secondary indexes adds. */
+export const INDEX_CHECKERS: readonly CheckerFactory[] = [indexQueries, uniqueIndexes];

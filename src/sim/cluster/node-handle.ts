@@ -4,6 +4,7 @@
  *     sim.node("n2").crash()
  *     sim.node("n2").restart("lost")
  */
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { assert } from "../../core/base/assert.ts";
@@ -68,6 +69,11 @@ export class NodeHandle {
   /** Reads a journal at once. Returns undefined if the node is down or paused. */
   readJournal(query: JournalQuery): JournalResult | undefined {
     return this.#deps.host.readJournal(query);
+  }
+
+  /** Reads a secondary index at once. Returns undefined if the node is down or paused. */
+  readIndex(query: IndexQuery): IndexResult | undefined {
+    return this.#deps.host.readIndex(query);
   }
 
   /** The status of tombstone GC, or undefined if the node is not running. */

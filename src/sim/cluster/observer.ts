@@ -18,6 +18,7 @@ import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
+import type { IndexQueryRecord } from "./index-history.ts";
 
 /** A set of optional hooks. Register it with `Simulation.observe`. `at` is the virtual time. */
 export interface Observer {
@@ -29,6 +30,8 @@ export interface Observer {
   onRangeInvoke?(entry: HistoryEntry): void;
   /** A request for a page has ended. The result is undefined if it failed. */
   onRange?(entry: HistoryEntry, result: RangeResult | undefined): void;
+  /** A query of a secondary index has read its last page. */
+  onIndexQuery?(query: IndexQueryRecord): void;
   /** A node has emitted an event. */
   onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**

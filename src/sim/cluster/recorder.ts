@@ -17,6 +17,7 @@ import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
+import type { IndexQueryRecord } from "./index-history.ts";
 import type { Observer } from "./observer.ts";
 import { Trace } from "./trace.ts";
 import type { LogStorageEventName } from "../storage/simulated-storage.ts";
@@ -58,6 +59,7 @@ export class Recorder {
     onReply: [],
     onRangeInvoke: [],
     onRange: [],
+    onIndexQuery: [],
     onEvent: [],
     onPersist: [],
     onRejected: [],
@@ -83,6 +85,7 @@ export class Recorder {
     if (observer.onReply) hooks.onReply.push(observer.onReply.bind(observer));
     if (observer.onRangeInvoke) hooks.onRangeInvoke.push(observer.onRangeInvoke.bind(observer));
     if (observer.onRange) hooks.onRange.push(observer.onRange.bind(observer));
+    if (observer.onIndexQuery) hooks.onIndexQuery.push(observer.onIndexQuery.bind(observer));
     if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
     if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
     if (observer.onRejected) hooks.onRejected.push(observer.onRejected.bind(observer));
@@ -96,6 +99,10 @@ export class Recorder {
     if (observer.onCrash) hooks.onCrash.push(observer.onCrash.bind(observer));
     if (observer.onRestart) hooks.onRestart.push(observer.onRestart.bind(observer));
     if (observer.onFault) hooks.onFault.push(observer.onFault.bind(observer));
+  }
+
+  indexQuery(query: IndexQueryRecord): void {
+    for (const hook of this.#hooks.onIndexQuery) hook(query);
   }
 
   invoke(entry: HistoryEntry): void {

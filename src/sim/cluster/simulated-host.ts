@@ -12,6 +12,7 @@
  * of two nodes. Any exception from a node is a bug: it is reported and the host goes down (fail
  * stop).
  */
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
@@ -330,6 +331,15 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return result;
   }
 
+  /** Returns undefined if the node is not running. */
+  readIndex(query: IndexQuery): IndexResult | undefined {
+    const node = this.#node;
+    if (node === undefined || this.#isPaused) return undefined;
+    let result: IndexResult | undefined;
+    this.#runStore(() => (result = node.readIndex(this.#scheduler.now + this.#originMs, query)));
+    return result;
+  }
+
   boot(boot: BootMode): void {
     this.storage.open(boot);
   }
@@ -404,7 +414,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   persist(writes: readonly RowWrite[], token: number): boolean {
     const isStored = this.storage.write(writes, token);
-    const rows = writes.filter(({ partition }) => partition !== JOURNAL_PARTITION);
+    const rows = writes.filter(({ partition }) => partition < JOURNAL_PARTITION);
     if (rows.length > 0) this.#recordWrite(rows, token, isStored);
     return isStored;
   }

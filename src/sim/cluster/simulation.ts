@@ -50,6 +50,7 @@ import { Network, RELIABLE_NETWORK } from "./network.ts";
 import { NodeHandle } from "./node-handle.ts";
 import type { Observer } from "./observer.ts";
 import { type EventName, Recorder } from "./recorder.ts";
+import type { IndexQueryRecord } from "./index-history.ts";
 import type { JournalHistory } from "./journal-history.ts";
 import { type ScheduledEvent, ACTION, DELIVER, Scheduler } from "./scheduler.ts";
 import {
@@ -251,6 +252,11 @@ export class Simulation implements RunView {
     done: (agreement: LayoutAgreement) => void = () => {},
   ): void {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
+  }
+
+  /** Passes a finished query of a secondary index to the observers. */
+  reportIndexQuery(query: IndexQueryRecord): void {
+    this.#recorder.indexQuery(query);
   }
 
   /** The latest layout that any node has adopted. */

@@ -76,6 +76,8 @@ export function messageDigest(message: Message): number {
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
     case "range-read":
       return mix(mix(mix(34, message.id), textDigest(message.key)), message.digestLow);
+    case "index-read":
+      return mix(mix(96, message.id), textDigest(message.entry));
     case "digest-match":
       return mix(6, message.id);
     case "request-batch":

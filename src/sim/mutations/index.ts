@@ -14,6 +14,7 @@ import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { FAST_PATH_BUGS } from "./fast-path-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
+import { INDEX_BUGS } from "./index-bugs.ts";
 import { JOURNAL_BUGS } from "./journal-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
 import { LIVENESS_BUGS } from "./liveness-bugs.ts";
@@ -58,4 +59,5 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...REGION_BUGS,
   ...HEALTH_BUGS,
   ...JOURNAL_BUGS,
+  ...INDEX_BUGS,
 ]);

@@ -31,6 +31,7 @@ import {
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
+  INDEX_CHECKERS,
   JOURNAL_CHECKERS,
   LINEARIZABLE_CHECKERS,
   SEQUENTIAL_CHECKERS,
@@ -38,6 +39,7 @@ import {
 } from "../checks/all.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { startBatches } from "./batch-workload.ts";
+import { IndexWorkload } from "./index-run.ts";
 import { JournalWorkload } from "./journal-run.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
@@ -162,7 +164,11 @@ class Run {
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
     this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
-    const checkers = [...this.#defaultCheckers, ...(options.hasJournal ? JOURNAL_CHECKERS : [])];
+    const checkers = [
+      ...this.#defaultCheckers,
+      ...(options.hasJournal ? JOURNAL_CHECKERS : []),
+      ...(options.workload.hasDocuments ? INDEX_CHECKERS : []),
+    ];
     this.#checkers = (hooks.checkers ?? checkers).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {
       if (observer !== undefined) this.#sim.observe(observer);
@@ -189,6 +195,10 @@ class Run {
       startBatches(this.#sim, random.fork("batches"), this.#options.workload);
     }
     this.#startCollections(random);
+    const indexes = this.#options.workload.hasDocuments
+      ? new IndexWorkload(this.#sim, random.fork("indexes"), this.#options.workload)
+      : undefined;
+    indexes?.start();
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
@@ -196,12 +206,15 @@ class Run {
     const extensionMs = SAFETY_EXTENSION_MAX * safetyMs - this.#sim.now;
     this.#until(() => nemesis.hits >= hitsMin, extensionMs);
     workload.stop();
+    indexes?.stop();
     nemesis.stop();
     const { unavailableNodes = 0 } = this.#options;
     if (this.#isLinearizableRun) this.#expectAcceptorRecovery();
     if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
     this.#finishJournals();
+    const problems = this.#isHealthy && this.#findings.length === 0 ? indexes?.finish() : [];
+    for (const detail of problems ?? []) this.#report("liveness", "L1", detail);
     this.#runCheckers();
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);

@@ -16,6 +16,7 @@ import type { Client } from "../cluster/client.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { OperationOptions } from "../cluster/clients.ts";
 import { keyIn } from "../cluster/clients.ts";
+import { documentText } from "../cluster/index-history.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import { Update } from "../cluster/update.ts";
 
@@ -24,6 +25,8 @@ export interface WorkloadOptions {
   readonly keys: number;
   /** If set, the keys are tuples with this many different first parts. */
   readonly firstParts?: number;
+  /** Whether the values are JSON documents, for a run with secondary indexes. */
+  readonly hasDocuments?: boolean;
   /** Key `i` uses `modes[i % modes.length]`. */
   readonly modes: readonly BucketMode[];
   readonly thinkMsMean: number;
@@ -186,7 +189,9 @@ export class RandomWorkload {
     const { key } = step.target;
     if (operation === "get") return client.get(key, options);
     if (operation === "delete") return client.delete(key, options);
-    return client.put(key, valueOf(client, number), { ...options, ttlMs: step.ttlMs });
+    const text = valueOf(client, number);
+    const value = this.#options.hasDocuments === true ? documentText(text, number) : text;
+    return client.put(key, value, { ...options, ttlMs: step.ttlMs });
   }
 
   #update(

@@ -26,6 +26,7 @@ import {
   type EngineStats,
   type RowWrite,
   DAMAGED,
+  INDEX_PARTITION,
   JOURNAL_PARTITION,
 } from "../../storage/engine.ts";
 import type { RowStore } from "./row-store.ts";
@@ -38,10 +39,10 @@ export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
 
-/** Returns the engine's statistics without the system rows, the commit logs and the journals. */
+/** Returns the engine's statistics without system rows, logs, journals and secondary indexes. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "keyspaces" | "stats">): EngineStats {
   let { keys, bytes } = engine.stats();
-  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION, JOURNAL_PARTITION]) {
+  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION, JOURNAL_PARTITION, INDEX_PARTITION]) {
     for (const totals of engine.keyspaces(partition).values()) {
       keys -= totals.keys;
       bytes -= totals.bytes;

@@ -158,6 +158,15 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
     });
   }
 
+  /** Returns the deltas of a bucket that may be acknowledged, but are not in the rows yet. */
+  unmergedRows(bucket: string): readonly RowDelta[] {
+    return [...this.#unsettled].flatMap((partition) => {
+      const { tail, isMerged } = this.#env.store.log(partition);
+      const rows = tail === undefined || isMerged ? [] : tail.entry.rows;
+      return rows.filter(({ key }) => bucketOf(key) === bucket);
+    });
+  }
+
   /**
    * Returns the sequence of an entry that may be acknowledged, but is not in this node's rows yet.
    * A scan of the rows should wait until the result changes. Returns 0 if there is no such entry,

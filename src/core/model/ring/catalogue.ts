@@ -6,6 +6,12 @@
  * has the partition of each unsharded bucket (see `unsharded.ts`).
  */
 import { assert } from "../../base/assert.ts";
+import {
+  checkIndexes,
+  type IndexDefinitions,
+  INDEXES_MAX,
+  normalizedIndexes,
+} from "./index-definition.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
 import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 
@@ -43,6 +49,8 @@ export interface BucketSettings {
   readonly policy?: LimitPolicy;
   /** Keeps a journal of the bucket's changes, so that a change feed can resume from a cursor. */
   readonly journal?: JournalSettings;
+  /** The secondary indexes by name. A change replaces all of them, and keeps the unchanged ones. */
+  readonly indexes?: IndexDefinitions;
 }
 
 /** How much of a bucket's journal each member keeps. It removes the oldest entries first. */
@@ -68,6 +76,7 @@ export const SETTING_NAMES = [
   "maxKeys",
   "policy",
   "journal",
+  "indexes",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 kB at most. */
 export const DECLARED_BUCKETS_MAX = 1_024;
@@ -105,7 +114,9 @@ export class Catalogue {
   readonly keyspaceEvents: string;
   /** Sorted by the name of the bucket. */
   readonly placements: ReadonlyMap<string, BucketPlacement>;
+  readonly hasIndexes: boolean;
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
+  readonly #uniqueIndexes: Map<string, IndexDefinitions> = new Map();
 
   /** Takes trusted entries. Use `checkCatalogue` first for other input. */
   constructor(
@@ -119,6 +130,11 @@ export class Catalogue {
     assert(problem === undefined, problem ?? "");
     this.entries = entries.map(([bucket, settings]) => [bucket, changedSettings(settings, {})]);
     this.#byBucket = new Map(this.entries);
+    this.hasIndexes = this.entries.some(([, { indexes }]) => indexes !== undefined);
+    for (const [bucket, { indexes = {} }] of this.entries) {
+      const unique = Object.entries(indexes).filter(([, each]) => each.unique === true);
+      if (unique.length > 0) this.#uniqueIndexes.set(bucket, Object.fromEntries(unique));
+    }
   }
 
   get isEmpty(): boolean {
@@ -137,6 +153,11 @@ export class Catalogue {
   /** Returns the settings of the key's bucket. Without declared buckets, it ignores the key. */
   of(key: Key): BucketSettings | undefined {
     return this.isEmpty ? undefined : this.#byBucket.get(bucketOf(key));
+  }
+
+  /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
+  uniqueIndexesOf(key: Key): IndexDefinitions | undefined {
+    return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));
   }
 
   isSharded(bucket: string): boolean {
@@ -213,7 +234,8 @@ export function changedSettings(
   const fields = SETTING_NAMES.map((name) => {
     const value = change[name] === undefined ? settings[name] : change[name];
     if (typeof value !== "object" || value === null) return [name, value] as const;
-    const { retentionMs, maxBytes } = value;
+    if (name === "indexes") return [name, normalizedIndexes(value as IndexDefinitions)] as const;
+    const { retentionMs, maxBytes } = value as JournalSettings;
     return [name, maxBytes === undefined ? { retentionMs } : { retentionMs, maxBytes }] as const;
   });
   return Object.fromEntries(fields.filter(([, value]) => value !== undefined && value !== null));
@@ -244,9 +266,16 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   if (entries.length > DECLARED_BUCKETS_MAX) {
     return `at most ${DECLARED_BUCKETS_MAX} buckets can have settings: unset another bucket first`;
   }
+  if (entries.flatMap(([, { indexes = {} }]) => Object.keys(indexes)).length > INDEXES_MAX) {
+    return `a cluster has at most ${INDEXES_MAX} indexes: remove another index first`;
+  }
   let previous = "";
   for (const [bucket, settings] of entries) {
-    const problem = checkKey(bucket, "any") ?? checkSettings(settings);
+    const isSharded = settings.sharded !== false && databaseOf(bucket) === undefined;
+    const problem =
+      checkKey(bucket, "any") ??
+      checkSettings(settings) ??
+      checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
     if (settings.sharded === true && databaseOf(bucket) !== undefined) {
       return `bucket ${bucket} is always unsharded: map its Redis database to another bucket`;

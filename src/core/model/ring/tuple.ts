@@ -151,11 +151,13 @@ function encode(bucket: string, tuple: Tuple): Key {
   const first = tuple[0]!;
   const partitionKey = typeof first === "number" ? String(first) : binaryOf(first);
   let key = orderedPrefix(bucket, "tuple", partitionKey) + typeOf(first);
-  for (let index = 1; index < tuple.length; index++) {
-    const part = tuple[index]!;
-    key += typeOf(part) + (typeof part === "number" ? encodeNumber(part) : encodeText(part));
-  }
+  for (let index = 1; index < tuple.length; index++) key += encodePart(tuple[index]!);
   return key as Key;
+}
+
+/** Encodes a part other than the first, as its type byte and its value. */
+export function encodePart(part: TuplePart): string {
+  return typeOf(part) + (typeof part === "number" ? encodeNumber(part) : encodeText(part));
 }
 
 function typeOf(part: TuplePart): string {

@@ -54,6 +54,7 @@ import type {
   LocalJournals,
   LocalReplica,
   LocalSizeLimits,
+  LocalUniqueIndexes,
   RowId,
   RequestChanges,
 } from "./env.ts";
@@ -78,6 +79,7 @@ import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
+import { UniquePlan } from "./unique-plan.ts";
 import { ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
@@ -119,6 +121,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly journals: LocalJournals;
+  readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -159,6 +162,7 @@ export class Coordinator implements CoordinatorEnv {
     this.localReplica = deps.localReplica;
     this.hints = deps.hints;
     this.journals = deps.journals;
+    this.indexes = deps.indexes;
     this.logs = deps.logs;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
@@ -302,7 +306,8 @@ export class Coordinator implements CoordinatorEnv {
     const hasPlan =
       operation instanceof WriteOperation || operation instanceof LinearizableOperation;
     const plan = hasPlan ? operation.plan : undefined;
-    return plan instanceof ProgramPlan ? plan : undefined;
+    const inner = plan instanceof UniquePlan ? plan.plan : plan;
+    return inner instanceof ProgramPlan ? inner : undefined;
   }
 
   /** Returns the failure of a write, its stall, or undefined if it may run at once. */
@@ -611,8 +616,15 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   #planFor(admitted: AdmittedRequest): Plan {
+    const { request } = admitted;
+    if (isReadOnly(request.operation)) return new ReadPlan(admitted);
+    const plan = this.#writePlanFor(admitted);
+    const unique = this.layout().catalogue.uniqueIndexesOf(request.key);
+    return unique === undefined ? plan : new UniquePlan(plan, request, unique);
+  }
+
+  #writePlanFor(admitted: AdmittedRequest): Plan {
     const { operation } = admitted.request;
-    if (isReadOnly(operation)) return new ReadPlan(admitted);
     if (operation === "transaction") return new ProgramPlan(this.programs);
     if (operation === "batch") return new BatchPlan(this, admitted);
     const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);

@@ -22,6 +22,7 @@ import type { RowChange } from "../../protocol/row-change.ts";
 import type { LocalPage } from "../../protocol/range-page.ts";
 import type { RangeQuery } from "../../protocol/range.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
+import type { IndexEntry } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
@@ -98,6 +99,11 @@ export interface BucketLimit {
 export interface LocalJournals {
   /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
   stampOf(now: Instant, startedAt: Instant): number;
+}
+
+export interface LocalUniqueIndexes {
+  /** Returns the keys that may hold the entry, or undefined if this node cannot tell. */
+  holdersOf(partition: number, bucket: string, entry: IndexEntry): readonly Key[] | undefined;
 }
 
 export interface LocalSizeLimits {
@@ -227,6 +233,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly journals: LocalJournals;
+  readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;

@@ -302,6 +302,7 @@ export class CoordinatorFastPath {
     const route = this.#routeOf(layout, rowId.partition, request);
     if (route === null || env.isRefilling(route.partition)) return false;
     if (layout.catalogue.isClosed(key)) return false;
+    if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return false;
     const mayStay = route.isPreferred || request.forwarded;
     if (!mayStay && needsBucketCoordinator(layout, request, route)) return false;
     const { config } = env;

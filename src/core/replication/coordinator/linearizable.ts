@@ -50,6 +50,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #changes: readonly RowChange[] = [];
   /** Frees the room that this commit has reserved under the bucket's size limit. */
   #freeRoom: (() => void) | undefined = undefined;
+  /** Ends the claim of this commit on its entries in unique indexes. */
+  #freeEntries: (() => void) | undefined = undefined;
   readonly #expiredInRanges: Key[] = [];
   readonly #resume = (now: Instant): void => {
     this.#phase = "preparing";
@@ -141,6 +143,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #releaseReservations(): void {
     this.env.localReplica.releaseDots(this.#changes);
     this.#freeRoom?.();
+    this.#freeEntries?.();
   }
 
   #begin(now: Instant, term: LogTerm): void {
@@ -208,7 +211,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const keys = isOneKey
       ? written
       : [...new Set([...reads.keys, ...written, ...this.#expiredInRanges])];
-    return { keys, ranges: reads.ranges ?? [], needsQuorum: true };
+    return { ...reads, keys, needsQuorum: true };
   }
 
   /** Returns true if the ranges have expired keys that are not prepared yet. */
@@ -268,6 +271,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const room = commit && env.sizeLimits.of(request.key)?.reserve(request, rowId.partition);
     if (typeof room === "object") return this.#finish(now, room);
     this.#freeRoom = room;
+    this.#freeEntries = this.keys.keepEntries();
     this.#phase = "proposed";
     admitted.timer.begin(now, "replicas");
     env.localReplica.reserveDots((this.#changes = changes));

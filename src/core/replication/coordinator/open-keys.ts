@@ -6,7 +6,8 @@
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
-import { kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
+import { bucketOf, kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
+import type { IndexEntry } from "../../protocol/messages.ts";
 
 export class OpenKey {
   users = 0;
@@ -40,7 +41,20 @@ export class OpenRange {
   }
 }
 
+/** An entry of a unique index that open writes check. */
+export class OpenEntry {
+  users = 0;
+  /** The keys that a replica has named for the entry, or to which this node has committed it. */
+  readonly holders: Set<Key> = new Set();
+}
+
+/** Identifies an entry among those of all indexes. `key` is any key of the bucket. */
+export function entryId(key: Key, { paths, entry }: IndexEntry): string {
+  return `${bucketOf(key)}/${paths.join()}\x00${entry}`;
+}
+
 export class OpenKeys {
+  readonly #entries: Map<string, OpenEntry> = new Map();
   readonly #keys: Map<Key, OpenKey> = new Map();
   readonly #ranges: Set<OpenRange> = new Set();
 
@@ -53,6 +67,17 @@ export class OpenKeys {
 
   release(key: Key, open: OpenKey): void {
     if (--open.users === 0) this.#keys.delete(key);
+  }
+
+  acquireEntry(id: string): OpenEntry {
+    let open = this.#entries.get(id);
+    if (open === undefined) this.#entries.set(id, (open = new OpenEntry()));
+    open.users++;
+    return open;
+  }
+
+  releaseEntry(id: string): void {
+    if (--this.#entries.get(id)!.users === 0) this.#entries.delete(id);
   }
 
   acquireRange(range: OpenRange): void {

@@ -5,6 +5,7 @@
  *     mutation-plan.ts   mutations, and other deletes: steps on the view of one key
  *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
+ *     unique-plan.ts     any of those, with the check of a bucket's unique indexes
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";

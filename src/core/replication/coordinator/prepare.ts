@@ -5,6 +5,7 @@
  *     a key in one row     a quorum read, whose result is merged into the local row
  *     a large collection   a sync of all its rows with R replicas, once its index is loaded
  *     a range              a quorum read of each of its pages (`prepared-range.ts`)
+ *     a unique entry       a quorum read of the keys that may hold it (`holders-read.ts`)
  *
  * Each key is read by an operation of its own, so the reads use digests, hedges and fallbacks like
  * any other. These operations are parts of the write, and do not count as requests.
@@ -18,7 +19,7 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import { type Key, kindOf } from "../../model/ring/key.ts";
+import { bucketOf, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import {
   type Outcome,
@@ -26,12 +27,14 @@ import {
   COLLECTION_BUSY_DETAIL,
   failed,
 } from "../../protocol/outcomes.ts";
+import type { IndexEntry } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { CollectionRead } from "./collection-read.ts";
 import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
 import { isLarge } from "./local-rows.ts";
-import type { OpenKey } from "./open-keys.ts";
+import { HoldersRead } from "./holders-read.ts";
+import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import {
   type DeclaredRange,
@@ -55,6 +58,8 @@ export interface Reads {
   readonly keys: readonly Key[];
   /** They need `needsQuorum`. A plan must return the same object for a range in every call. */
   readonly ranges?: readonly DeclaredRange[];
+  /** The entries of unique indexes. They need `needsQuorum` too. */
+  readonly entries?: readonly IndexEntry[];
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
   readonly needsQuorum: boolean;
 }
@@ -86,6 +91,17 @@ class PreparedKey {
   }
 }
 
+class PreparedEntry {
+  readonly entry: IndexEntry;
+  readonly open: OpenEntry;
+  isRead = false;
+
+  constructor(entry: IndexEntry, open: OpenEntry) {
+    this.entry = entry;
+    this.open = open;
+  }
+}
+
 export class PreparedKeys {
   /** The time by which the plan must have run. */
   readonly deadlineAt: Instant;
@@ -96,8 +112,9 @@ export class PreparedKeys {
   readonly #keys: Map<Key, PreparedKey> = new Map();
   #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
   #rangeTotals: RangeTotals | undefined = undefined;
-  readonly #reads: Set<RowRead | ChunksRead | RangePageRead> = new Set();
-  #unread: (Key | PreparedRange)[] = [];
+  #entries: Map<string, PreparedEntry> | undefined = undefined;
+  readonly #reads: Set<RowRead | ChunksRead | RangePageRead | HoldersRead> = new Set();
+  #unread: (Key | PreparedRange | PreparedEntry)[] = [];
   #needsQuorum = false;
   #hasGivenUp = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
@@ -129,10 +146,13 @@ export class PreparedKeys {
   /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
   prepare(now: Instant, reads: () => Reads): boolean {
     for (;;) {
-      const { keys, ranges, needsQuorum } = reads();
+      const { keys, ranges, entries, needsQuorum } = reads();
       this.#needsQuorum = needsQuorum || this.#term !== undefined;
       this.#unread = keys.filter((key) => !this.#isRead(now, key));
       for (const range of ranges ?? []) this.#addUnread(now, this.#range(range));
+      for (const entry of entries ?? []) {
+        if (!this.#entry(entry).isRead) this.#unread.push(this.#entry(entry));
+      }
       if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
       this.#startReads(now);
       if (this.#isClosed || this.isReading) return false;
@@ -216,6 +236,29 @@ export class PreparedKeys {
     return this.#repairedRange(range).firstPage(this.#admitted.rowId.partition);
   }
 
+  /** Returns the keys that may hold an entry of a unique index. Each needs a read of its own. */
+  holders(entry: IndexEntry): ReadonlySet<Key> {
+    const { partition, key } = this.#admitted.rowId;
+    const local = this.#env.indexes.holdersOf(partition, bucketOf(key), entry) ?? [];
+    return new Set([...this.#entry(entry).open.holders, ...local]);
+  }
+
+  /** Tells the other open writes that this one commits the entry to a key. */
+  addHolder(entry: IndexEntry, key: Key): void {
+    this.#entry(entry).open.holders.add(key);
+  }
+
+  /** Keeps the holders of the entries known after `close`, until the result is called. */
+  keepEntries(): (() => void) | undefined {
+    if (this.#entries === undefined) return undefined;
+    const { openKeys } = this.#env;
+    const ids = [...this.#entries.keys()];
+    for (const id of ids) openKeys.acquireEntry(id);
+    return () => {
+      for (const id of ids.splice(0)) openKeys.releaseEntry(id);
+    };
+  }
+
   /** Returns the state of the key if it is a large collection. */
   collection(now: Instant, key: Key): LocalCollection | undefined {
     const prepared = this.#key(key);
@@ -260,6 +303,17 @@ export class PreparedKeys {
     this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
+    this.#entries?.forEach((_, id) => this.#env.openKeys.releaseEntry(id));
+  }
+
+  #entry(entry: IndexEntry): PreparedEntry {
+    const id = entryId(this.#admitted.rowId.key, entry);
+    let prepared = this.#entries?.get(id);
+    if (prepared === undefined) {
+      prepared = new PreparedEntry(entry, this.#env.openKeys.acquireEntry(id));
+      (this.#entries ??= new Map()).set(id, prepared);
+    }
+    return prepared;
   }
 
   #repairedRange(range: DeclaredRange): PreparedRange {
@@ -322,6 +376,7 @@ export class PreparedKeys {
       if (this.#reads.size >= (isBusy ? 1 : READS_MAX)) break;
       const next = this.#unread.pop()!;
       if (typeof next === "string") this.#startRead(now, next);
+      else if (next instanceof PreparedEntry) this.#startHoldersRead(now, next);
       else this.#startPageRead(now, next);
     }
     this.#isStarting = false;
@@ -372,6 +427,19 @@ export class PreparedKeys {
       const failure = "kind" in page ? page : range.add(page, totals);
       if (failure !== undefined) return this.#onReady(at, failure);
       if (range.rest !== undefined) this.#unread.push(range);
+      this.#onReadEnded(at);
+    });
+    this.#reads.add(read);
+    this.#env.startPart(now, read);
+  }
+
+  #startHoldersRead(now: Instant, prepared: PreparedEntry): void {
+    const part = this.#partOf(now, this.#admitted.rowId.key, false);
+    const read = new HoldersRead(this.#env, part, prepared.entry, (at, keys) => {
+      this.#reads.delete(read);
+      if ("kind" in keys) return this.#onReady(at, keys);
+      for (const key of keys) prepared.open.holders.add(key);
+      prepared.isRead = true;
       this.#onReadEnded(at);
     });
     this.#reads.add(read);

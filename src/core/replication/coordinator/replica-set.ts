@@ -103,7 +103,8 @@ function levelsOf(
  * Whether a request for an unsharded bucket must run on its coordinator, to be isolated from the
  * transactions there. The coordinator stores a write before it sends it, so whatever another
  * replica reads is on two nodes. A read can run on any replica if every read quorum includes one
- * of any two nodes. A read of a single replica promises no isolation.
+ * of any two nodes. A read of a single replica promises no isolation. A put that a unique index
+ * checks needs one coordinator in any bucket.
  */
 export function needsBucketCoordinator(
   layout: Layout,
@@ -111,6 +112,7 @@ export function needsBucketCoordinator(
   { replicas, regions, readNeeded }: Pick<ReplicaSet, "replicas" | "regions" | "readNeeded">,
 ): boolean {
   if (mode === "linearizable") return false;
+  if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
   if (isReadOnly(operation)) {
     const sets = regions?.readSets;
     const candidates = sets?.length === 1 ? bitCount(sets[0]!.mask) : replicas.length;

@@ -35,6 +35,8 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
   "OUT_OF_MEMORY",
   "DISK_FULL",
   "MODE_MISMATCH",
+  // A unique index refuses the writes of programs, but checks those of single commands.
+  "INVALID_REQUEST",
 ]);
 
 /** The part of a session that submits programs. */

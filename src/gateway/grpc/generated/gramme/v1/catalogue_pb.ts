@@ -17,7 +17,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/catalogue.proto.
  */
 export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
-  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEiowIKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeRIUCgdzaGFyZGVkGAggASgISACIAQESKwoHam91cm5hbBgJIAEoCzIaLmdyYW1tZS52MS5Kb3VybmFsU2V0dGluZ3NCCgoIX3NoYXJkZWQiOgoPSm91cm5hbFNldHRpbmdzEhQKDHJldGVudGlvbl9tcxgBIAEoBBIRCgltYXhfYnl0ZXMYAiABKAQiHAoaTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QirgEKG0xpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZRJECgdidWNrZXRzGAEgAygLMjMuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZS5CdWNrZXRzRW50cnkaSQoMQnVja2V0c0VudHJ5EgsKA2tleRgBIAEoCRIoCgV2YWx1ZRgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5nczoCOAEiKgoYR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSJIChlHZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIlcKGFNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiSAoZU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZRIrCghzZXR0aW5ncxgBIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyKfAQoQQ291bnRLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEh0KBG1vZGUYAyABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAQgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIoCgx0dXBsZV9wcmVmaXgYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIiChFDb3VudEtleXNSZXNwb25zZRINCgVjb3VudBgBIAEoBCIjChFEcm9wQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkiJQoSRHJvcEJ1Y2tldFJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAQqWgoLTGltaXRQb2xpY3kSHAoYTElNSVRfUE9MSUNZX1VOU1BFQ0lGSUVEEAASFwoTTElNSVRfUE9MSUNZX1JFSkVDVBABEhQKEExJTUlUX1BPTElDWV9MUlUQAjLdAwoJQ2F0YWxvZ3VlEmkKE0xpc3REZWNsYXJlZEJ1Y2tldHMSJS5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QaJi5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlIgOQAgESYwoRR2V0QnVja2V0U2V0dGluZ3MSIy5ncmFtbWUudjEuR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0GiQuZ3JhbW1lLnYxLkdldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2UiA5ACARJjChFTZXRCdWNrZXRTZXR0aW5ncxIjLmdyYW1tZS52MS5TZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QaJC5ncmFtbWUudjEuU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZSIDkAICEksKCUNvdW50S2V5cxIbLmdyYW1tZS52MS5Db3VudEtleXNSZXF1ZXN0GhwuZ3JhbW1lLnYxLkNvdW50S2V5c1Jlc3BvbnNlIgOQAgESTgoKRHJvcEJ1Y2tldBIcLmdyYW1tZS52MS5Ecm9wQnVja2V0UmVxdWVzdBodLmdyYW1tZS52MS5Ecm9wQnVja2V0UmVzcG9uc2UiA5ACAmIGcHJvdG8z", [file_gramme_v1_call, file_gramme_v1_kv]);
+  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEiqAMKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeRIUCgdzaGFyZGVkGAggASgISACIAQESKwoHam91cm5hbBgJIAEoCzIaLmdyYW1tZS52MS5Kb3VybmFsU2V0dGluZ3MSNwoHaW5kZXhlcxgKIAMoCzImLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncy5JbmRleGVzRW50cnkaSgoMSW5kZXhlc0VudHJ5EgsKA2tleRgBIAEoCRIpCgV2YWx1ZRgCIAEoCzIaLmdyYW1tZS52MS5JbmRleERlZmluaXRpb246AjgBQgoKCF9zaGFyZGVkIjAKD0luZGV4RGVmaW5pdGlvbhINCgVwYXRocxgBIAMoCRIOCgZ1bmlxdWUYAiABKAgiOgoPSm91cm5hbFNldHRpbmdzEhQKDHJldGVudGlvbl9tcxgBIAEoBBIRCgltYXhfYnl0ZXMYAiABKAQiHAoaTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QirgEKG0xpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZRJECgdidWNrZXRzGAEgAygLMjMuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZS5CdWNrZXRzRW50cnkaSQoMQnVja2V0c0VudHJ5EgsKA2tleRgBIAEoCRIoCgV2YWx1ZRgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5nczoCOAEiKgoYR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSJIChlHZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIlcKGFNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiSAoZU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZRIrCghzZXR0aW5ncxgBIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyKfAQoQQ291bnRLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEh0KBG1vZGUYAyABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAQgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIoCgx0dXBsZV9wcmVmaXgYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIiChFDb3VudEtleXNSZXNwb25zZRINCgVjb3VudBgBIAEoBCIjChFEcm9wQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkiJQoSRHJvcEJ1Y2tldFJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAQqWgoLTGltaXRQb2xpY3kSHAoYTElNSVRfUE9MSUNZX1VOU1BFQ0lGSUVEEAASFwoTTElNSVRfUE9MSUNZX1JFSkVDVBABEhQKEExJTUlUX1BPTElDWV9MUlUQAjLdAwoJQ2F0YWxvZ3VlEmkKE0xpc3REZWNsYXJlZEJ1Y2tldHMSJS5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QaJi5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlIgOQAgESYwoRR2V0QnVja2V0U2V0dGluZ3MSIy5ncmFtbWUudjEuR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0GiQuZ3JhbW1lLnYxLkdldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2UiA5ACARJjChFTZXRCdWNrZXRTZXR0aW5ncxIjLmdyYW1tZS52MS5TZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QaJC5ncmFtbWUudjEuU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZSIDkAICEksKCUNvdW50S2V5cxIbLmdyYW1tZS52MS5Db3VudEtleXNSZXF1ZXN0GhwuZ3JhbW1lLnYxLkNvdW50S2V5c1Jlc3BvbnNlIgOQAgESTgoKRHJvcEJ1Y2tldBIcLmdyYW1tZS52MS5Ecm9wQnVja2V0UmVxdWVzdBodLmdyYW1tZS52MS5Ecm9wQnVja2V0UmVzcG9uc2UiA5ACAmIGcHJvdG8z", [file_gramme_v1_call, file_gramme_v1_kv]);
 
 /**
  * A field that is unset or 0 is not declared.
@@ -81,6 +81,13 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
    * @generated from field: gramme.v1.JournalSettings journal = 9;
    */
   journal?: JournalSettings | undefined;
+
+  /**
+   * The secondary indexes by name, for the Indexes service.
+   *
+   * @generated from field: map<string, gramme.v1.IndexDefinition> indexes = 10;
+   */
+  indexes: { [key: string]: IndexDefinition };
 };
 
 /**
@@ -89,6 +96,32 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
  */
 export const BucketSettingsSchema: GenMessage<BucketSettings> = /*@__PURE__*/
   messageDesc(file_gramme_v1_catalogue, 0);
+
+/**
+ * @generated from message gramme.v1.IndexDefinition
+ */
+export type IndexDefinition = Message<"gramme.v1.IndexDefinition"> & {
+  /**
+   * The fields of the JSON values by which the index is sorted, such as "status" or "address.city".
+   *
+   * @generated from field: repeated string paths = 1;
+   */
+  paths: string[];
+
+  /**
+   * Refuses a write that would give two keys the same values.
+   *
+   * @generated from field: bool unique = 2;
+   */
+  unique: boolean;
+};
+
+/**
+ * Describes the message gramme.v1.IndexDefinition.
+ * Use `create(IndexDefinitionSchema)` to create a new message.
+ */
+export const IndexDefinitionSchema: GenMessage<IndexDefinition> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 1);
 
 /**
  * @generated from message gramme.v1.JournalSettings
@@ -114,7 +147,7 @@ export type JournalSettings = Message<"gramme.v1.JournalSettings"> & {
  * Use `create(JournalSettingsSchema)` to create a new message.
  */
 export const JournalSettingsSchema: GenMessage<JournalSettings> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 1);
+  messageDesc(file_gramme_v1_catalogue, 2);
 
 /**
  * @generated from message gramme.v1.ListDeclaredBucketsRequest
@@ -127,7 +160,7 @@ export type ListDeclaredBucketsRequest = Message<"gramme.v1.ListDeclaredBucketsR
  * Use `create(ListDeclaredBucketsRequestSchema)` to create a new message.
  */
 export const ListDeclaredBucketsRequestSchema: GenMessage<ListDeclaredBucketsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 2);
+  messageDesc(file_gramme_v1_catalogue, 3);
 
 /**
  * @generated from message gramme.v1.ListDeclaredBucketsResponse
@@ -146,7 +179,7 @@ export type ListDeclaredBucketsResponse = Message<"gramme.v1.ListDeclaredBuckets
  * Use `create(ListDeclaredBucketsResponseSchema)` to create a new message.
  */
 export const ListDeclaredBucketsResponseSchema: GenMessage<ListDeclaredBucketsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 3);
+  messageDesc(file_gramme_v1_catalogue, 4);
 
 /**
  * @generated from message gramme.v1.GetBucketSettingsRequest
@@ -165,7 +198,7 @@ export type GetBucketSettingsRequest = Message<"gramme.v1.GetBucketSettingsReque
  * Use `create(GetBucketSettingsRequestSchema)` to create a new message.
  */
 export const GetBucketSettingsRequestSchema: GenMessage<GetBucketSettingsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 4);
+  messageDesc(file_gramme_v1_catalogue, 5);
 
 /**
  * @generated from message gramme.v1.GetBucketSettingsResponse
@@ -182,7 +215,7 @@ export type GetBucketSettingsResponse = Message<"gramme.v1.GetBucketSettingsResp
  * Use `create(GetBucketSettingsResponseSchema)` to create a new message.
  */
 export const GetBucketSettingsResponseSchema: GenMessage<GetBucketSettingsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 5);
+  messageDesc(file_gramme_v1_catalogue, 6);
 
 /**
  * @generated from message gramme.v1.SetBucketSettingsRequest
@@ -206,7 +239,7 @@ export type SetBucketSettingsRequest = Message<"gramme.v1.SetBucketSettingsReque
  * Use `create(SetBucketSettingsRequestSchema)` to create a new message.
  */
 export const SetBucketSettingsRequestSchema: GenMessage<SetBucketSettingsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 6);
+  messageDesc(file_gramme_v1_catalogue, 7);
 
 /**
  * @generated from message gramme.v1.SetBucketSettingsResponse
@@ -223,7 +256,7 @@ export type SetBucketSettingsResponse = Message<"gramme.v1.SetBucketSettingsResp
  * Use `create(SetBucketSettingsResponseSchema)` to create a new message.
  */
 export const SetBucketSettingsResponseSchema: GenMessage<SetBucketSettingsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 7);
+  messageDesc(file_gramme_v1_catalogue, 8);
 
 /**
  * @generated from message gramme.v1.CountKeysRequest
@@ -268,7 +301,7 @@ export type CountKeysRequest = Message<"gramme.v1.CountKeysRequest"> & {
  * Use `create(CountKeysRequestSchema)` to create a new message.
  */
 export const CountKeysRequestSchema: GenMessage<CountKeysRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 8);
+  messageDesc(file_gramme_v1_catalogue, 9);
 
 /**
  * @generated from message gramme.v1.CountKeysResponse
@@ -285,7 +318,7 @@ export type CountKeysResponse = Message<"gramme.v1.CountKeysResponse"> & {
  * Use `create(CountKeysResponseSchema)` to create a new message.
  */
 export const CountKeysResponseSchema: GenMessage<CountKeysResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 9);
+  messageDesc(file_gramme_v1_catalogue, 10);
 
 /**
  * @generated from message gramme.v1.DropBucketRequest
@@ -304,7 +337,7 @@ export type DropBucketRequest = Message<"gramme.v1.DropBucketRequest"> & {
  * Use `create(DropBucketRequestSchema)` to create a new message.
  */
 export const DropBucketRequestSchema: GenMessage<DropBucketRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 10);
+  messageDesc(file_gramme_v1_catalogue, 11);
 
 /**
  * @generated from message gramme.v1.DropBucketResponse
@@ -323,7 +356,7 @@ export type DropBucketResponse = Message<"gramme.v1.DropBucketResponse"> & {
  * Use `create(DropBucketResponseSchema)` to create a new message.
  */
 export const DropBucketResponseSchema: GenMessage<DropBucketResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_catalogue, 11);
+  messageDesc(file_gramme_v1_catalogue, 12);
 
 /**
  * What happens to a write when a bucket is at its size limit.

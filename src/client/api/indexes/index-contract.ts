@@ -1,0 +1,129 @@
+/** The options and results of the queries of a secondary index, and their types. */
+import type { IndexDefinition } from "../../../core/model/ring/index-definition.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import type { BucketMode } from "../../../core/protocol/requests.ts";
+import type { GetOptions } from "../../request/call-options.ts";
+import type { UserKey } from "../../request/user-key.ts";
+import type { RowBackend } from "../../scan/row-backend.ts";
+
+/** A value of an indexed field. A `Date` stands for its ISO text, and null for a missing field. */
+export type IndexValue = string | number | boolean | null | Date;
+
+/** Selects entries by their first values, in the order of the index's paths. */
+export interface IndexSelector<Values extends readonly unknown[] = readonly IndexValue[]> {
+  /** Selects the entries that start with these values. Without it, all are selected. */
+  readonly prefix?: FirstValues<Values> | undefined;
+  /** The lowest entry to include, in either direction. It must start with the prefix. */
+  readonly start?: FirstValues<Values> | undefined;
+  /** The lowest entry to exclude, in either direction. It must start with the prefix. */
+  readonly end?: FirstValues<Values> | undefined;
+}
+
+/** The read options of a query. They apply to each page. */
+export type IndexReadOptions = Omit<GetOptions, "session" | "pr">;
+
+/** Options for {@link SecondaryIndex.range}. */
+export interface IndexRangeOptions<Values extends readonly unknown[] = readonly IndexValue[]>
+  extends IndexSelector<Values>, IndexReadOptions {
+  /** Returns the highest entry first. */
+  readonly reverse?: boolean | undefined;
+  /** The maximum number of keys to return. */
+  readonly limit?: number | undefined;
+  /** Resumes after the {@link IndexRange.cursor} of an earlier range with the same selection. */
+  readonly cursor?: string | undefined;
+}
+
+/** A key that matches a query. */
+export interface IndexMatch<V, K extends UserKey = UserKey> {
+  /** The key. */
+  readonly key: K;
+  /** The value that `get` returns for the key. */
+  readonly value: V;
+  /** The version of the key, for `ifVersion`. */
+  readonly version: string;
+}
+
+/** The definition of an index, and how far it is built. */
+export interface IndexStatus extends Required<IndexDefinition> {
+  /** Whether all reachable members have built the index. */
+  readonly isReady: boolean;
+  /** The share of the rows that are in the index, from 0 to 1. */
+  readonly progress: number;
+}
+
+/** Options for {@link SecondaryIndex.ready}. */
+export interface IndexReadyOptions extends Pick<GetOptions, "signal"> {
+  /** Called a few times per second while an index is being built, with a number from 0 to 1. */
+  readonly onProgress?: ((progress: number, index: string) => void) | undefined;
+}
+
+/** The paths into a value of type `V`, up to four fields deep. Any string for bytes. */
+export type IndexPath<V, Depth extends readonly unknown[] = []> = Uint8Array extends V
+  ? string
+  : Depth["length"] extends 4
+    ? never
+    : V extends readonly (infer Element)[] | ReadonlySet<infer Element>
+      ? IndexPath<Element, Depth>
+      : V extends IndexValue
+        ? never
+        : {
+            [Name in keyof V & string]-?:
+              | Name
+              | `${Name}.${IndexPath<NonNullable<V[Name]>, [...Depth, 0]>}`;
+          }[keyof V & string];
+
+/** The definitions of indexes whose paths exist in values of type `V`. */
+export type IndexDefinitionsOf<V> = Readonly<
+  Record<
+    string,
+    { readonly paths: readonly (IndexPath<V> | "@partitionKey")[]; readonly unique?: boolean }
+  >
+>;
+
+/** The types of the values at these paths. */
+export type IndexValues<V, K, Paths extends readonly unknown[]> = {
+  readonly [At in keyof Paths]: Paths[At] extends "@partitionKey"
+    ? Exclude<K extends readonly (infer _)[] ? K[0] : K, Uint8Array>
+    : ValueAt<V, Paths[At]>;
+};
+
+type ValueAt<V, Path> = Uint8Array extends V
+  ? IndexValue
+  : V extends readonly (infer Element)[] | ReadonlySet<infer Element>
+    ? ValueAt<Element, Path>
+    : Path extends ""
+      ? V extends IndexValue
+        ? V
+        : null
+      : Path extends `${infer Name}.${infer Rest}`
+        ? FieldAt<V, Name, Rest>
+        : FieldAt<V, Path, "">;
+
+type FieldAt<V, Name, Rest> = Name extends keyof V ? ValueAt<V[Name], Rest> : null;
+
+type FirstValues<Values extends readonly unknown[]> = Values extends readonly [
+  ...infer Before,
+  unknown,
+]
+  ? Readonly<Values> | (Before extends [] ? never : FirstValues<Before>)
+  : Values;
+
+/** The siblings of a key as they are stored, newest first. */
+export interface StoredValues {
+  readonly siblings: readonly Uint8Array[];
+  readonly version: string;
+}
+
+/** What the queries of an index need from its bucket. */
+export interface IndexSource<V> {
+  readonly bucket: string;
+  readonly mode: () => BucketMode;
+  /** Throws if the store is closed. */
+  readonly rows: () => RowBackend;
+  /** Returns undefined if the key has no value. */
+  readonly read: (key: Key, options: GetOptions) => Promise<StoredValues | undefined>;
+  /** Returns the value that `get` returns for these siblings. */
+  readonly decode: (siblings: readonly Uint8Array[], key: Key) => V;
+  /** Returns the same value in its stored form. */
+  readonly encoded: (siblings: readonly Uint8Array[], key: Key) => Uint8Array;
+}

@@ -1,0 +1,267 @@
+/**
+ * Runs the queries of a secondary index. `IndexPage` decides what to ask and what matches, and this
+ * module does the requests.
+ *
+ *     one request per member ─▶ candidates ─▶ a get of each key ─▶ the keys whose value matches
+ */
+import type { IndexDefinition } from "../../../core/model/ring/index-definition.ts";
+import { PARTITION_KEY_PATH } from "../../../core/model/ring/index-definition.ts";
+import { AFTER_ALL, encodeEntry } from "../../../core/model/ring/index-entry.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import {
+  INDEX_PAGE_MAX,
+  IndexPage,
+  type IndexSelection,
+} from "../../../core/protocol/index-page.ts";
+import {
+  checkNames,
+  checkOptions,
+  type GetOptions,
+  invalidOption,
+} from "../../request/call-options.ts";
+import { aborted } from "../../request/call.ts";
+import { sleep } from "../../request/clock.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { mapConcurrent } from "../../request/map-concurrent.ts";
+import { toFullKey } from "../../request/user-key.ts";
+import type { RowBackend } from "../../scan/row-backend.ts";
+import type {
+  IndexRangeOptions,
+  IndexReadyOptions,
+  IndexSource,
+  IndexStatus,
+  StoredValues,
+} from "./index-contract.ts";
+
+/** A match, or only the advance of the cursor. */
+type Step =
+  | { readonly cursor: string; readonly key: Key; readonly stored: StoredValues }
+  | { readonly cursor: string; readonly key?: undefined; readonly stored?: undefined };
+
+const READ_OPTIONS = ["r", "consistency", "timeoutMs", "retries", "signal", "traceparent"];
+const COUNT_OPTIONS = new Set(["prefix", "start", "end", ...READ_OPTIONS]);
+const RANGE_OPTIONS = new Set([...COUNT_OPTIONS, "reverse", "limit", "cursor"]);
+const READY_OPTIONS = new Set(["signal", "onProgress"]);
+const [START, END] = ["start", "end"];
+const PAGE_KEYS = 256;
+const TIMEOUT_MS = 3_000;
+/** The pauses cover the spread of a new layout, and the build of a small index. */
+const RETRY_PAUSES_MS = [10, 40, 150, 400];
+const POLL_MS = { first: 5, max: 250 };
+
+/** `returned` is the number of matches that already count toward the limit. */
+export async function* readMatches<V>(
+  source: IndexSource<V>,
+  name: string,
+  options: IndexRangeOptions,
+  returned = 0,
+): AsyncGenerator<Step, void> {
+  checkNames("an index range", options, RANGE_OPTIONS);
+  const {
+    prefix: _,
+    start: __,
+    end: ___,
+    reverse = false,
+    limit,
+    cursor = START,
+    ...rest
+  } = options;
+  const getOptions = checkOptions("get", rest);
+  if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
+  if (limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 1)) {
+    throw invalidOption("limit", "an integer above 0", limit);
+  }
+  const selection = selectionOf(source, name, options);
+  if (cursor === END) return;
+  let after = cursor === START ? undefined : parseCursor(cursor, selection);
+  let left = (limit ?? Infinity) - returned;
+  // A replica that is behind may list many keys that no longer match.
+  for (let atLeast = 1; left > 0; atLeast *= 4) {
+    const wanted = Math.min(Math.max(Math.min(left, PAGE_KEYS), atLeast), INDEX_PAGE_MAX);
+    const page = await readPage(source, name, { selection, after, limit: wanted }, getOptions);
+    const { keys, next } = page.candidates();
+    const read = await mapConcurrent(keys, async (key) => {
+      const stored = await source.read(key, getOptions);
+      const position = stored && page.positionOf(key, source.encoded(stored.siblings, key), next);
+      return position === undefined ? [] : [{ position, key, stored: stored! }];
+    });
+    const matches = read.flat().sort((one, other) => page.compare(one.position, other.position));
+    for (const [at, { position, key, stored }] of matches.entries()) {
+      const isLast = next === undefined && at === matches.length - 1;
+      yield { cursor: isLast ? END : formatCursor(position), key, stored };
+      if (--left === 0) return;
+    }
+    yield { cursor: next === undefined ? END : formatCursor(next) };
+    if ((after = next) === undefined) return;
+    if (matches.length === keys.length) atLeast /= 4;
+  }
+}
+
+export async function countMatches<V>(
+  source: IndexSource<V>,
+  name: string,
+  options: IndexRangeOptions,
+): Promise<number> {
+  checkNames("an index count", options, COUNT_OPTIONS);
+  let count = 0;
+  for await (const { key } of readMatches(source, name, options)) if (key !== undefined) count++;
+  return count;
+}
+
+export async function readStatus<V>(source: IndexSource<V>, name: string): Promise<IndexStatus> {
+  const { paths, unique = false } = definitionOf(source, name);
+  const selection = { ...selectionOf(source, name, {}), to: "" };
+  const page = new IndexPage(source.rows().layout(), selection, undefined, 1);
+  await ask(source.rows(), page, TIMEOUT_MS, () => false);
+  const { progress } = page;
+  if (page.responseCount === 0) throw noQuorum(name);
+  return { paths, unique, isReady: progress === 1, progress };
+}
+
+export async function awaitReady<V>(
+  source: IndexSource<V>,
+  name: string,
+  options: IndexReadyOptions,
+): Promise<void> {
+  checkNames("ready", options, READY_OPTIONS);
+  const { signal, onProgress } = options;
+  for (let pauseMs = POLL_MS.first; ; pauseMs = Math.min(2 * pauseMs, POLL_MS.max)) {
+    if (signal?.aborted === true) throw aborted(signal);
+    const { isReady, progress } = await readStatus(source, name);
+    if (isReady) return;
+    onProgress?.(progress, name);
+    await sleep(pauseMs);
+  }
+}
+
+/** Returns a page for which a read quorum of every partition has responded. */
+export async function readPage<V>(
+  source: IndexSource<V>,
+  name: string,
+  wanted: { selection: IndexSelection; after: string | undefined; limit: number },
+  { signal, timeoutMs = TIMEOUT_MS }: GetOptions,
+): Promise<IndexPage> {
+  const endsAt = performance.now() + timeoutMs;
+  for (let attempt = 0; ; attempt++) {
+    if (signal?.aborted === true) throw aborted(signal);
+    const rows = source.rows();
+    const page = new IndexPage(rows.layout(), wanted.selection, wanted.after, wanted.limit);
+    await ask(rows, page, Math.max(1, endsAt - performance.now()), () => page.isCovered);
+    if (page.isCovered) return page;
+    const pauseMs = RETRY_PAUSES_MS[attempt] ?? Infinity;
+    if (performance.now() + pauseMs >= endsAt) {
+      throw page.responseCount > 0 && page.progress < 1 ? notReady(name, page) : noQuorum(name);
+    }
+    await sleep(pauseMs);
+  }
+}
+
+export function selectionOf<V>(
+  source: IndexSource<V>,
+  name: string,
+  { prefix, start, end, reverse = false, r, consistency }: IndexRangeOptions,
+): IndexSelection {
+  const { bucket } = source;
+  const { paths } = definitionOf(source, name);
+  const rows = source.rows();
+  const common = prefix === undefined ? "" : entryOf("prefix", prefix, paths);
+  const from = start === undefined ? common : entryOf("start", start, paths);
+  const to = end === undefined ? common + AFTER_ALL : entryOf("end", end, paths);
+  if (!from.startsWith(common) || !to.startsWith(common)) {
+    throw invalid("start and end must start with the prefix", "Repeat its values in both");
+  }
+  if (from > to) {
+    throw invalid("start must not be above end", "Swap them. For descending order, set reverse");
+  }
+  const [first] = prefix ?? [];
+  const isPart = typeof first === "number" || (typeof first === "string" && first !== "");
+  const hasPartition = paths[0] === PARTITION_KEY_PATH && isPart;
+  const isLinearizable = source.mode() === "linearizable";
+  const level = r ?? consistency;
+  if (isLinearizable && level !== undefined) {
+    throw invalid("a linearizable bucket always uses a majority", "Remove r and consistency");
+  }
+  return {
+    bucket,
+    paths,
+    from,
+    to,
+    reverse,
+    isLinearizable,
+    partitionOf: hasPartition ? toFullKey(bucket, [first]) : undefined,
+    r: level ?? rows.layout().catalogue.get(bucket)?.r,
+    region: rows.region ?? "",
+  };
+}
+
+function definitionOf<V>({ bucket, rows }: IndexSource<V>, name: string): IndexDefinition {
+  const { indexes = {} } = rows().layout().catalogue.get(bucket) ?? {};
+  if (typeof name === "string" && Object.hasOwn(indexes, name)) return indexes[name]!;
+  const names = Object.keys(indexes).join(", ");
+  const hint = names === "" ? "Add it to the bucket's setting indexes" : `Use one of ${names}`;
+  throw invalid(`bucket ${bucket} has no index ${name}`, hint);
+}
+
+function entryOf(option: string, values: unknown, paths: readonly string[]): string {
+  if (!Array.isArray(values) || values.length === 0 || values.length > paths.length) {
+    const hint = `Pass an array with a value for each of the first paths: ${paths.join(", ")}`;
+    throw invalid(`${option} must be an array of 1 to ${paths.length} values`, hint);
+  }
+  return encodeEntry(
+    Array.from(values, (value: unknown, at) => {
+      const isJson = value === null || typeof value === "string" || typeof value === "boolean";
+      if (isJson || (typeof value === "number" && Number.isFinite(value))) return value;
+      if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
+      const hint = "Pass a string, a finite number, a boolean, a Date, or null for a missing field";
+      throw invalid(`value ${at + 1} of ${option} cannot be in an index`, hint);
+    }),
+  );
+}
+
+/** Resolves once `isEnough` holds, or every member has responded or failed. */
+function ask(
+  rows: RowBackend,
+  page: IndexPage,
+  timeoutMs: number,
+  isEnough: () => boolean,
+): Promise<void> {
+  const request = { kind: "index-request", ...page.query } as const;
+  return new Promise((resolve, reject) => {
+    let isDone = false;
+    const asked = page.members.map(async (member) => {
+      const response = await rows.copy(member, request, timeoutMs);
+      if (isDone || response.kind !== "index-response") return;
+      page.add(member, response);
+      if ((isDone = isEnough())) resolve();
+    });
+    Promise.all(asked).then(() => resolve(), reject);
+  });
+}
+
+function formatCursor(position: string): string {
+  return Buffer.from(position, "latin1").toString("base64url");
+}
+
+function parseCursor(cursor: unknown, selection: IndexSelection): string {
+  const position = Buffer.from(String(cursor), "base64url").toString("latin1");
+  if (formatCursor(position) === cursor && IndexPage.selects(selection, position)) return position;
+  const hint = "Pass the unmodified cursor of a range with the same selection, or omit it";
+  throw invalid("cursor is not a cursor of this range", hint);
+}
+
+function notReady(name: string, { progress }: IndexPage): GrammeError {
+  const problem = `index ${name} is being built, and is ${Math.floor(100 * progress)}% done`;
+  return new GrammeError("INDEX_NOT_READY", problem, { retryable: true });
+}
+
+function noQuorum(name: string): GrammeError {
+  const problem = `too few replicas of some partition can serve index ${name}`;
+  const hint =
+    "Retry, and run gramme status for the cause. If the cluster is healthy, too many values " +
+    "exceed the limits of an index (see docs/how-to/query-by-index.md)";
+  return new GrammeError("QUORUM_NOT_MET", problem, { retryable: true, hint });
+}
+
+function invalid(problem: string, hint: string): GrammeError {
+  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+}

@@ -1,0 +1,135 @@
+/** The handle of a secondary index. The code of its queries loads on first use. */
+import { toUserKey, type UserKey } from "../../request/user-key.ts";
+import { withValue } from "../listed-entry.ts";
+import type {
+  IndexMatch,
+  IndexRangeOptions,
+  IndexReadOptions,
+  IndexReadyOptions,
+  IndexSelector,
+  IndexSource,
+  IndexStatus,
+  IndexValue,
+} from "./index-contract.ts";
+import type * as IndexReader from "./index-reader.ts";
+
+const reader = (): Promise<typeof IndexReader> => import("./index-reader.ts");
+
+/**
+ * A secondary index of a bucket. `Values` has the types of its fields. Get one from
+ * {@link Bucket.index} or {@link Bucket.configureIndexes}.
+ *
+ * A query fails with `INDEX_NOT_READY` while the index is being built.
+ */
+export class SecondaryIndex<
+  V,
+  K extends UserKey = UserKey,
+  Values extends readonly unknown[] = readonly IndexValue[],
+> {
+  /** The name of the index. */
+  readonly name: string;
+  readonly #source: IndexSource<V>;
+
+  /** Used by {@link Bucket.index}. Call that method instead. */
+  constructor(source: IndexSource<V>, name: string) {
+    this.name = name;
+    this.#source = source;
+  }
+
+  /**
+   * Iterates over the keys that match, in the order of the index. The cost depends on the keys
+   * returned, not on the size of the bucket.
+   *
+   * Each key has a value that a `get` with the same `r` could return, and that value matches. The
+   * range is not a snapshot: a key whose entry changes meanwhile may be skipped or repeated.
+   *
+   * @example
+   * ```ts
+   * const open = await byStatus.range({ prefix: ["open"], reverse: true, limit: 20 }).toArray();
+   * ```
+   */
+  range(options: IndexRangeOptions<Values> = {}): IndexRange<V, K> {
+    return new IndexRange(this.#source, this.name, options as IndexRangeOptions);
+  }
+
+  /**
+   * Returns the first key that has these values, such as the only one in a unique index.
+   *
+   * @example
+   * ```ts
+   * const user = await byEmail.find(["ada@example.com"]);
+   * ```
+   */
+  async find(values: Values, options?: IndexReadOptions): Promise<IndexMatch<V, K> | undefined> {
+    // Undefined values would select every key.
+    const prefix = (values ?? []) as readonly IndexValue[];
+    const range = new IndexRange<V, K>(this.#source, this.name, { ...options, prefix, limit: 1 });
+    return (await range.toArray())[0];
+  }
+
+  /** Counts the keys that `range` returns. The count is exact, and reads each of those keys. */
+  async count(options: IndexSelector<Values> & IndexReadOptions = {}): Promise<number> {
+    return (await reader()).countMatches(this.#source, this.name, options as IndexRangeOptions);
+  }
+
+  /** Returns the definition of the index, and how far the reachable members have built it. */
+  async status(): Promise<IndexStatus> {
+    return (await reader()).readStatus(this.#source, this.name);
+  }
+
+  /** Resolves once the reachable members have built the index. */
+  async ready(options: IndexReadyOptions = {}): Promise<void> {
+    return (await reader()).awaitReady(this.#source, this.name, options);
+  }
+}
+
+/** A lazy, resumable iterator over the matches of a query. See {@link SecondaryIndex.range}. */
+export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable<IndexMatch<V, K>> {
+  readonly #source: IndexSource<V>;
+  readonly #name: string;
+  readonly #options: IndexRangeOptions;
+  #cursor: string;
+  #count = 0;
+
+  /** Used by {@link SecondaryIndex.range}. Call that method instead. */
+  constructor(source: IndexSource<V>, name: string, options: IndexRangeOptions) {
+    this.#source = source;
+    this.#name = name;
+    this.#options = options;
+    this.#cursor = options.cursor ?? "start";
+  }
+
+  /** Whether the range has reached its end. If it is false, the rest can still be empty. */
+  get isDone(): boolean {
+    return this.#cursor === "end";
+  }
+
+  /**
+   * The position after the last returned key. A cursor does not expire and works with any client.
+   * It contains that key and its indexed values, and is not encrypted.
+   */
+  get cursor(): string {
+    return this.#cursor;
+  }
+
+  /** Yields the remaining matches. Iterating again continues from the current position. */
+  async *[Symbol.asyncIterator](): AsyncGenerator<IndexMatch<V, K>, void> {
+    const source = this.#source;
+    const options = { ...this.#options, cursor: this.#cursor };
+    const steps = (await reader()).readMatches(source, this.#name, options, this.#count);
+    for await (const { cursor, key, stored } of steps) {
+      this.#cursor = cursor;
+      if (key === undefined) continue;
+      this.#count++;
+      const fields = { key: toUserKey(key) as K, version: stored.version };
+      yield withValue(fields, () => ({ value: source.decode(stored.siblings, key) }));
+    }
+  }
+
+  /** Collects the remaining matches, up to the `limit`, in an array. */
+  async toArray(): Promise<IndexMatch<V, K>[]> {
+    const matches: IndexMatch<V, K>[] = [];
+    for await (const match of this) matches.push(match);
+    return matches;
+  }
+}

@@ -1,0 +1,76 @@
+/** The declaration of a secondary index in the catalogue, and its rules. */
+
+/** A secondary index over fields of the JSON objects in a bucket. */
+export interface IndexDefinition {
+  /**
+   * The fields by which the index is sorted, such as `"status"` or `"address.city"`. A field that
+   * is an array has an entry for each element. The first path can be `"@partitionKey"`, which is
+   * the first part of a tuple key.
+   */
+  readonly paths: readonly string[];
+  /**
+   * Refuses a write that would give two keys the same values. The bucket must be unsharded, or the
+   * first path must be `"@partitionKey"`. Entries with a null or missing field are exempt.
+   */
+  readonly unique?: boolean;
+}
+
+/** The secondary indexes of a bucket, by name. */
+export type IndexDefinitions = Readonly<Record<string, IndexDefinition>>;
+
+export const PARTITION_KEY_PATH = "@partitionKey";
+export const INDEX_PATHS_MAX = 4;
+export const INDEX_PATH_LENGTH_MAX = 100;
+export const BUCKET_INDEXES_MAX = 16;
+/** Every layout carries all definitions. */
+export const INDEXES_MAX = 256;
+
+const NAME = /^[A-Za-z][A-Za-z0-9_-]{0,63}$/;
+const PATH = /^[^\p{C}.@,[\]][^\p{C}.,[\]]*(?:\.[^\p{C}.,[\]]+)*$/u;
+
+/** Returns the definitions sorted by name, with one form for equal ones, or undefined for none. */
+export function normalizedIndexes(indexes: IndexDefinitions): IndexDefinitions | undefined {
+  const entries = Object.keys(indexes)
+    .sort()
+    .map((name) => {
+      const { paths, unique } = indexes[name]!;
+      return [name, unique === true ? { paths, unique } : { paths }] as const;
+    });
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+/** Returns an error message, or undefined if the definitions are valid. */
+export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): string | undefined {
+  const entries = Object.entries(indexes);
+  if (entries.length > BUCKET_INDEXES_MAX) {
+    return `a bucket has at most ${BUCKET_INDEXES_MAX} indexes, got ${entries.length}`;
+  }
+  for (const [name, { paths, unique }] of entries) {
+    if (!NAME.test(name)) {
+      return "the name of an index starts with a letter, and has at most 64 of A-Z a-z 0-9 _ -";
+    }
+    const problem = checkPaths(paths);
+    if (problem !== undefined) return `index ${name} ${problem}`;
+    if (unique !== true || !isSharded || paths[0] === PARTITION_KEY_PATH) continue;
+    return (
+      `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
+      `bucket: set sharded to false, or start its paths with ${PARTITION_KEY_PATH} to make it ` +
+      "unique among the keys with the same first part"
+    );
+  }
+  return undefined;
+}
+
+export function checkPaths(paths: readonly string[]): string | undefined {
+  const fields = paths[0] === PARTITION_KEY_PATH ? paths.slice(1) : paths;
+  if (fields.length === 0 || paths.length > INDEX_PATHS_MAX) {
+    return `needs a field, and has at most ${INDEX_PATHS_MAX} paths`;
+  }
+  if (fields.every((path) => path.length <= INDEX_PATH_LENGTH_MAX && PATH.test(path))) {
+    return undefined;
+  }
+  return (
+    `needs paths of at most ${INDEX_PATH_LENGTH_MAX} characters, such as status or address.city. ` +
+    `An array needs no brackets, and ${PARTITION_KEY_PATH} can only come first`
+  );
+}

@@ -1,0 +1,162 @@
+/**
+ * The entries that a value has in a secondary index, and their order.
+ *
+ *     entry      the encoded value of each path:   "open", 17  →  02 "open" 00 | 01 c0 31 00 …
+ *     position   entry, cut at 512 bytes | the key without its bucket | length of that key u16
+ *
+ * Numbers and strings are encoded like the parts of a tuple key. Null, false and true sort before
+ * them. A missing field, an empty array and an object count as null.
+ */
+import { fromBinary, utf8Decode } from "../../base/utf8.ts";
+import { type CausalRecord, EXPIRING, REGISTER } from "../causality/record.ts";
+import { registerValue } from "../causality/register.ts";
+import { PARTITION_KEY_PATH } from "./index-definition.ts";
+import { bucketOf, type Key, type KeyBounds, kindOf, userKeyOf } from "./key.ts";
+import { encodePart, tupleOf, type TuplePart } from "./tuple.ts";
+
+export type EntryValue = TuplePart | boolean | null;
+
+/** A JSON object. */
+export type IndexedObject = Readonly<Record<string, unknown>>;
+
+/** Arrays give a value one entry for each combination of their elements, up to this many. */
+export const VALUE_ENTRIES_MAX = 1_000;
+export const ENTRY_BYTES_MAX = 512;
+/** Sorts after every entry or position that starts with the text before it. */
+export const AFTER_ALL = "\xff";
+
+const NULL = "\x00\x00";
+const [FALSE, TRUE] = ["\x00\x01", "\x00\x02"];
+const OPENING_BRACE = 0x7b;
+const SPACE = 0x20;
+const LENGTH_BYTES = 2;
+
+export function encodeEntry(values: readonly EntryValue[]): string {
+  return values.map(encodeValue).join("");
+}
+
+/** Returns undefined unless the value is a JSON object. */
+export function objectOf(value: Uint8Array): IndexedObject | undefined {
+  if (value.find((byte) => byte > SPACE) !== OPENING_BRACE) return undefined;
+  try {
+    return JSON.parse(utf8Decode(value) ?? "") as IndexedObject;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the siblings that are JSON objects, including those that have expired. */
+export function objectsOf({ dots }: CausalRecord): readonly IndexedObject[] {
+  return dots.flatMap((dot) => {
+    const isValue = dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING);
+    const object = isValue ? objectOf(registerValue(dot)) : undefined;
+    return object === undefined ? [] : [object];
+  });
+}
+
+/** Returns the encoded values at each path. An entry is one choice from each list. */
+export function choicesOf(
+  key: Key,
+  object: IndexedObject,
+  paths: readonly string[],
+): readonly (readonly string[])[] {
+  return paths.map((path) => {
+    if (path === PARTITION_KEY_PATH) return [encodeValue(firstPartOf(key))];
+    const values = valuesAt(object, path);
+    if (values.length <= 1) return [encodeValue(values[0])];
+    return [...new Set(values.map(encodeValue))];
+  });
+}
+
+/** Returns undefined if there are more than `VALUE_ENTRIES_MAX`. */
+export function entriesOf(choices: readonly (readonly string[])[]): readonly string[] | undefined {
+  let entries = choices[0]!;
+  for (let at = 1; at < choices.length; at++) {
+    const values = choices[at]!;
+    if (entries.length * values.length > VALUE_ENTRIES_MAX) return undefined;
+    entries = entries.flatMap((entry) => values.map((value) => entry + value));
+  }
+  return entries.length > VALUE_ENTRIES_MAX ? undefined : entries;
+}
+
+/** Like `entriesOf`, without the entries that a unique index exempts. */
+export function uniqueEntriesOf(
+  choices: readonly (readonly string[])[],
+): readonly string[] | undefined {
+  return entriesOf(choices.map((values) => values.filter((value) => value !== NULL)));
+}
+
+/** Returns the first entry within the bounds, in the given direction, without listing all. */
+export function firstEntryOf(
+  choices: readonly (readonly string[])[],
+  { from, to }: KeyBounds,
+  isReverse: boolean,
+): string | undefined {
+  const ordered = choices.map((values) => values.toSorted());
+  if (isReverse) for (const values of ordered) values.reverse();
+  const complete = (start: string, at: number): string | undefined => {
+    if (start >= to || start + AFTER_ALL <= from) return undefined;
+    if (at === ordered.length) return start >= from ? start : undefined;
+    for (const value of ordered[at]!) {
+      const entry = complete(start + value, at + 1);
+      if (entry !== undefined) return entry;
+    }
+    return undefined;
+  };
+  return complete("", 0);
+}
+
+export function positionOf(entry: string, key: Key): string {
+  const suffix = key.slice(bucketOf(key).length);
+  const length = String.fromCharCode(suffix.length >>> 8, suffix.length & 0xff);
+  return entry.slice(0, ENTRY_BYTES_MAX) + suffix + length;
+}
+
+export function keyAt(bucket: string, position: string): Key {
+  return (bucket + position.slice(keyStartOf(position), -LENGTH_BYTES)) as Key;
+}
+
+/** Returns the entry of a position, which may be cut. */
+export function entryAt(position: string): string {
+  return position.slice(0, keyStartOf(position));
+}
+
+/** Returns bounds that have the positions of all entries within the given ones. */
+export function positionBounds({ from, to }: KeyBounds): KeyBounds {
+  const isCut = to.length > ENTRY_BYTES_MAX;
+  return {
+    from: from.slice(0, ENTRY_BYTES_MAX),
+    to: isCut ? to.slice(0, ENTRY_BYTES_MAX) + AFTER_ALL : to,
+  };
+}
+
+function keyStartOf(position: string): number {
+  const end = position.length - LENGTH_BYTES;
+  return end - ((position.charCodeAt(end) << 8) | position.charCodeAt(end + 1));
+}
+
+function encodeValue(value: unknown): string {
+  if (typeof value === "boolean") return value ? TRUE : FALSE;
+  const isPart =
+    typeof value === "string" || typeof value === "number" || value instanceof Uint8Array;
+  return isPart ? encodePart(value) : NULL;
+}
+
+function firstPartOf(key: Key): TuplePart {
+  return kindOf(key) === "tuple" ? tupleOf(key)[0]! : fromBinary(userKeyOf(key));
+}
+
+function valuesAt(object: IndexedObject, path: string): readonly unknown[] {
+  if (!path.includes(".")) return fieldOf(object, path);
+  let values: readonly unknown[] = [object];
+  for (const name of path.split(".")) values = values.flatMap((each) => fieldOf(each, name));
+  return values;
+}
+
+/** Returns the elements of a field that is an array, and otherwise its value if it has one. */
+function fieldOf(object: unknown, name: string): readonly unknown[] {
+  const isObject = typeof object === "object" && object !== null && !Array.isArray(object);
+  if (!isObject || !Object.hasOwn(object, name)) return [];
+  const value = (object as IndexedObject)[name];
+  return Array.isArray(value) ? value : [value];
+}

@@ -1,0 +1,172 @@
+/**
+ * Enforces the unique indexes of a bucket around another plan.
+ *
+ *     prepare the entries of the new values ──▶ prepare the keys that may hold them ──▶ plan
+ *                               UNIQUE_VIOLATION ◀── another key holds one ──┘
+ *
+ * As with the checks of a batch, the check and the local commit happen in one step, on the one node
+ * that coordinates all keys in the scope of the index.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import { siblingsOf } from "../../model/causality/register.ts";
+import { decodeMutation } from "../../model/crdt/mutation.ts";
+import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
+import {
+  choicesOf,
+  firstEntryOf,
+  type IndexedObject,
+  objectOf,
+  objectsOf,
+  uniqueEntriesOf,
+  VALUE_ENTRIES_MAX,
+} from "../../model/ring/index-entry.ts";
+import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
+import { decodeBatch } from "../../protocol/atomic-batch.ts";
+import type { IndexEntry } from "../../protocol/messages.ts";
+import { type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { damagedRow } from "./local-rows.ts";
+import { entryId } from "./open-keys.ts";
+import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
+import type { Reads } from "./prepare.ts";
+
+interface NamedEntry extends IndexEntry {
+  readonly index: string;
+}
+
+/** Each entry needs a quorum read. This allows a full batch in a bucket with four indexes. */
+const ENTRIES_MAX = 4_000;
+const TOO_MANY: Failed = failed(
+  "VALUE_TOO_LARGE",
+  `a value may have ${VALUE_ENTRIES_MAX} entries in a unique index, and a write ${ENTRIES_MAX}; ` +
+    "nothing was written, so use shorter arrays or smaller batches",
+);
+
+export class UniquePlan implements Plan {
+  readonly plan: Plan;
+  readonly isIsolated = true;
+  readonly #indexes: IndexDefinitions;
+  /** The entries of the values in the request, by ID. Undefined if there are too many. */
+  readonly #entries: ReadonlyMap<string, NamedEntry> | undefined;
+
+  constructor(plan: Plan, request: ClientRequest, indexes: IndexDefinitions) {
+    this.plan = plan;
+    this.#indexes = indexes;
+    const entries = new Map<string, NamedEntry>();
+    const items = request.operation === "batch" ? decodeBatch(request.value)?.items : [request];
+    const fits = (items ?? []).every(({ operation, key, value }) => {
+      const objects = plainValuesOf(operation, value).map(objectOf);
+      const some = this.#entriesOf(
+        key,
+        objects.filter((one) => one !== undefined),
+      );
+      for (const entry of some ?? []) entries.set(entryId(key, entry), entry);
+      return some !== undefined && entries.size <= ENTRIES_MAX;
+    });
+    this.#entries = fits ? entries : undefined;
+  }
+
+  reads(now: Instant, write: PlannedWrite): Reads {
+    const reads = this.plan.reads(now, write);
+    const entries = [...(this.#entries?.values() ?? [])];
+    if (entries.length === 0) return reads;
+    const keys = new Set([...reads.keys, ...this.plan.writes(write)]);
+    for (const entry of entries) for (const key of write.keys.holders(entry)) keys.add(key);
+    return { ...reads, keys: [...keys], entries, needsQuorum: true };
+  }
+
+  writes(write: PlannedWrite): readonly Key[] {
+    return this.plan.writes(write);
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    if (this.#entries === undefined) return TOO_MANY;
+    const result = this.plan.run(now, write);
+    return result?.kind === "commit" ? (this.check(write, result) ?? result) : result;
+  }
+
+  /** Returns a failure, or else records the keys of the commit as holders of their entries. */
+  check(write: PlannedWrite, { changes }: Commit): Failed | undefined {
+    const deltas = new Map(changes.map(({ key, delta }) => [key, delta]));
+    const claims = new Map<string, readonly [Key, NamedEntry]>();
+    for (const [key, delta] of deltas) {
+      const entries = kindOf(key) === "chunk" ? [] : this.#entriesOf(key, objectsOf(delta));
+      if (entries === undefined) return TOO_MANY;
+      for (const entry of entries) {
+        const id = entryId(key, entry);
+        if (this.#entries!.has(id)) {
+          if ((claims.get(id)?.[0] ?? key) !== key) return violation(entry);
+          claims.set(id, [key, entry]);
+        } else if (holds(write, key, undefined, entry) !== true) return unchecked(entry);
+      }
+    }
+    for (const [key, entry] of claims.values()) {
+      for (const other of write.keys.holders(entry)) {
+        const isHeld = other !== key && holds(write, other, deltas.get(other), entry);
+        if (isHeld === DAMAGED) return damagedRow(write.env);
+        if (isHeld) return violation(entry);
+      }
+    }
+    for (const [key, entry] of claims.values()) write.keys.addHolder(entry, key);
+    return undefined;
+  }
+
+  onCommitted(now: Instant): void {
+    this.plan.onCommitted?.(now);
+  }
+
+  end(now: Instant, outcome: Outcome | undefined): void {
+    this.plan.end?.(now, outcome);
+  }
+
+  #entriesOf(key: Key, objects: readonly IndexedObject[]): readonly NamedEntry[] | undefined {
+    const named: NamedEntry[] = [];
+    for (const [index, { paths }] of Object.entries(this.#indexes)) {
+      for (const object of objects) {
+        const entries = uniqueEntriesOf(choicesOf(key, object, paths));
+        if (entries === undefined) return undefined;
+        for (const entry of entries) named.push({ index, paths, entry });
+      }
+    }
+    return named;
+  }
+}
+
+/** The values that a request or an item of a batch would store. A transaction sends mutations. */
+function plainValuesOf(operation: string, bytes: Uint8Array): readonly Uint8Array[] {
+  if (operation === "put") return [bytes];
+  const steps = operation === "mutate" ? decodeMutation(bytes)?.steps : undefined;
+  return (steps ?? []).flatMap((step) => (step.kind === "replace" ? [step.value] : []));
+}
+
+/** Whether a value that a read could return has the entry, after the delta if there is one. */
+function holds(
+  { env, admitted, keys }: PlannedWrite,
+  key: Key,
+  delta: CausalRecord | undefined,
+  { paths, entry }: IndexEntry,
+): boolean | typeof DAMAGED {
+  const row = keys.row(key);
+  if (row === DAMAGED) return DAMAGED;
+  const record = delta === undefined ? row.record : row.record.join(delta);
+  const siblings = siblingsOf(record, planTimeOf(env, admitted));
+  const bounds = { from: entry, to: boundAfter(entry) };
+  return siblings.slice(0, readsNewest(admitted.request.mode) ? 1 : Infinity).some(({ value }) => {
+    const object = objectOf(value);
+    return object && firstEntryOf(choicesOf(key, object, paths), bounds, false) !== undefined;
+  });
+}
+
+function violation({ index }: NamedEntry): Failed {
+  const detail = `another key has the same values in unique index ${index}; nothing was written`;
+  return failed("UNIQUE_VIOLATION", detail);
+}
+
+function unchecked({ index }: NamedEntry): Failed {
+  const detail =
+    `a script or a command that computes its value cannot change the fields of the unique index ` +
+    `${index}; nothing was written, so use a put or a transaction`;
+  return failed("INVALID_REQUEST", detail);
+}

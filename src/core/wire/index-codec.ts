@@ -1,0 +1,89 @@
+/** The wire format of the reads of secondary indexes, by coordinators and by clients. */
+import { checkPaths, INDEX_PATH_LENGTH_MAX } from "../model/ring/index-definition.ts";
+import { ENTRY_BYTES_MAX } from "../model/ring/index-entry.ts";
+import { checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { levelCodeOf, readLevel } from "../protocol/catalogue-codec.ts";
+import {
+  COMPLETE,
+  INDEX_PAGE_MAX,
+  type IndexQuery,
+  type IndexResult,
+} from "../protocol/index-page.ts";
+import type { IndexReadMessage } from "../protocol/messages.ts";
+import { FRAME_KIND, type FrameKind } from "./frame.ts";
+import {
+  binary,
+  bool,
+  firstFlag,
+  nextFlag,
+  inRange,
+  key,
+  list,
+  type MessageSchema,
+  name,
+  partitionIndex,
+  struct,
+  u64,
+  u8,
+  utf8Text,
+  varint,
+  where,
+  type WireField,
+} from "./schema.ts";
+
+export interface IndexRequest extends IndexQuery {
+  readonly kind: "index-request";
+  readonly id: number;
+}
+
+export interface IndexResponse extends IndexResult {
+  readonly kind: "index-response";
+  readonly id: number;
+}
+
+const paths = where(list(u8, utf8Text(3 * INDEX_PATH_LENGTH_MAX)), (each) => {
+  return checkPaths(each) === undefined;
+});
+const position = binary(KEY_BYTES_MAX + ENTRY_BYTES_MAX);
+const level: WireField<IndexResult["r"]> = {
+  write: (writer, value) => writer.u8(levelCodeOf(value)),
+  read: (reader) => readLevel(reader) ?? (reader.fail(), "quorum"),
+};
+
+export const INDEX_READ: WireField<Omit<IndexReadMessage, "kind">> = struct({
+  id: u64,
+  epoch: varint,
+  remainingMs: varint,
+  key,
+  paths,
+  entry: binary(ENTRY_BYTES_MAX),
+});
+
+export const INDEX_REQUEST: MessageSchema<IndexRequest, FrameKind> = {
+  code: FRAME_KIND.indexRequest,
+  fields: {
+    id: u64,
+    epoch: varint,
+    bucket: where(name, (bucket) => checkKey(bucket, "any") === undefined),
+    paths,
+    from: position,
+    to: position,
+    reverse: firstFlag(2),
+    isLinearizable: nextFlag(1),
+    limit: inRange(varint, 1, INDEX_PAGE_MAX),
+  },
+};
+
+export const INDEX_RESPONSE: MessageSchema<IndexResponse, FrameKind> = {
+  code: FRAME_KIND.indexResponse,
+  fields: {
+    id: u64,
+    epoch: varint,
+    r: level,
+    progress: inRange(varint, 0, COMPLETE),
+    lacking: list(varint, partitionIndex),
+    unindexed: list(varint, key),
+    positions: list(varint, position),
+    hasMore: bool,
+  },
+};

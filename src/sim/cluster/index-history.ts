@@ -1,0 +1,43 @@
+/** The documents and the queries of a run with secondary indexes. */
+import type { Instant } from "../../core/base/instant.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+
+/** A value of the random workload in such a run. */
+export interface Document {
+  /** It is unique in the run. */
+  readonly id: string;
+  readonly rank: number;
+  readonly tags: readonly number[];
+  /** The field of the unique index. */
+  readonly name: number;
+}
+
+/** A query that has read all of its pages. It selects the values from `start` to `end`. */
+export interface IndexQueryRecord {
+  readonly bucket: string;
+  readonly field: "rank" | "tags";
+  readonly start: number;
+  /** It is exclusive. */
+  readonly end: number;
+  readonly reverse: boolean;
+  readonly invokedAt: Instant;
+  /** What the get of each candidate has returned, once for each page that listed it. */
+  readonly reads: Map<Key, (string | undefined)[]>;
+  /** The matches of each page. */
+  readonly pages: (readonly { readonly key: Key; readonly value: string }[])[];
+}
+
+export const FIELD_VALUES = 6;
+
+export function documentText(id: string, number: number): string {
+  const pick = (stride: number): number => Math.floor((number * stride) / 3) % FIELD_VALUES;
+  const tags = [pick(5), pick(11), pick(13)].slice(number % 4);
+  return JSON.stringify({ id, rank: pick(7), tags, name: pick(17) } satisfies Document);
+}
+
+/** Returns undefined for the values of other workloads. */
+export function parseDocument(text: string | undefined): Document | undefined {
+  return text?.startsWith("{") === true && text.endsWith("}")
+    ? (JSON.parse(text) as Document)
+    : undefined;
+}

@@ -1,0 +1,105 @@
+/** Injected bugs in the secondary indexes and their queries. */
+import { CommitLogs } from "../../core/consensus/commit-log/commit-logs.ts";
+import { positionOf } from "../../core/model/ring/index-entry.ts";
+import { IndexPage } from "../../core/protocol/index-page.ts";
+import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
+import { Replica } from "../../core/replication/replica/replica.ts";
+import { LocalIndexes } from "../../core/replication/secondary-index/local-indexes.ts";
+import { drawElasticRun } from "../runner/elastic-run.ts";
+import { withIndexes } from "../runner/index-run.ts";
+import { withLinearizable } from "../runner/linearizable-run.ts";
+import type { RunOptions } from "../runner/swarm.ts";
+import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
+import { patchMethod, type Undo, undoAll } from "./patch.ts";
+
+export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "index-answers-while-building",
+    {
+      description: "a member counts for a query although its backfill is not complete",
+      checker: "S63",
+      apply: () => patchMethod(LocalIndexes.prototype, "lackingPartitions", () => () => []),
+      provoke: withIndexes,
+    },
+  ],
+  [
+    "index-lacks-copied-rows",
+    {
+      description: "a member does not index the rows of repairs and transfers",
+      checker: "S63",
+      apply: omitCopiedRows,
+      provoke: ({ simulation }) => withIndexes(drawElasticRun(simulation.seed)),
+    },
+  ],
+  [
+    "index-needs-no-quorum",
+    {
+      description: "a query is satisfied with the first member that responds",
+      checker: "S63",
+      apply: () =>
+        patchMethod(IndexPage.prototype, "hasQuorum", () => {
+          return function (this: IndexPage) {
+            return this.progress === 1;
+          };
+        }),
+      provoke: withIsolation,
+    },
+  ],
+  [
+    "index-trusts-candidates",
+    {
+      description: "a query returns a candidate without comparing its merged value",
+      checker: "S63",
+      apply: () =>
+        patchMethod(IndexPage.prototype, "positionOf", (original) => {
+          return function (this: IndexPage, key, value, next) {
+            return original.call(this, key, value, next) ?? positionOf(this.query.from, key);
+          };
+        }),
+      provoke: withIsolation,
+    },
+  ],
+  [
+    "index-ignores-commit-log",
+    {
+      description: "a member lists no linearizable write that is still in its commit log",
+      checker: "S63",
+      apply: () => patchMethod(CommitLogs.prototype, "unmergedRows", () => () => []),
+      provoke: (base) => withIndexes(withLinearizable(base)),
+    },
+  ],
+  [
+    "unique-ignores-proposals",
+    {
+      description: "the check of a unique index misses the writes that wait for their log",
+      checker: "S64",
+      apply: () => patchMethod(PreparedKeys.prototype, "addHolder", () => () => {}),
+      provoke: (base) => withIndexes(withLinearizable(base)),
+    },
+  ],
+]);
+
+function withIsolation(base: RunOptions): RunOptions {
+  return withIndexes({ ...base, nemesis: { ...base.nemesis, partitions: ISOLATION } });
+}
+
+function omitCopiedRows(): Undo {
+  let isCopying = false;
+  const whileCopying = <Args extends unknown[]>(original: (...args: Args) => boolean) => {
+    return function (this: Replica, ...args: Args): boolean {
+      isCopying = true;
+      const result = original.apply(this, args);
+      isCopying = false;
+      return result;
+    };
+  };
+  return undoAll([
+    patchMethod(Replica.prototype, "repair", whileCopying),
+    patchMethod(Replica.prototype, "storeIfNew", whileCopying),
+    patchMethod(LocalIndexes.prototype, "withIndexRows", (original) => {
+      return function (this: LocalIndexes, writes) {
+        return isCopying ? writes : original.call(this, writes);
+      };
+    }),
+  ]);
+}

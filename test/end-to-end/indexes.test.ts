@@ -1,0 +1,330 @@
+/** Tests secondary indexes through every interface of one real cluster. */
+import { createClient } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import { expectTypeOf } from "expect-type";
+import * as v from "valibot";
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { type Bucket, GrammeError, json, open, resolver } from "gramme";
+import { richJson } from "gramme/rich-json";
+import { connect } from "gramme/client";
+import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
+import { Indexes } from "#src/gateway/grpc/generated/gramme/v1/indexes_pb.ts";
+import { newDirectory } from "../support/backups.ts";
+import { Dev, SMALL_RING } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
+import { at, freeBasePort } from "../support/ports.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
+
+interface Order {
+  readonly status: "open" | "paid";
+  readonly total?: number;
+  readonly items?: readonly { readonly sku: string }[];
+}
+
+const httpPort = await freeBasePort(9);
+const [grpcPort, redisPort] = [httpPort + 3, httpPort + 6];
+const ports = Object.entries({ http: httpPort, grpc: grpcPort, redis: redisPort });
+const dev = await Dev.start([
+  "--memory",
+  ...SMALL_RING,
+  ...ports.flatMap(([name, port]) => [`--${name}-port`, `${port}`]),
+]);
+const db = await connect([dev.addresses[0]!], { requestTimeoutMs: 10_000 });
+after(async () => {
+  await db.close();
+  await dev.stop();
+});
+
+async function keysOf<K>(range: { toArray(): Promise<readonly { key: K }[]> }): Promise<K[]> {
+  return (await range.toArray()).map(({ key }) => key);
+}
+
+function putAll<V>(bucket: Bucket<V>, count: number, valueOf: (n: number) => V): Promise<unknown> {
+  const put = (_: unknown, n: number) => ({ type: "put", key: `k${n}`, value: valueOf(n) });
+  return bucket.batch(Array.from({ length: count }, put) as Parameters<Bucket<V>["batch"]>[0]);
+}
+
+for (const mode of ["overwrite", "lww", "linearizable"] as const) {
+  test(`indexes: queries follow the writes of a bucket in mode ${mode}`, async () => {
+    const orders = db.bucket(mode, json<Order>(), { mode }).withKeys<[string, number]>();
+    await orders.put(["ada", 1], {
+      status: "open",
+      total: 30,
+      items: [{ sku: "a" }, { sku: "b" }],
+    });
+    await orders.put(["bob", 1], { status: "open", total: 5, items: [{ sku: "b" }] });
+    const { byStatus, bySku, ofCustomer } = await orders.configureIndexes({
+      byStatus: { paths: ["status", "total"] },
+      bySku: { paths: ["items.sku"] },
+      ofCustomer: { paths: ["@partitionKey", "status"] },
+    });
+    await orders.put(["ada", 2], { status: "open" });
+    await orders.put(["eve", 1], { status: "paid", total: 7 });
+    const expected = [
+      ["ada", 2],
+      ["bob", 1],
+      ["ada", 1],
+    ];
+    assert.deepEqual(await keysOf(byStatus.range({ prefix: ["open"] })), expected);
+    const reversed = byStatus.range({ prefix: ["open"], reverse: true });
+    assert.deepEqual(await keysOf(reversed), expected.toReversed());
+    const cheap = byStatus.range({ start: ["open", 5], end: ["open", 30] });
+    assert.deepEqual(await keysOf(cheap), [["bob", 1]]);
+    assert.deepEqual((await byStatus.find(["open", null]))?.key, ["ada", 2]);
+    assert.deepEqual([await bySku.count({ start: ["a"] }), await bySku.count()], [2, 4]);
+    assert.equal(await ofCustomer.count({ prefix: ["ada", "open"] }), 2);
+
+    const { key, value, version } = (await byStatus.find(["open", 5]))!;
+    await orders.put(key, { ...value, status: "paid" }, { ifVersion: version });
+    await orders.delete(["ada", 2]);
+    await orders.touch(["ada", 1], 1);
+    await eventually("the expiry", async () => {
+      assert.equal(await byStatus.count({ prefix: ["open"] }), 0);
+    });
+    assert.equal(await byStatus.count({ prefix: ["paid"] }), 2);
+  });
+}
+
+test("indexes: the types know the names, the paths and the values", async () => {
+  const orders = db.bucket("typed", json<Order>()).withKeys<[string, number]>();
+  const indexes = await orders.configureIndexes({ byStatus: { paths: ["status", "total"] } });
+  expectTypeOf<keyof typeof indexes>().toEqualTypeOf<"byStatus">();
+  const match = await indexes.byStatus.find(["open", null]);
+  expectTypeOf(match?.key).toEqualTypeOf<[string, number] | undefined>();
+  expectTypeOf(match?.value).toEqualTypeOf<Order | undefined>();
+  // @ts-expect-error No order has this status.
+  indexes.byStatus.range({ prefix: ["closed"] });
+  // @ts-expect-error The total is a number.
+  indexes.byStatus.range({ start: ["open", "5"] });
+  // @ts-expect-error An order has no such field.
+  await orders.configureIndexes({ byState: { paths: ["state"] } });
+});
+
+test("indexes: a cursor pages through a backfilled index in both directions", async () => {
+  const bucket = db.bucket("paged", json<{ n: number }>());
+  await putAll(bucket, 700, (n) => ({ n: Math.floor(n / 2) }));
+  const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
+  for (const reverse of [false, true]) {
+    const seen: number[] = [];
+    for (let cursor: string | undefined, isDone = false; !isDone;) {
+      const page = byN.range({ reverse, limit: 301, cursor });
+      for await (const { value } of page) seen.push(value.n);
+      ({ cursor, isDone } = page);
+    }
+    const all = Array.from({ length: 700 }, (_, n) => Math.floor(n / 2));
+    assert.deepEqual(seen, reverse ? all.toReversed() : all);
+  }
+});
+
+test("indexes: long texts, long keys, large arrays and other values are handled", async () => {
+  const bucket = db.bucket<unknown>("limits");
+  const { byText } = await bucket.configureIndexes({ byText: { paths: ["text"] } });
+  const long = "x".repeat(5_000);
+  await bucket.put("a", { text: `${long}a` });
+  await bucket.put("b", { text: `${long}b` });
+  await bucket.put("k".repeat(4_096), { text: long });
+  await bucket.put("many", { text: Array.from({ length: 5_000 }, (_, n) => n) });
+  await bucket.put("number", 7);
+  await bucket.memberSet("set").add("text");
+  assert.deepEqual(await keysOf(byText.range({ prefix: [`${long}b`] })), ["b"]);
+  assert.deepEqual(await keysOf(byText.range({ prefix: [long] })), ["k".repeat(4_096)]);
+  assert.deepEqual(await keysOf(byText.range({ prefix: [4_999] })), ["many"]);
+  assert.equal(await byText.count(), 4);
+});
+
+test("indexes: dates and sets of richJson are indexed, and a bad row hides no other", async () => {
+  const schema = v.object({ day: v.date(), tags: v.set(v.string()) });
+  const events = db.bucket("events", richJson(schema));
+  const { byTag } = await events.configureIndexes({ byTag: { paths: ["tags", "day"] } });
+  await db.bucket("events", json()).put("old", { tags: ["a"] });
+  for (const n of [2, 1]) await events.put(`e${n}`, { day: new Date(n), tags: new Set("ab") });
+  const [old, ...rest] = await byTag.range({ prefix: ["a"] }).toArray();
+  assert.throws(() => old!.value, { code: "CODEC_FAILED" });
+  assert.deepEqual(
+    rest.map(({ value }) => value.day.getTime()),
+    [1, 2],
+  );
+  assert.equal((await byTag.find(["b", new Date(2)]))?.key, "e2");
+});
+
+test("indexes: a query returns the merged value of siblings, if that matches", async () => {
+  const merge = resolver<{ n: number }>("largest", (all) => all.toSorted((a, b) => b.n - a.n)[0]!);
+  const bucket = db.bucket("merged", json<{ n: number }>(), { merge });
+  const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
+  for (const n of [2, 1]) await bucket.put("k", { n });
+  assert.deepEqual([await byN.find([1]), (await byN.find([2]))?.value], [undefined, { n: 2 }]);
+});
+
+for (const mode of ["overwrite", "linearizable"] as const) {
+  test(`unique: one of many concurrent writes wins in mode ${mode}`, async () => {
+    const users = db.bucket(`users-${mode}`, json<{ email?: string }>(), { mode });
+    await users.configure({ sharded: false });
+    await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
+    const puts = Array.from({ length: 50 }, (_, n) => users.put(`u${n}`, { email: "a" }));
+    const results = await Promise.allSettled(puts);
+    const winner = results.findIndex(({ status }) => status === "fulfilled");
+    const refused = results.filter((result) => {
+      return result.status === "rejected" && GrammeError.is(result.reason, "UNIQUE_VIOLATION");
+    });
+    assert.equal(refused.length, 49);
+    await users.put(`u${winner}`, { email: "a" });
+    await users.touch(`u${winner}`, 60_000);
+    for (const key of ["x", "y"]) await users.put(key, {});
+    const both = users.atomicBatch(
+      ["x", "y"].map((key) => ({ type: "put", key, value: { email: "b" } })),
+    );
+    await assert.rejects(both, { code: "UNIQUE_VIOLATION" });
+    await assert.rejects(
+      users.update("x", () => ({ email: "a" })),
+      { code: "UNIQUE_VIOLATION" },
+    );
+    await users.transaction((tx) => {
+      tx.delete(`u${winner}`);
+      tx.put("x", { email: "a" });
+    });
+    assert.equal((await users.index("byEmail").find(["a"]))?.key, "x");
+  });
+}
+
+test("unique: a sharded bucket enforces it only within a first part", async () => {
+  const bucket = db.bucket("slugs", json<{ slug: string }>());
+  const global = bucket.configureIndexes({ bySlug: { paths: ["slug"], unique: true } });
+  await assert.rejects(global, /no transaction covers all keys.*sharded to false/);
+  await bucket.configureIndexes({ bySlug: { paths: ["@partitionKey", "slug"], unique: true } });
+  for (const first of ["ada", "bob"]) await bucket.put([first, 1], { slug: "a" });
+  await assert.rejects(bucket.put(["ada", 2], { slug: "a" }), { code: "UNIQUE_VIOLATION" });
+});
+
+test("unique: existing duplicates are reported, and nothing is enforced until they are gone", async () => {
+  const bucket = db.bucket("late", json<{ n: number }>());
+  await bucket.configure({ sharded: false });
+  // The equal values are on two pages of the search.
+  await putAll(bucket, 1_030, (n) => ({ n: n === 1_024 ? 1_023 : n }));
+  const indexes = { byN: { paths: ["n"], unique: true } } as const;
+  const duplicate = { code: "UNIQUE_VIOLATION", key: /k102[34]$/ };
+  await assert.rejects(bucket.configureIndexes(indexes), duplicate);
+  assert.deepEqual(bucket.settings().indexes, { byN: { paths: ["n"] } });
+  await bucket.delete("k1024");
+  await bucket.configureIndexes(indexes);
+  assert.deepEqual(bucket.settings().indexes, indexes);
+});
+
+test("unique: Redis commands are checked or refused", async () => {
+  await db.bucket("db0").configureIndexes({ byN: { paths: ["n"], unique: true } });
+  const redis = new RawRedisClient(redisPort);
+  after(() => redis.socket.destroy());
+  assert.match(await redis.send(`SET a '{"n":1}'`), /OK/);
+  assert.match(await redis.send(`SET b '{"n":1}'`), /same values in unique index/);
+  assert.match(await redis.send(`APPEND c '{"n":1}'`), /cannot change the fields of the unique/);
+  assert.equal(await db.bucket("db0").index("byN").count(), 1);
+});
+
+test("indexes: invalid input is rejected with its reason", async () => {
+  const bucket = db.bucket("paged");
+  const other = bucket.index("byN").range({ prefix: [1], limit: 1 });
+  await other.toArray();
+  const cases: readonly (readonly [object, RegExp])[] = [
+    [{ prefix: 1 }, /prefix must be an array of 1 to 1/],
+    [{ prefix: [] }, /prefix must be an array/],
+    [{ prefix: [undefined] }, /value 1 of prefix/],
+    [{ prefix: [1], start: [2] }, /must start with the prefix/],
+    [{ start: [2], end: [1] }, /must not be above end/],
+    [{ prefix: [2], cursor: other.cursor }, /not a cursor of this range/],
+    [{ session: true }, /unknown option session/],
+  ];
+  for (const [options, message] of cases) {
+    await assert.rejects(bucket.index("byN").range(options).toArray(), message);
+  }
+  await assert.rejects(bucket.index("toString").count(), /no index toString. Use one of byN/);
+  for (const paths of [[], ["a[]"], ["a", "@partitionKey"], ["a..b"]]) {
+    await assert.rejects(bucket.configure({ indexes: { bad: { paths } } }), /index bad needs/);
+  }
+});
+
+test("indexes: HTTP", async () => {
+  const base = `http://${at(httpPort)}/v1/indexes/paged/byN`;
+  const status = { paths: ["n"], unique: false, isReady: true, progress: 1 };
+  assert.deepEqual(await (await fetch(base)).json(), status);
+  assert.deepEqual(await (await fetch(`${base}/count?start=[340]`)).json(), { count: 20 });
+  const lines = (await (await fetch(`${base}/range?prefix=[3]`)).text()).trim().split("\n");
+  const documents = lines.map((line) => JSON.parse(line) as Record<string, unknown>);
+  assert.deepEqual(
+    documents.map(({ key, next }) => key ?? next),
+    ["k6", "k7", null],
+  );
+  assert.equal((await fetch(`${base}/range?prefix=3`)).status, 400);
+});
+
+test("indexes: gRPC", async () => {
+  const transport = createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` });
+  const [client, catalogue] = [
+    createClient(Indexes, transport),
+    createClient(Catalogue, transport),
+  ];
+  const index = { bucket: "paged", index: "byN" };
+  const { settings } = await catalogue.getBucketSettings(index);
+  await catalogue.setBucketSettings({ ...index, settings: settings! });
+  assert.equal((await client.getIndexStatus(index)).isReady, true);
+  const selector = { prefix: [{ kind: { case: "number" as const, value: 3 } }] };
+  assert.equal((await client.indexCount({ ...index, selector })).count, 2n);
+  const keys: string[] = [];
+  for await (const { entries } of client.indexRange({ ...index, selector, reverse: true })) {
+    keys.push(...entries.map(({ key }) => Buffer.from(key).toString()));
+  }
+  assert.deepEqual(keys, ["k7", "k6"]);
+});
+
+test("indexes: the CLI adds, lists, queries and removes them", async () => {
+  const cli = (...args: string[]) => dev.run(["index", ...args, "--bucket", "db1"]);
+  await putAll(db.bucket("db1"), 5, (n) => ({ n }));
+  assert.match((await cli("add", "byN", "n", "--unique")).stdout, /byN +n +yes +ready/);
+  assert.match((await cli("list", "--json")).stdout, /"isReady": ?true/);
+  const page = await cli(
+    "range",
+    "byN",
+    "--start",
+    "[1]",
+    "--end",
+    "[4]",
+    "--reverse",
+    "--limit",
+    "2",
+  );
+  assert.match(page.stdout, /^k3\t.*\nk2\t/);
+  const cursor = /--cursor (\S+)/.exec(page.stderr)![1]!;
+  const rest = await cli("range", "byN", "--reverse", "--cursor", cursor, "--r", "all", "--json");
+  assert.match(rest.stdout, /"k1".*\n.*"k0"/);
+  assert.equal((await cli("count", "byN", "[2]")).stdout, "1\n");
+  const bounds = ["--start", "[1]", "--end", "[4]", "-r", "1", "--json"];
+  assert.match((await cli("count", "byN", ...bounds)).stdout, /"count"/);
+  assert.match((await cli("remove", "byN")).stdout, /has no indexes/);
+  assert.equal((await cli("remove", "byN")).code, 2);
+});
+
+test("indexes: a query survives the loss of one node, and fails without a quorum", async () => {
+  const byN = db.bucket("paged").index("byN");
+  const [, second, third] = db.layout().nodes.map(({ id }) => id);
+  await dev.killNode(third!);
+  assert.equal(await byN.count({ end: [10] }), 20);
+  await dev.killNode(second!);
+  await assert.rejects(byN.count({ end: [10] }), { code: "QUORUM_NOT_MET" });
+});
+
+for (const engine of ["log", "lmdb"] as const) {
+  test(`indexes: an index survives a restart and its removal on the ${engine} engine`, async () => {
+    const options = { dataDir: newDirectory(), engine };
+    const indexes = { byN: { paths: ["n"] } };
+    {
+      await using first = await open(options);
+      await putAll(first, 300, (n) => ({ n }));
+      await first.configureIndexes(indexes);
+    }
+    await using second = await open(options);
+    assert.equal((await second.index("byN").status()).isReady, true);
+    await second.configure({ indexes: null });
+    await second.put("k1", { n: 2 });
+    const { byN } = await second.configureIndexes(indexes);
+    assert.deepEqual(await keysOf(byN.range({ start: [1], end: [3] })), ["k1", "k2"]);
+  });
+}
