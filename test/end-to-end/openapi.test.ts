@@ -223,10 +223,10 @@ async function callNodeRoutes(api: CheckedClient): Promise<void> {
   }
 }
 
-/** The change cannot complete, because a node is down. */
+/** The change cannot complete, because the new member does not exist. */
 async function callLayoutRoutes(api: CheckedClient): Promise<void> {
-  const members = [{ id: "n0" }, { id: "n1" }, { id: "n2" }];
-  const desired = { members, replicas: 2, isForced: true };
+  const members = [{ id: "n0" }, { id: "n1" }, { id: "n2" }, { id: "n3", address: "127.0.0.1:1" }];
+  const desired = { members, isForced: true };
   const [plan] = await api.call("POST /v1/layout/plan", { body: { desired } });
   await api.call("POST /v1/layout/apply", { body: { desired, epoch: plan!["epoch"] } });
   await api.call("POST /v1/layout/pause", { body: {} });
@@ -237,7 +237,7 @@ async function callLayoutRoutes(api: CheckedClient): Promise<void> {
 
 test("openapi: the requests and responses of every operation match the document", async (t) => {
   const port = await freeBasePort(3);
-  const dev = await Dev.start(["--http-port", `${port}`]);
+  const dev = await Dev.start(["--http-port", `${port}`, "--set", "request.timeoutMs=10000"]);
   t.after(() => dev.stop());
   const base = `http://${at(port)}`;
   const api = new CheckedClient(base, await (await fetch(`${base}/openapi.json`)).text());
@@ -253,7 +253,7 @@ test("openapi: the requests and responses of every operation match the document"
 
   await dev.killNode("n2");
   await api.call("PUT /v1/kv/default/hinted", { body: "1" });
-  await api.call("GET /v1/kv/default/hinted?r=all", { status: 503 });
+  await api.call("GET /v1/kv/default/hinted?r=all&timeoutMs=500", { status: 503 });
   await api.call("GET /v1/replicas/default/hinted");
   await api.call("GET /v1/safe-to-stop", { status: 503 });
   await callLayoutRoutes(api);
