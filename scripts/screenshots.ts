@@ -30,10 +30,10 @@ const LOAD_MS = 700;
 const PUBLISHED: Readonly<Record<string, string>> = {
   "overview-degraded-light": "overview",
   "ring-healthy-dark": "ring",
-  "data-range-wide-light": "data",
+  "data-index-wide-light": "data",
   "data-editor-wide-dark": "data-editor",
 };
-const DATA_SIZES = { wide: { width: 1440, height: 860 }, narrow: { width: 390, height: 844 } };
+const DATA_SIZES = { wide: { width: 1440, height: 872 }, narrow: { width: 390, height: 844 } };
 
 interface Fault {
   readonly name: string;
@@ -108,6 +108,7 @@ async function captureShop(page: Page): Promise<void> {
       products: "bucket=products",
       sessions: "bucket=sessions",
       range: `bucket=orders&prefix=${prefix}`,
+      index: 'bucket=orders&index=byStatus&prefix=["open"]&reverse=true',
       editor: `bucket=orders&key=${key}`,
       settings: "bucket=orders&panel=settings",
     };

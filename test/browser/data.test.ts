@@ -300,6 +300,51 @@ browserTest("data: the table follows the changes of other clients", async (page)
   await untilRows(page, ["b 3"]);
 });
 
+browserTest(
+  "data: an index is added, queried and removed",
+  async (page) => {
+    for (const [key, status, total] of [
+      ["a", "open", 30],
+      ["b", "paid", 20],
+      ["c", "open", 10],
+    ]) {
+      await put(`indexed/${key}`, JSON.stringify({ status, total }));
+    }
+    // A small index is built at once, so the test reports the progress until it has been seen.
+    const isStatus = (url: URL): boolean => /^\/v1\/indexes\/[^/]+\/[^/]+$/.test(url.pathname);
+    await page.route(isStatus, (route) =>
+      route.fulfill({ json: { isReady: false, progress: 0.4 } }),
+    );
+    await page.goto(`${base}/#/data?bucket=indexed&panel=settings`);
+    await page.getByLabel("Index name").fill("byStatus");
+    await page.getByLabel("Fields").fill("status, total");
+    await click(page, "Add index");
+    await page.getByRole("group", { name: "byStatus" }).getByText("40%").waitFor();
+    await assertAccessible(page);
+    await click(page, "Close");
+    await page.getByLabel("Query by").selectOption("byStatus");
+    await page.getByText("The index byStatus is being built").waitFor();
+    await page.unroute(isStatus);
+    await untilRows(page, ["c open 10", "a open 30", "b paid 20"]);
+    await search(page, "open");
+    await untilRows(page, ["c open 10", "a open 30"]);
+    await put("indexed/b", '{"status":"open","total":20}');
+    await untilRows(page, ["c open 10", "b open 20", "a open 30"]);
+    await page.getByLabel("Before").fill("open, 30");
+    await click(page, "Search");
+    await untilRows(page, ["c open 10", "b open 20"]);
+    await click(page, "Descending");
+    await untilRows(page, ["b open 20", "c open 10"]);
+    await click(page, "Settings");
+    await click(page, "Remove");
+    await click(page, "Remove index");
+    await page.getByText("This bucket has no indexes.").waitFor();
+    await click(page, "Close");
+    await page.getByText("This bucket has no index byStatus").waitFor();
+  },
+  { expectedFailures: /^40[04] .*\/v1\/indexes\// },
+);
+
 browserTest("data: bucket settings are shown and changed", async (page) => {
   await page.goto(`${base}/#/data?bucket=declared`);
   await click(page, "Settings");

@@ -16,7 +16,9 @@ export async function storeShopData(db: Store): Promise<readonly string[]> {
   const [users, orders] = [db.bucket("users"), db.bucket("orders")];
   const sessions = db.bucket("sessions");
   await users.configure({ sharded: false, mode: "linearizable" });
-  await orders.configure({ journal: { retentionMs: 24 * HOUR_MS } });
+  await users.configure({ indexes: { byEmail: { paths: ["email"], unique: true } } });
+  const indexes = { byStatus: { paths: ["status", "createdAt"] }, byTotal: { paths: ["total"] } };
+  await orders.configure({ journal: { retentionMs: 24 * HOUR_MS }, indexes });
   await sessions.configure({ ttlMs: 12 * HOUR_MS });
   const products = Object.entries(ARTICLES).flatMap(([article, price]) =>
     COLORS.map((color) => ({ sku: `${article.toLowerCase()}-${color}`, article, color, price })),

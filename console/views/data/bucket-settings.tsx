@@ -8,6 +8,7 @@ import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { formatDuration } from "../../components/format.ts";
 import { ErrorState } from "../../components/states.tsx";
+import { BucketIndexes } from "./bucket-indexes.tsx";
 import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings, dropBucket } from "./requests.ts";
 import { SidePanel } from "./side-panel.tsx";
@@ -68,6 +69,7 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
     <SidePanel title="Settings" subtitle={bucket}>
       <SettingsForm {...props} />
       {isLimited && canMonitor && <BucketUsage bucket={bucket} settings={settings} />}
+      <BucketIndexes {...props} />
       {can("write", `${bucket}/`) && (
         <section class="data-heading">
           <p class="muted">Dropping the bucket deletes all of its keys and settings.</p>

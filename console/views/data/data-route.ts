@@ -9,6 +9,7 @@ export function useDataRoute() {
   const { params } = useRoute();
   const get = (name: string) => params.get(name) ?? "";
   const query: KeyQuery = {
+    index: get("index"),
     prefix: get("prefix"),
     start: get("start"),
     end: get("end"),

@@ -67,7 +67,7 @@ export function DataView() {
 function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
   const { query, key, panel, go } = useDataRoute();
   const [consistency, setConsistency] = useState("");
-  const { mode } = settings;
+  const { mode, indexes = {} } = settings;
   const isLinearizable = mode === "linearizable";
   const ref = { bucket, isLinearizable, consistency: isLinearizable ? "" : consistency };
   const canWrite = useGrants().can("write", `${bucket}/${grantSubjectOf(query.prefix)}`);
@@ -93,20 +93,26 @@ function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
           )}
         </div>
       </div>
-      <QueryBar key={JSON.stringify(query)} />
-      <KeyResults bucket={ref} query={query} revision={revision}>
-        {!isLinearizable && (
-          <select
-            aria-label="Consistency"
-            value={consistency}
-            onChange={(event) => setConsistency(event.currentTarget.value)}
-          >
-            <option value="">Default consistency</option>
-            <option value="one">One replica</option>
-            <option value="all">All replicas</option>
-          </select>
-        )}
-      </KeyResults>
+      <QueryBar key={JSON.stringify(query)} indexes={indexes} />
+      {query.index !== "" && !Object.hasOwn(indexes, query.index) ? (
+        <EmptyState title={`This bucket has no index ${query.index}`}>
+          <a href={hrefOf("data", { bucket })}>List all keys</a>
+        </EmptyState>
+      ) : (
+        <KeyResults bucket={ref} query={query} revision={revision}>
+          {!isLinearizable && (
+            <select
+              aria-label="Consistency"
+              value={consistency}
+              onChange={(event) => setConsistency(event.currentTarget.value)}
+            >
+              <option value="">Default consistency</option>
+              <option value="one">One replica</option>
+              <option value="all">All replicas</option>
+            </select>
+          )}
+        </KeyResults>
+      )}
       {key !== "" && <KeyPanel key={key} target={{ ...ref, name: key }} onChange={onChange} />}
       {panel === "new" && <NewKeyPanel bucket={ref} onChange={onChange} />}
       {panel === "settings" && <SettingsPanel {...{ bucket, settings, onChange, onDropped }} />}

@@ -7,6 +7,7 @@ import { usePoll } from "../../api/use-poll.ts";
 import { Button } from "../../components/button.tsx";
 import { plural, sentence } from "../../components/format.ts";
 import { EmptyState, ErrorState, Loading } from "../../components/states.tsx";
+import { IndexProgress, useIndexStatus } from "./bucket-indexes.tsx";
 import { grantSubjectOf, isTupleName } from "./bytes.ts";
 import { useDataRoute } from "./data-route.ts";
 import { KeyTable } from "./key-table.tsx";
@@ -32,11 +33,22 @@ interface KeyResultsProps {
 
 export function KeyResults(props: KeyResultsProps) {
   const { bucket } = props.bucket;
-  const { prefix } = props.query;
+  const { index, prefix } = props.query;
   const [isLive, setLive] = useState(true);
-  const canRead = useGrants().can("read", `${bucket}/${grantSubjectOf(prefix)}`);
-  const changes = useChanges(canRead && isLive ? watchUrl(props.bucket, props.query) : undefined);
+  const canRead = useGrants().can("read", `${bucket}/${index ? "" : grantSubjectOf(prefix)}`);
+  const { data: status, error } = useIndexStatus(bucket, canRead ? index : "");
+  const isReady = canRead && (index === "" || status?.isReady === true);
+  const changes = useChanges(isReady && isLive ? watchUrl(props.bucket, props.query) : undefined);
   if (!canRead) return <GrantedPrefixes bucket={bucket} />;
+  if (!isReady && error) return <ErrorState error={error} />;
+  if (!isReady && !status) return <Loading />;
+  if (!isReady) {
+    return (
+      <EmptyState title={`The index ${index} is being built`}>
+        <IndexProgress name={index} status={status!} />
+      </EmptyState>
+    );
+  }
   const problem = isLive ? changes.error : undefined;
   return (
     <KeyPage key={JSON.stringify(props.query)} {...props} revision={props.revision + changes.count}>
@@ -62,7 +74,7 @@ function KeyPage({ bucket, query, revision, children }: KeyResultsProps) {
   // A count reads all matching keys, so it runs only on request.
   const count = useLoad(async () => countedAt && countKeys(bucket, query), [countedAt]);
   const next = data?.next ?? undefined;
-  const isCountable = query.start + query.end === "";
+  const isCountable = query.index !== "" || query.start + query.end === "";
   const isPaged = (cursor ?? next) !== undefined;
   return (
     <>
@@ -99,12 +111,12 @@ function KeyPage({ bucket, query, revision, children }: KeyResultsProps) {
   );
 }
 
-function NoKeys({ query: { prefix } }: { readonly query: KeyQuery }) {
+function NoKeys({ query: { index, prefix } }: { readonly query: KeyQuery }) {
   const { hrefWith } = useDataRoute();
   const tuple = JSON.stringify([prefix]);
   return (
     <EmptyState title="No keys">
-      {prefix !== "" && !isTupleName(prefix) && (
+      {index === "" && prefix !== "" && !isTupleName(prefix) && (
         <>
           To find tuple keys, search for <a href={hrefWith({ prefix: tuple })}>{tuple}</a>.
         </>
@@ -122,7 +134,7 @@ function GrantedPrefixes({ bucket }: { readonly bucket: string }) {
   return (
     <EmptyState title="Your token may not read all of these keys">
       {prefixes?.map((prefix) => (
-        <Button key={prefix} isSmall onClick={() => go({ prefix })}>
+        <Button key={prefix} isSmall onClick={() => go({ index: "", prefix })}>
           List {prefix}…
         </Button>
       ))}

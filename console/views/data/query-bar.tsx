@@ -1,19 +1,20 @@
-/** Selects keys by a prefix. */
+/** Selects keys by a prefix, or by the values of an index. */
+import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 import { Button } from "../../components/button.tsx";
 import { isTupleName } from "./bytes.ts";
 import { useDataRoute } from "./data-route.ts";
 import { isOrdered } from "./requests.ts";
 
-const EVERYTHING = { prefix: "", start: "", end: "", reverse: "" };
+const EVERYTHING = { index: "", prefix: "", start: "", end: "", reverse: "" };
 
-export function QueryBar() {
+export function QueryBar({ indexes }: Required<Pick<BucketSettings, "indexes">>) {
   const { query, go } = useDataRoute();
-  const { prefix, start, end, reverse } = query;
+  const { index, prefix, start, end, reverse } = query;
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
     const typed = (name: string) => (form.get(name) as string | null) ?? "";
-    const next = { ...query, prefix: typed("prefix") };
+    const next = { ...query, prefix: index === "" ? typed("prefix") : arrayOf(typed("prefix")) };
     if (!isOrdered(next)) return go({ ...EVERYTHING, prefix: next.prefix });
     go({ prefix: next.prefix, start: arrayOf(typed("start")), end: arrayOf(typed("end")) });
   };
@@ -26,9 +27,22 @@ export function QueryBar() {
       {...{ name, placeholder }}
     />
   );
+  const paths = indexes[index]?.paths.join(", ");
   return (
     <form class="data-query" role="search" onSubmit={submit}>
-      {input("prefix", "Prefix", prefix, 'Prefix, such as user: or ["ada"]')}
+      <select
+        aria-label="Query by"
+        value={index}
+        onChange={(event) => go({ ...EVERYTHING, index: event.currentTarget.value })}
+      >
+        <option value="">Key</option>
+        {Object.keys(indexes).map((name) => (
+          <option key={name} value={name}>
+            Index {name}
+          </option>
+        ))}
+      </select>
+      {input("prefix", "Prefix", prefix, paths ?? 'Prefix, such as user: or ["ada"]')}
       {isOrdered(query) && (
         <>
           {input("start", "From", start)}

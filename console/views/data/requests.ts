@@ -31,7 +31,7 @@ export interface KeyTarget extends BucketRef {
 }
 
 /** The parameters of a listing, as text. An empty one is not sent. */
-export type KeyQuery = Readonly<Record<"prefix" | "start" | "end" | "reverse", string>>;
+export type KeyQuery = Readonly<Record<"index" | "prefix" | "start" | "end" | "reverse", string>>;
 
 /** A value has one of the fields `value`, `text` and `base64`. A collection has only a type. */
 interface ListedValue {
@@ -66,13 +66,15 @@ interface LastLine {
 const PAGE_KEYS = 50;
 const WHOLE_BUCKET_TIMEOUT_MS = 3_600_000;
 
-export function isOrdered({ prefix }: KeyQuery): boolean {
-  return isTupleName(prefix);
+export function isOrdered({ index, prefix }: KeyQuery): boolean {
+  return index !== "" || isTupleName(prefix);
 }
 
 /** If a value cannot be read, the keys are listed without values, so that they can be opened. */
 export async function listKeys(ref: BucketRef, query: KeyQuery, cursor = ""): Promise<KeyListing> {
-  const params = { ...query, limit: `${PAGE_KEYS}`, cursor };
+  const { index, ...selector } = query;
+  const params = { ...selector, limit: `${PAGE_KEYS}`, cursor };
+  if (index !== "") return readListing(indexUrl(ref, index, "/range", params));
   if (isOrdered(query)) return readListing(urlOf("range", ref, params));
   const scan = await readListing(urlOf("kv", ref, params)).catch(async (valuesError: Error) => {
     return {
@@ -106,12 +108,27 @@ function keepLargeIntegers(_name: string, value: unknown, context?: { source?: s
 }
 
 export async function countKeys(ref: BucketRef, query: KeyQuery): Promise<number> {
-  const url = bucketUrl(ref.bucket, "/count", { prefix: query.prefix });
+  const { index, prefix, start, end } = query;
+  const url =
+    index === ""
+      ? bucketUrl(ref.bucket, "/count", { prefix })
+      : indexUrl(ref, index, "/count", { prefix, start, end });
   return (await getJson<{ count: number }>(url, { timeoutMs: WHOLE_BUCKET_TIMEOUT_MS })).count;
 }
 
-export function watchUrl({ bucket }: BucketRef, { prefix }: KeyQuery): string {
-  return `v1/watch/${segment(bucket)}${queryOf({ prefix })}`;
+export function watchUrl({ bucket }: BucketRef, { index, prefix }: KeyQuery): string {
+  return `v1/watch/${segment(bucket)}${queryOf({ prefix: index === "" ? prefix : "" })}`;
+}
+
+export function indexUrl(
+  ref: Pick<BucketRef, "bucket"> & Partial<BucketRef>,
+  index: string,
+  route = "",
+  params = {},
+): string {
+  const { bucket, consistency = "" } = ref;
+  const path = `v1/indexes/${segment(bucket)}/${segment(index)}${route}`;
+  return path + queryOf({ consistency, ...params });
 }
 
 export async function readKey(target: KeyTarget): Promise<KeyRead> {
@@ -174,6 +191,17 @@ export function loadSettings(bucket: string): Promise<BucketSettings> {
 export async function changeSettings(bucket: string, change: object): Promise<void> {
   const [headers, body] = [{ "content-type": "application/json" }, JSON.stringify(change)];
   await request(bucketUrl(bucket, "/settings"), { method: "PATCH", headers, body });
+}
+
+/** Adds an index, or removes it. A change replaces all indexes, so they are read again first. */
+export async function changeIndex(
+  bucket: string,
+  name: string,
+  index: object | undefined,
+): Promise<void> {
+  const { [name]: existing, ...others } = (await loadSettings(bucket)).indexes ?? {};
+  if (index && existing) throw new Error(`the index ${name} exists already; remove it first`);
+  await changeSettings(bucket, { indexes: { ...others, [name]: index } });
 }
 
 export async function dropBucket(bucket: string): Promise<void> {
