@@ -26,6 +26,7 @@ const file = join(dir, "tokens");
 const tokens = new Map<string, Token>();
 const root = addToken("root", ["admin", "read *", "write *"]);
 const shop = addToken("shop", ["read carts/a*", "write carts/a*", "read locks/a*"]);
+const reader = addToken("reader", ["read indexed/*"]);
 const operator = addToken("operator", ["admin"]);
 const monitor = addToken("monitor", ["monitor"]);
 const revoked = addToken("revoked", ["read *"]);
@@ -106,6 +107,17 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   using redis = new RawRedisClient(redisPort);
   await all.put("motto", "hello");
   assert.match(await redis.send(`AUTH ${root}`, "GRAMME.BUCKET default", "KEYS *"), /motto/);
+});
+
+test("auth: configureIndexes needs the admin grant only to change the indexes", async () => {
+  const indexes = { byN: { paths: ["n"] }, byM: { paths: ["m"], unique: false } };
+  await using all = await connect(cluster, { token: root });
+  await all.bucket("indexed").configureIndexes(indexes);
+  await all.bucket("indexed").put("a", { n: 1 });
+  await using db = await connect(cluster, { token: reader });
+  const { byN } = await db.bucket("indexed").configureIndexes(indexes);
+  assert.equal((await byN.find([1]))?.key, "a");
+  await assert.rejects(db.bucket("indexed").configureIndexes({ byN: indexes.byN }), isForbidden);
 });
 
 test("auth: a monitor token reads status, but no data, and changes nothing", async () => {

@@ -263,8 +263,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   /**
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
-   * voters, unless nothing changes. A change of `sharded` needs an empty bucket and a response from
-   * every member. A new index is built in the background, but the call waits for a unique one.
+   * voters. A change of `sharded` needs an empty bucket and a response from every member. A new
+   * index is built in the background, but the call waits for a unique one.
    *
    * @example
    * ```ts
@@ -318,7 +318,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     >;
   }> {
     if (!indexes) throw invalidOption("indexes", "an object", indexes);
-    await this.#configure({ indexes }, options);
+    const { hasIndexes } = await import("./indexes/configure-indexes.ts");
+    if (!hasIndexes(this.#indexSource(), indexes)) await this.#configure({ indexes }, options);
     const handles = Object.keys(indexes).map((name) => [name, this.index(name)] as const);
     for (const [, handle] of handles) await handle.ready(options);
     return Object.fromEntries(handles) as never;

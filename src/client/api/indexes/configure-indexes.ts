@@ -7,7 +7,10 @@
  * The second search finds a duplicate that was written during the first.
  */
 import type { BucketSettings, BucketSettingsChange } from "../../../core/model/ring/catalogue.ts";
-import type { IndexDefinitions } from "../../../core/model/ring/index-definition.ts";
+import {
+  type IndexDefinitions,
+  normalizedIndexes,
+} from "../../../core/model/ring/index-definition.ts";
 import {
   choicesOf,
   entryAt,
@@ -52,6 +55,16 @@ export async function configureIndexes<V>(
     throw error;
   }
   return settings;
+}
+
+/** Whether the bucket has exactly these indexes. Invalid definitions never match. */
+export function hasIndexes<V>(
+  { bucket, rows }: IndexSource<V>,
+  indexes: IndexDefinitions,
+): boolean {
+  if ("problem" in checkAdminParams("bucket.change", { bucket, change: { indexes } })) return false;
+  const declared = rows().layout().catalogue.get(bucket)?.indexes;
+  return JSON.stringify(declared) === JSON.stringify(normalizedIndexes(indexes));
 }
 
 function newUniqueIndexes(before: IndexDefinitions, after: IndexDefinitions): readonly string[] {
