@@ -92,6 +92,9 @@ export class IndexWorkload {
     for (const mode of this.#modes) this.#query(mode, "rank", () => {});
     const isDone = sim.runUntil(() => this.#completed >= expected, { within: FINISH_WITHIN_MS });
     this.#requestsLeft = 0;
+    // A read stays open until its last replica has responded.
+    const isIdle = (): boolean => sim.nodes.every((node) => sim.openRequests(node) === 0);
+    sim.runUntil(isIdle, { within: FINISH_WITHIN_MS });
     return isDone ? [] : [`a query of an index did not succeed in ${FINISH_WITHIN_MS} ms`];
   }
 
