@@ -10,6 +10,7 @@ import { acceptLosses } from "../../core/storage/log/accept-losses.ts";
 import type { LogPosition } from "../../core/storage/log/segment.ts";
 import type { DataDirectory } from "../../server/disk/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory-error.ts";
+import { discardSecondaryIndexes, withStore } from "../../server/disk/offline-store.ts";
 import { readWorkerMarker } from "../../server/disk/worker-marker.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
@@ -100,6 +101,15 @@ async function inspect(directory: DataDirectory, flags: InspectFlags): Promise<S
   return store;
 }
 
+/**
+ * Accepts the loss of records. The order of the steps makes a crash at any point safe:
+ *
+ *     mark the identity as unclean ─▶ discard secondary indexes ─▶ remove the loss from the log
+ *
+ * The identity comes first because the lost records may contain dots of this node. Once the log no
+ * longer reports a loss, only the unclean flag makes the next boot raise its boot floor,
+ * the epoch up to which the node issues no more dots, so that it does not reuse a lost dot.
+ */
 async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Promise<void> {
   const before = storeDocument(await inspectStore(directory, undefined), undefined);
   requireLogEngine(before.engine ?? undefined, "--accept-losses");
@@ -116,6 +126,8 @@ async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Pr
     const message = "--accept-losses modifies the directory and requires confirmation";
     throw new CommandError(EXIT.usage, message, "add --yes to accept the losses");
   }
+  await markUnclean(directory);
+  await withStore(join(directory.path, "log"), "log", discardSecondaryIndexes);
   const { segment, offset } = (await acceptDirectoryLosses(directory)) ?? before.log.loss;
   printStderr(`accepted the loss of records before byte ${offset} of segment ${segment}`);
 }
@@ -145,22 +157,12 @@ class CheckProgress {
   }
 }
 
-/**
- * Accepts the loss of records. Returns the position of the loss, or undefined if there is none.
- * Throws a DirectoryError. The order of the steps makes a crash at any point safe:
- *
- *     mark the identity as unclean ─▶ write hint files ─▶ save a manifest without the loss
- *
- * The identity comes first because the lost records may contain dots of this node. Once the log no
- * longer reports a loss, only the unclean flag makes the next boot raise its boot floor,
- * the epoch up to which the node issues no more dots, so that it does not reuse a lost dot.
- */
+/** Returns the position of the loss, or undefined if there is none. Throws a DirectoryError. */
 async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosition | undefined> {
   return withLog(directory.path, async (disk) => {
     const log = await recover(directory.path, disk);
     const { loss } = log.segments;
     if (loss === undefined) return undefined;
-    await markUnclean(directory);
     await writeOrThrow(directory, "the log", (callback) => acceptLosses(disk, log, callback));
     return loss;
   });

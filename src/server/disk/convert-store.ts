@@ -22,7 +22,6 @@ import {
   DAMAGED,
   type Engine,
   type EngineStats,
-  type RowWrite,
 } from "../../core/storage/engine.ts";
 import { isIndexed } from "../../core/storage/row-index.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
@@ -31,7 +30,7 @@ import { awaitDiskWrite, type DataDirectory } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 import { syncDirectory } from "./ensure-directory.ts";
-import { type OpenedEngine, openEngine } from "./open-engine.ts";
+import { type OfflineStore, withStore } from "./offline-store.ts";
 import { nextQuarantinePath, quarantineData } from "./quarantine.ts";
 import { GAP, salvageRows } from "./salvage-rows.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
@@ -68,10 +67,6 @@ interface Copy {
   readonly sourceMark: StoreMark;
 }
 
-const MIB = 1024 * 1024;
-const BATCH = { rows: 2_048, bytes: 4 * MIB };
-/** Each row is read once, so the engines need only small caches. */
-const ENGINE_MEMORY_BYTES = 128 * MIB;
 /** The engines store a partition number in 16 bits. */
 const PARTITIONS_END = 2 ** 16;
 /** An estimate of a store's size, with its indexes, its reserve and the space for compaction. */
@@ -166,7 +161,7 @@ async function writeCopy(
 async function copyRows(
   path: string,
   source: Engine,
-  target: Store,
+  target: OfflineStore,
   options: ConvertOptions,
 ): Promise<Omit<Copy, "sourceMark">> {
   const partitions = new Map<number, PartitionSummary>();
@@ -211,7 +206,12 @@ async function copyRows(
 }
 
 /** Reads every row of the reopened copy, which verifies its checksum. */
-function verifyCopy(path: string, store: Store, copy: Copy, { onProgress }: ConvertOptions): void {
+function verifyCopy(
+  path: string,
+  store: OfflineStore,
+  copy: Copy,
+  { onProgress }: ConvertOptions,
+): void {
   const { engine, opened } = store;
   const reject = (problem: string): never => {
     const hint = "the old rows are unchanged; check the disk, and run the command again";
@@ -249,7 +249,7 @@ function checkSpace(path: string, { keys, bytes }: EngineStats): void {
   const needed = bytes * SPACE.perByte + keys * SPACE.perKey + SPACE.fixedBytes;
   const free = measureDiskSpace(path)?.freeBytes ?? Infinity;
   if (free >= needed) return;
-  const [neededMib, freeMib] = [Math.ceil(needed / MIB), Math.floor(free / MIB)];
+  const [neededMib, freeMib] = [Math.ceil(needed / 2 ** 20), Math.floor(free / 2 ** 20)];
   const problem = `the copy needs about ${neededMib} MiB, but only ${freeMib} MiB are free`;
   throw new DirectoryError(path, problem, "free some disk space, or enlarge the volume");
 }
@@ -263,79 +263,4 @@ async function updateIdentity(
   if (stored.kind !== "found") return;
   const identity = { ...stored.identity, ...changes };
   await awaitDiskWrite(path, "the identity", (done) => identityFile.write(identity, done));
-}
-
-async function withStore<Result>(
-  path: string,
-  engine: BuiltInEngineKind,
-  use: (store: Store) => Promise<Result>,
-): Promise<Result> {
-  const settings = { ...STORAGE_DEFAULTS, dir: path, engine, tailCacheBytes: BATCH.bytes };
-  const store = new Store(path, await openEngine(path, settings, ENGINE_MEMORY_BYTES));
-  let result: Result;
-  try {
-    result = await use(store);
-  } finally {
-    await store.close();
-  }
-  store.throwIfFailed();
-  return result;
-}
-
-/** A started engine that writes one batch at a time. */
-class Store {
-  readonly opened: OpenedEngine;
-  readonly engine: Engine;
-  readonly #path: string;
-  readonly #batch = { rows: 0, bytes: 0 };
-  #problem: string | undefined = undefined;
-  #wake: () => void = () => {};
-
-  constructor(path: string, opened: OpenedEngine) {
-    this.#path = path;
-    this.opened = opened;
-    this.engine = opened.start({
-      completed: () => {
-        if (--this.#batch.rows === 0) this.#wake();
-      },
-      failed: (problem) => {
-        this.#problem ??= problem;
-        this.#wake();
-      },
-    });
-  }
-
-  /** Returns true if the batch is full. */
-  add(write: RowWrite, bytes: number): boolean {
-    this.#batch.rows++;
-    this.#batch.bytes += bytes;
-    if (!this.engine.write([write], 0)) {
-      const hint = "free some disk space; for more keys than log can hold, use --engine rocksdb";
-      throw new DirectoryError(this.#path, "the engine has no space for more rows", hint);
-    }
-    return this.#batch.rows >= BATCH.rows || this.#batch.bytes >= BATCH.bytes;
-  }
-
-  async commit(): Promise<void> {
-    this.throwIfFailed();
-    if (this.#batch.rows > 0) {
-      await new Promise<void>((wake) => {
-        this.#wake = wake;
-        this.engine.flush();
-      });
-    }
-    this.#batch.bytes = 0;
-    this.throwIfFailed();
-  }
-
-  async close(): Promise<void> {
-    if (this.#problem === undefined) await new Promise<void>((done) => this.engine.close(done));
-    const result = await this.opened.close();
-    if (result !== "done") this.#problem ??= result.problem;
-  }
-
-  throwIfFailed(): void {
-    if (this.#problem === undefined) return;
-    throw new DirectoryError(this.#path, this.#problem, "check the disk and its free space");
-  }
 }
