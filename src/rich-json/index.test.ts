@@ -52,6 +52,11 @@ test("richJson: rejects what it would lose", () => {
   }
 });
 
+test("richJson: does not allocate the length that a stored object claims for bytes", () => {
+  const forged = { a: { length: 2e9 }, $types: { values: { a: [["custom", "bytes"]] }, v: 1 } };
+  assert.throws(() => codec.decode(Buffer.from(JSON.stringify(forged))));
+});
+
 test("richJson: fields keep their JSON paths, and plain JSON is read as it is", () => {
   const order = { status: "open", at: new Date(0), total: 5n, hash: Uint8Array.of(255) };
   const { $types, ...fields } = json<Record<string, unknown>>().decode(codec.encode(order));

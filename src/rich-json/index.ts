@@ -87,6 +87,8 @@ for (const [name, type] of [
         value instanceof Uint8Array && value.constructor === type,
       serialize: (value) => Buffer.from(value).toString("base64"),
       deserialize: (text) => {
+        // Buffer.from would allocate whatever length a stored object claims.
+        if (typeof text !== "string") throw new TypeError("bytes must be stored as base64");
         const bytes = Buffer.from(text, "base64");
         return type === Buffer ? bytes : new Uint8Array(bytes);
       },
