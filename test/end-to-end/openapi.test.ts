@@ -237,7 +237,8 @@ async function callLayoutRoutes(api: CheckedClient): Promise<void> {
 
 test("openapi: the requests and responses of every operation match the document", async (t) => {
   const port = await freeBasePort(3);
-  const dev = await Dev.start(["--http-port", `${port}`, "--set", "request.timeoutMs=10000"]);
+  const http = ["--http-port", `${port}`, "--http-cors-origins", "https://shop.example"];
+  const dev = await Dev.start([...http, "--set", "request.timeoutMs=10000"]);
   t.after(() => dev.stop());
   const base = `http://${at(port)}`;
   const api = new CheckedClient(base, await (await fetch(`${base}/openapi.json`)).text());

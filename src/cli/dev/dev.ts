@@ -104,8 +104,9 @@ export function defineDev(command: Command): void {
     const configured = await readSettings(command, SHARED_SETTINGS);
     // Report an invalid setting once, before any node starts.
     const { id, address: listen } = members[0]!;
-    // The nodes get their Redis addresses later, and then check the databases.
-    const early = new Map([...configured].filter(([name]) => name !== "redis.databases"));
+    // The nodes get the addresses of their gateways later, and then check these settings.
+    const late = new Set(["redis.databases", "http.corsOrigins"]);
+    const early = new Map([...configured].filter(([name]) => !late.has(name)));
     checkSettings(early, { id, listen, peers: members, ...(dataDir && { dataDir }) });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);

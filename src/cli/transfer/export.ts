@@ -84,7 +84,7 @@ export function defineExport(command: Command): void {
   bucketFlag(clusterFlags(command)).argument("<file>", "the file to write, or - for stdout");
   modeFlag(command, ["overwrite", "siblings", "lww", "linearizable"]);
   command.addOption(prefixOption("export only"));
-  addExamples(fileFlags(command, "keys that are left out"), [
+  addExamples(fileFlags(command, "keys that are left out", "omitted"), [
     ["gramme export -b users users.ndjson", ""],
     [`gramme export -b orders -p '["ada"]' ada.csv`, "write one column per JSON field"],
   ]);
@@ -116,7 +116,7 @@ async function exportFile(
   if (!flags.resume) checkpoint.remove();
   const progress = new Progress(Math.max(1, start.keys - start.exported), "keys");
   using output = file === "-" ? undefined : new OutputFile(file, start.bytes);
-  const rejectsPath = flags.rejects ?? (isRegular ? `${file}.rejects` : undefined);
+  const rejectsPath = flags.rejects ?? (isRegular ? `${file}.omitted` : undefined);
   using rejects = new Rejects(rejectsPath, start.rejects, progress);
   let isStopped = false;
   if (isRegular) void waitForStopSignal().then(() => (isStopped = true));

@@ -82,7 +82,7 @@ export function defineImport(command: Command): void {
       (text) => text.split(","),
     )
     .option("--types <column:type,...>", "CSV columns that are number or json", parseTypes);
-  addExamples(fileFlags(command, "rejected rows"), [
+  addExamples(fileFlags(command, "rejected rows", "rejects"), [
     ["gramme import -b users --key email users.ndjson", ""],
     ["gramme import -b orders --key user,id --types id:number orders.csv", "use tuple keys"],
     ["gramme export -b users - | gramme import -b copy -", "copy a bucket"],

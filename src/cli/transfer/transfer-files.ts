@@ -2,7 +2,8 @@
  * The files of an import or export, besides its input. Next to `FILE` there can be:
  *
  *     FILE.checkpoint   the state from which --resume continues; removed at the end
- *     FILE.rejects      one JSON line per row or key that was left out
+ *     FILE.rejects      one JSON line per row that an import has rejected
+ *     FILE.omitted      one JSON line per key that an export has left out
  */
 import {
   closeSync,
@@ -40,11 +41,11 @@ export const NO_REJECTS: RejectsState = { count: 0, bytes: 0 };
 const PRINTED_REJECTS_MAX = 10;
 const CHECKPOINT_EVERY_MS = 1_000;
 
-export function fileFlags(command: Command, rejected: string): Command {
+export function fileFlags(command: Command, rejected: string, suffix: string): Command {
   const format = new Option("--format <name>", "file format (default: csv for *.csv, else ndjson)");
   return command
     .addOption(format.choices(["ndjson", "csv"]))
-    .option("--rejects <file>", `list the ${rejected} here (default: FILE.rejects)`)
+    .option("--rejects <file>", `list the ${rejected} here (default: FILE.${suffix})`)
     .option("--resume", "continue an earlier run that did not finish");
 }
 
