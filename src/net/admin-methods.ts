@@ -154,6 +154,8 @@ interface AdminApi {
     readonly change: BucketSettingsChange;
     /** It is required if `sharded` changes. */
     readonly proof?: EmptyBucketProof | undefined;
+    /** The indexes of the change are unique only if the same paths are unique already. */
+    readonly isStaged?: boolean | undefined;
   }) => LayoutCommandResult;
   /** Makes a bucket refuse writes, unless `sharded` has this value already. */
   "bucket.close": (params: {
@@ -504,6 +506,7 @@ const METHODS: {
       proof: v.optional(
         v.strictObject({ closedAt: COUNT, members: list(NODE_ID, LAYOUT_NODES_MAX) }),
       ),
+      isStaged: v.optional(v.boolean()),
     }),
     result: LAYOUT_RESULT,
   },

@@ -4,14 +4,18 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { expectTypeOf } from "expect-type";
 import * as v from "valibot";
 import assert from "node:assert/strict";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { type Bucket, GrammeError, json, open, resolver } from "gramme";
 import { richJson } from "gramme/rich-json";
 import { connect } from "gramme/client";
+import { CatalogueClient } from "#src/client/api/catalogue-client.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { Indexes } from "#src/gateway/grpc/generated/gramme/v1/indexes_pb.ts";
 import { newDirectory } from "../support/backups.ts";
-import { Dev, SMALL_RING } from "../support/cli.ts";
+import { Dev, gramme, SMALL_RING } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
@@ -210,6 +214,45 @@ test("unique: existing duplicates are reported, and nothing is enforced until th
   assert.deepEqual(bucket.settings().indexes, indexes);
 });
 
+test("unique: a client with an old catalogue does not turn it off", async () => {
+  const bucket = db.bucket("staged", json<{ n: number }>());
+  await bucket.configure({ sharded: false });
+  const indexes = { byN: { paths: ["n"], unique: true } } as const;
+  await bucket.configureIndexes(indexes);
+  const change = { indexes: { ...indexes, byM: { paths: ["m"], unique: true } } };
+  const late = await RemoteClient.connect([dev.addresses[1]!]);
+  after(() => late.close());
+  await new CatalogueClient(late).change("staged", change, undefined, true);
+  await eventually(
+    "the change arrives",
+    async () => bucket.settings().indexes?.["byM"] !== undefined,
+  );
+  assert.deepEqual(bucket.settings().indexes, { ...indexes, byM: { paths: ["m"] } });
+});
+
+test("unique: many values can share the part of an entry that is stored", async () => {
+  const bucket = db.bucket("links", json<{ url: string }>());
+  await bucket.configure({ sharded: false });
+  await bucket.configureIndexes({ byUrl: { paths: ["url"], unique: true } });
+  const urlOf = (n: number) => ({ url: "x".repeat(600) + n });
+  await putAll(bucket, 300, urlOf);
+  await bucket.put("new", urlOf(300));
+  await assert.rejects(bucket.put("copy", urlOf(299)), { code: "UNIQUE_VIOLATION" });
+});
+
+test("indexes: entries count toward the size limit of their bucket", async () => {
+  const bucket = db.bucket("limited", json<{ tags: number[] }>());
+  await bucket.configure({ maxBytes: 50_000, indexes: { byTag: { paths: ["tags"] } } });
+  await bucket.put("k".repeat(100), { tags: Array.from({ length: 1_000 }, (_, n) => n) });
+  await eventually("the bucket is full", async () => {
+    const error = await bucket.put("small", { tags: [] }).then(
+      () => bucket.delete("small"),
+      (each: unknown) => each,
+    );
+    return GrammeError.is(error, "BUCKET_FULL");
+  });
+});
+
 test("unique: Redis commands are checked or refused", async () => {
   await db.bucket("db0").configureIndexes({ byN: { paths: ["n"], unique: true } });
   const redis = new RawRedisClient(redisPort);
@@ -328,3 +371,23 @@ for (const engine of ["log", "lmdb"] as const) {
     assert.deepEqual(await keysOf(byN.range({ start: [1], end: [3] })), ["k1", "k2"]);
   });
 }
+
+test("indexes: an index is built again after the loss of its rows is accepted", async () => {
+  const dataDir = newDirectory();
+  const indexes = { byName: { paths: ["name"] } };
+  {
+    await using first = await open({ dataDir });
+    await first.configureIndexes(indexes);
+    for (const name of ["first", "second", "third"]) await first.put(name.slice(0, 2), { name });
+  }
+  const log = join(dataDir, "log");
+  const hasEntry = (name: string) => readFileSync(join(log, name)).includes("second\0");
+  const segment = join(log, readdirSync(log).find(hasEntry)!);
+  const bytes = readFileSync(segment);
+  writeFileSync(segment, bytes.fill(0, bytes.indexOf("second\0"), bytes.indexOf("second\0") + 1));
+  const { stderr } = await gramme(["inspect", dataDir, "--accept-losses", "--yes"]);
+  assert.match(stderr, /accepted the loss/);
+  await using second = await open({ dataDir });
+  const { byName } = await second.configureIndexes(indexes);
+  assert.deepEqual(await keysOf(byName.range()), ["fi", "se", "th"]);
+});

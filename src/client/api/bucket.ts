@@ -287,8 +287,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
     const { catalogue, client } = scope;
-    const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
-      catalogue.change(this.name, each, client);
+    const apply = (each: BucketSettingsChange, isStaged?: boolean): Promise<BucketSettings> =>
+      catalogue.change(this.name, each, client, isStaged);
     if (!change?.indexes) return apply(change);
     const { configureIndexes } = await import("./indexes/configure-indexes.ts");
     return configureIndexes(this.#indexSource(), change, apply, options);

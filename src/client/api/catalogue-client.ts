@@ -46,9 +46,10 @@ export class CatalogueClient {
     bucket: string,
     input: BucketSettingsChange,
     client?: RequestClient,
+    isStaged?: boolean,
   ): Promise<BucketSettings> {
     const { checkAdminParams } = await import("../../net/admin-methods.ts");
-    const checked = checkAdminParams("bucket.change", { bucket, change: input });
+    const checked = checkAdminParams("bucket.change", { bucket, change: input, isStaged });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();
     const planned = catalogue.with(bucket, checked.params.change);

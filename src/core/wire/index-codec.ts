@@ -1,6 +1,6 @@
 /** The wire format of the reads of secondary indexes, by coordinators and by clients. */
 import { checkPaths, INDEX_PATH_LENGTH_MAX } from "../model/ring/index-definition.ts";
-import { ENTRY_BYTES_MAX } from "../model/ring/index-entry.ts";
+import { ENTRY_BYTES_MAX, UNIQUE_ENTRY_BYTES_MAX } from "../model/ring/index-entry.ts";
 import { checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
 import { levelCodeOf, readLevel } from "../protocol/catalogue-codec.ts";
 import {
@@ -56,7 +56,7 @@ export const INDEX_READ: WireField<Omit<IndexReadMessage, "kind">> = struct({
   remainingMs: varint,
   key,
   paths,
-  entry: binary(ENTRY_BYTES_MAX),
+  entry: binary(UNIQUE_ENTRY_BYTES_MAX),
 });
 
 export const INDEX_REQUEST: MessageSchema<IndexRequest, FrameKind> = {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { RowWrite } from "../../core/storage/engine.ts";
+import { INDEX_PARTITION, type RowWrite } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 
@@ -61,4 +61,13 @@ test("memory budget: a full replica accepts only the log entries that can use th
   engine.write([entryOf(MIB, false)], 0);
   assert.ok(!budget.allows([entryOf(10, false)]));
   assert.ok(budget.allows([entryOf(10, true)]));
+});
+
+test("memory budget: a backfill stops while there is still space for the writes of clients", () => {
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
+  const budget = new MemoryBudget(2.5 * MIB, MIB, engine);
+  const indexRow = { ...writeOf("1/a", 1), partition: INDEX_PARTITION };
+  engine.write([writeOf("b/a", 0.875 * MIB)], 0);
+  assert.ok(!budget.allows([indexRow]));
+  assert.ok(budget.allows([writeOf("b/b", 10), indexRow]));
 });

@@ -98,7 +98,10 @@ export class MemoryBudget {
 
   /** Returns whether the engine may store the writes. */
   allows(writes: readonly RowWrite[]): boolean {
-    return !this.#exceeds(ROWS_SHARE) || writes.every((write) => this.#isExempt(write));
+    // Only a backfill writes index rows on their own. It must leave space for clients.
+    const isBackfill = writes[0]?.partition === INDEX_PARTITION;
+    const share = isBackfill ? CLIENT_WRITES_SHARE * LOW.from : ROWS_SHARE;
+    return !this.#exceeds(share) || writes.every((write) => this.#isExempt(write));
   }
 
   status(): MemoryStatus {

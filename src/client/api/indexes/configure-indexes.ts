@@ -6,9 +6,14 @@
  *
  * The second search finds a duplicate that was written during the first.
  */
-import type { BucketSettings, BucketSettingsChange } from "../../../core/model/ring/catalogue.ts";
+import {
+  type BucketSettings,
+  type BucketSettingsChange,
+  stagedChange,
+} from "../../../core/model/ring/catalogue.ts";
 import {
   type IndexDefinitions,
+  newUniqueIndexes,
   normalizedIndexes,
 } from "../../../core/model/ring/index-definition.ts";
 import {
@@ -29,7 +34,7 @@ import { awaitReady, readPage, selectionOf } from "./index-reader.ts";
 export async function configureIndexes<V>(
   source: IndexSource<V>,
   change: BucketSettingsChange,
-  apply: (change: BucketSettingsChange) => Promise<BucketSettings>,
+  apply: (change: BucketSettingsChange, isStaged?: boolean) => Promise<BucketSettings>,
   options: IndexReadyOptions,
 ): Promise<BucketSettings> {
   const { bucket } = source;
@@ -42,16 +47,16 @@ export async function configureIndexes<V>(
   const indexes = change.indexes!;
   const added = newUniqueIndexes(catalogue.get(bucket)?.indexes ?? {}, indexes);
   if (added.length === 0) return apply(change);
-  const unenforced = { ...indexes };
-  for (const name of added) unenforced[name] = { paths: indexes[name]!.paths };
-  await apply({ ...change, indexes: unenforced });
+  // The cluster decides what is new, because another client may have completed these steps.
+  await apply(change, true);
   for (const name of added) await awaitReady(source, name, options);
   for (const name of added) await assertUnique(source, name, options);
   const settings = await apply({ indexes });
   try {
     for (const name of added) await assertUnique(source, name, options);
   } catch (error) {
-    await apply({ indexes: unenforced });
+    const hasDuplicate = GrammeError.is(error, "UNIQUE_VIOLATION");
+    if (hasDuplicate) await apply(stagedChange(catalogue.get(bucket), { indexes }));
     throw error;
   }
   return settings;
@@ -65,15 +70,6 @@ export function hasIndexes<V>(
   if ("problem" in checkAdminParams("bucket.change", { bucket, change: { indexes } })) return false;
   const declared = rows().layout().catalogue.get(bucket)?.indexes;
   return JSON.stringify(declared) === JSON.stringify(normalizedIndexes(indexes));
-}
-
-function newUniqueIndexes(before: IndexDefinitions, after: IndexDefinitions): readonly string[] {
-  const uniqueOf = (indexes: IndexDefinitions): (readonly [name: string, paths: string])[] =>
-    Object.entries(indexes).flatMap(([name, { paths, unique }]) => {
-      return unique === true ? [[name, paths.join()] as const] : [];
-    });
-  const known = new Set(uniqueOf(before).map(([, paths]) => paths));
-  return uniqueOf(after).flatMap(([name, paths]) => (known.has(paths) ? [] : name));
 }
 
 /** Equal entries are adjacent, so only the keys of adjacent, equal entries are read. */

@@ -67,9 +67,10 @@ export type IndexPath<V, Depth extends readonly unknown[] = []> = Uint8Array ext
       : V extends IndexValue
         ? never
         : {
-            [Name in keyof V & string]-?:
-              | Name
-              | `${Name}.${IndexPath<NonNullable<V[Name]>, [...Depth, 0]>}`;
+            // A big integer is stored as text, and would not sort as a number.
+            [Name in keyof V & string]-?: NonNullable<V[Name]> extends bigint
+              ? never
+              : Name | `${Name}.${IndexPath<NonNullable<V[Name]>, [...Depth, 0]>}`;
           }[keyof V & string];
 
 /** The definitions of indexes whose paths exist in values of type `V`. */

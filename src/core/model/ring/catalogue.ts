@@ -10,6 +10,7 @@ import {
   checkIndexes,
   type IndexDefinitions,
   INDEXES_MAX,
+  newUniqueIndexes,
   normalizedIndexes,
 } from "./index-definition.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
@@ -211,6 +212,18 @@ export class Catalogue {
       [...this.placements].map((each) => JSON.stringify(each)).join()
     );
   }
+}
+
+/** Returns a change that makes no further paths unique, and keeps those that are unique. */
+export function stagedChange(
+  current: BucketSettings | undefined,
+  change: BucketSettingsChange,
+): BucketSettingsChange {
+  const indexes = { ...change.indexes };
+  for (const name of newUniqueIndexes(current?.indexes ?? {}, indexes)) {
+    indexes[name] = { paths: indexes[name]!.paths };
+  }
+  return { ...change, indexes };
 }
 
 export function databaseBucket(database: number): string {

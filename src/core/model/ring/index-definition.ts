@@ -39,6 +39,19 @@ export function normalizedIndexes(indexes: IndexDefinitions): IndexDefinitions |
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
+/** Returns the names of the unique indexes whose paths were not unique before. */
+export function newUniqueIndexes(
+  before: IndexDefinitions,
+  after: IndexDefinitions,
+): readonly string[] {
+  const uniqueOf = (indexes: IndexDefinitions): (readonly [name: string, paths: string])[] =>
+    Object.entries(indexes).flatMap(([name, { paths, unique }]) => {
+      return unique === true ? [[name, paths.join()] as const] : [];
+    });
+  const known = new Set(uniqueOf(before).map(([, paths]) => paths));
+  return uniqueOf(after).flatMap(([name, paths]) => (known.has(paths) ? [] : name));
+}
+
 /** Returns an error message, or undefined if the definitions are valid. */
 export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): string | undefined {
   const entries = Object.entries(indexes);

@@ -22,6 +22,8 @@ export type IndexedObject = Readonly<Record<string, unknown>>;
 /** Arrays give a value one entry for each combination of their elements, up to this many. */
 export const VALUE_ENTRIES_MAX = 1_000;
 export const ENTRY_BYTES_MAX = 512;
+/** The check of a unique index sends each entry whole. */
+export const UNIQUE_ENTRY_BYTES_MAX = 16_384;
 /** Sorts after every entry or position that starts with the text before it. */
 export const AFTER_ALL = "\xff";
 

@@ -1,6 +1,5 @@
 /** The quorum read that asks replicas for the keys that may hold an entry of a unique index. */
 import type { Instant } from "../../base/instant.ts";
-import { ENTRY_BYTES_MAX } from "../../model/ring/index-entry.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import { decodeKeys } from "../../protocol/key-codec.ts";
 import type { IndexEntry, ReplicationMessage } from "../../protocol/messages.ts";
@@ -86,13 +85,7 @@ class EntryRead extends QuorumRead<Holders> {
     const { id, epoch, rowId } = this.admitted;
     const { paths, entry } = this.#entry;
     const timing = { id, epoch, remainingMs: remainingMs(this.admitted, now) };
-    return {
-      kind: "index-read",
-      ...timing,
-      key: rowId.key,
-      paths,
-      entry: entry.slice(0, ENTRY_BYTES_MAX),
-    };
+    return { kind: "index-read", ...timing, key: rowId.key, paths, entry };
   }
 
   protected decode(bytes: Uint8Array): Holders | undefined {

@@ -18,6 +18,7 @@ import {
   type IndexedObject,
   objectOf,
   objectsOf,
+  UNIQUE_ENTRY_BYTES_MAX,
   uniqueEntriesOf,
   VALUE_ENTRIES_MAX,
 } from "../../model/ring/index-entry.ts";
@@ -40,8 +41,8 @@ interface NamedEntry extends IndexEntry {
 const ENTRIES_MAX = 4_000;
 const TOO_MANY: Failed = failed(
   "VALUE_TOO_LARGE",
-  `a value may have ${VALUE_ENTRIES_MAX} entries in a unique index, and a write ${ENTRIES_MAX}; ` +
-    "nothing was written, so use shorter arrays or smaller batches",
+  `a value may have ${VALUE_ENTRIES_MAX} entries of ${UNIQUE_ENTRY_BYTES_MAX} bytes in a unique ` +
+    `index, and a write ${ENTRIES_MAX}; nothing was written, so use shorter fields or smaller batches`,
 );
 
 export class UniquePlan implements Plan {
@@ -126,7 +127,7 @@ export class UniquePlan implements Plan {
     for (const [index, { paths }] of Object.entries(this.#indexes)) {
       for (const object of objects) {
         const entries = uniqueEntriesOf(choicesOf(key, object, paths));
-        if (entries === undefined) return undefined;
+        if (!entries?.every(({ length }) => length <= UNIQUE_ENTRY_BYTES_MAX)) return undefined;
         for (const entry of entries) named.push({ index, paths, entry });
       }
     }

@@ -12,8 +12,12 @@ import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
+import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import {
   AFTER_ALL,
+  choicesOf,
+  entriesOf,
+  ENTRY_BYTES_MAX,
   keyAt,
   objectOf,
   objectsOf,
@@ -35,7 +39,7 @@ import {
   type RowWrite,
   type ScanPosition,
 } from "../../storage/engine.ts";
-import { recordBytesOf } from "../../storage/row.ts";
+import { recordBytesOf, rowDeadFromMs } from "../../storage/row.ts";
 import { indexWrite, LocalIndex, type RowObjects, STATES } from "./local-index.ts";
 
 export interface LocalIndexesDeps {
@@ -68,7 +72,7 @@ type Work = number | "full" | "idle";
 
 /** Every query reads all unindexed keys. With more than this, a member counts for no quorum. */
 export const UNINDEXED_KEYS_MAX = 256;
-/** A unique entry has several keys only while writes are in flight, or after a partition. */
+/** The coordinator reads each possible holder of a unique entry. */
 const HOLDERS_MAX = 256;
 const RETRY_MS = 1_000;
 /** No completion needs action, so all writes have one token, above those of other subsystems. */
@@ -176,12 +180,32 @@ export class LocalIndexes implements DeadlineTarget {
     const index = this.#find(bucket, paths);
     if (index === undefined || partition >= index.nextPartition) return undefined;
     const bounds = positionBounds({ from: entry, to: entry + AFTER_ALL });
-    const positions = index.positions(rows, bounds, false, HOLDERS_MAX + 1);
+    const positions = index.positions(rows, bounds, false, 2 ** 20);
     const unindexed = this.#unindexedKeys(index);
-    const isTooMany = positions.length > HOLDERS_MAX || unindexed.length > UNINDEXED_KEYS_MAX;
-    if (isTooMany || hasLostKeys(partition)) return undefined;
-    const keys = [...positions.map((position) => keyAt(bucket, position)), ...unindexed];
-    return keys.filter((key) => layout().partitioner.of(key) === partition);
+    if (unindexed.length > UNINDEXED_KEYS_MAX || hasLostKeys(partition)) return undefined;
+    const isLocal = (key: Key): boolean => layout().partitioner.of(key) === partition;
+    const keys = positions.map((position) => keyAt(bucket, position)).filter(isLocal);
+    const holders =
+      keys.length > HOLDERS_MAX ? this.#latestHolders(partition, keys, { paths, entry }) : keys;
+    return holders && [...holders, ...unindexed.filter(isLocal)];
+  }
+
+  /**
+   * Chooses among keys whose entries are equal only once cut, or whose rows have expired and wait
+   * for tombstone GC. If a key that is left out has not expired, then none of the chosen ones has.
+   */
+  #latestHolders(partition: number, keys: Key[], { paths, entry }: IndexEntry): Key[] | undefined {
+    const holders: { readonly key: Key; readonly untilMs: number }[] = [];
+    for (const key of keys) {
+      const row = this.#deps.rows.get(partition, key);
+      const objects = objectsIn(row);
+      if (row === DAMAGED || objects === DAMAGED) return undefined;
+      const entries = objects.flatMap((object) => entriesOf(choicesOf(key, object, paths)) ?? []);
+      const untilMs = row === undefined ? 0 : Math.min(rowDeadFromMs(row), Number.MAX_VALUE);
+      if (entries.includes(entry)) holders.push({ key, untilMs });
+    }
+    holders.sort((one, other) => other.untilMs - one.untilMs);
+    return holders.slice(0, HOLDERS_MAX).map(({ key }) => key);
   }
 
   onDeadline(now: Instant): void {
@@ -190,7 +214,9 @@ export class LocalIndexes implements DeadlineTarget {
     let work: Work = this.#isOutdated ? "full" : 0;
     for (let rows = 0; typeof work === "number" && rows < SLICE_ROWS && now >= job.readyAt;) {
       const building = this.#all.find(({ isComplete }) => !isComplete);
-      work = building === undefined ? this.#sweep() : this.#build(building);
+      // A new index may need the space of a removed one.
+      work = this.#sweep();
+      if (work === "idle" && building !== undefined) work = this.#build(building);
       if (typeof work !== "number") break;
       job.charge(now, work);
       rows += work;
@@ -327,6 +353,20 @@ export class LocalIndexes implements DeadlineTarget {
   #write(writes: readonly RowWrite[]): boolean {
     return this.#deps.effects.persist(writes, TOKEN);
   }
+}
+
+/** Estimates the size of the index rows of a key, for the size limit of its bucket. */
+export function indexBytesOf(indexes: IndexDefinitions, key: Key, row: Uint8Array): number {
+  const objects = kindOf(key) === "chunk" ? NO_OBJECTS : objectsIn(row);
+  let bytes = 0;
+  for (const object of objects === DAMAGED ? [] : objects) {
+    for (const { paths } of Object.values(indexes)) {
+      for (const entry of entriesOf(choicesOf(key, object, paths)) ?? []) {
+        bytes += Math.min(entry.length, ENTRY_BYTES_MAX) + key.length;
+      }
+    }
+  }
+  return bytes;
 }
 
 function objectsIn(row: RowRead): RowObjects {

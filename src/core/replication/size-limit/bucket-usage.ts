@@ -8,8 +8,10 @@
  */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
+import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import { type Key, keyspace } from "../../model/ring/key.ts";
 import type { ScanPosition } from "../../storage/engine.ts";
+import { indexBytesOf } from "../secondary-index/local-indexes.ts";
 import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import type { PartitionSize } from "./messages.ts";
@@ -27,6 +29,8 @@ export class BucketUsage implements Size {
   readonly #keysIn: Float64Array;
   readonly #bytesIn: Float64Array;
   readonly #isLocal: Uint8Array;
+  /** The secondary indexes whose rows count toward the size. */
+  #indexes: IndexDefinitions | undefined = undefined;
   /** The scan visits each keyspace of each partition in turn. This counts the finished ones. */
   #scanStep = 0;
   #scanPosition: ScanPosition | undefined = undefined;
@@ -49,6 +53,9 @@ export class BucketUsage implements Size {
   /** A partition that moves away keeps its last size until its new coordinator reports. */
   onLayout(): void {
     const layout = this.#deps.layout();
+    const before = this.#indexes;
+    this.#indexes = layout.catalogue.get(this.#bucket)?.indexes;
+    if (JSON.stringify(before) !== JSON.stringify(this.#indexes)) return this.recount();
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       this.#isLocal[partition] = this.#coordinators.isCountedBy(this.#deps.self, partition) ? 1 : 0;
       this.#countLocal(partition);
@@ -57,7 +64,9 @@ export class BucketUsage implements Size {
 
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array | undefined): void {
     const deadFromMs = row === undefined ? 0 : this.#deps.deadFromMs(row);
-    const bytes = deadFromMs > 0 ? key.length + row!.length : 0;
+    const indexes = this.#indexes;
+    const indexBytes = indexes && deadFromMs > 0 ? indexBytesOf(indexes, key, row!) : 0;
+    const bytes = deadFromMs > 0 ? key.length + row!.length + indexBytes : 0;
     this.index.setRow(now, partition, key, bytes, deadFromMs);
     this.#countLocal(partition);
   }
