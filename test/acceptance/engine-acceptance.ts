@@ -10,7 +10,7 @@ import { appendFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, GrammeError, type Store, text, type Context } from "gramme/client";
+import { type Bucket, GrammeError, json, type Store, text, type Context } from "gramme/client";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { withRetries } from "../support/durable-load.ts";
 import { until } from "../support/local-cluster.ts";
@@ -33,6 +33,7 @@ export function acceptEngine(engine: EngineName): void {
   testMissingKey(engine, fixture);
   testContexts(engine, fixture);
   testEmptyAndDeleted(engine, fixture);
+  testIndex(engine, fixture);
   if (engine !== "memory") testKilled(engine, fixture);
   if (engine === "log") testTornTail(engine, fixture);
   testOneDown(engine, fixture);
@@ -142,6 +143,21 @@ function testEmptyAndDeleted(engine: EngineName, fixture: EngineFixture): void {
         await verify("empty, then deleted", []);
       }
     }
+  });
+}
+
+function testIndex(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: a secondary index has the rows from before and after it`, async () => {
+    const bucket = fixture.store.bucket("indexed", json<{ n: number }>());
+    await Promise.all(Array.from({ length: KEYS }, (_, n) => bucket.put(`k${n}`, { n })));
+    const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
+    await Promise.all([bucket.put("k0", { n: KEYS }), bucket.delete(`k${KEYS - 1}`)]);
+    const highest = await byN.range({ reverse: true, limit: 2 }).toArray();
+    assert.deepEqual(
+      highest.map(({ key }) => key),
+      ["k0", `k${KEYS - 2}`],
+    );
+    assert.equal(await byN.count(), KEYS - 1);
   });
 }
 
