@@ -103,6 +103,8 @@ export class Journals implements DeadlineTarget {
    * a lost disk, so they begin again if the clock turns out to be behind while the peers connect.
    */
   readonly #begunAlone: Journal[] = [];
+  /** The peers whose time has arrived since then. They may be down again. */
+  readonly #heard: Set<NodeId> = new Set();
   #startedAt: Instant = 0;
   /** Set after a start or a layout change, until the journals have their settings. */
   #needsSettings = false;
@@ -223,7 +225,7 @@ export class Journals implements DeadlineTarget {
   }
 
   receive(now: Instant, from: NodeId, message: JournalMessage): void {
-    if (message.kind === "clock") this.#onClock(now, message.time);
+    if (message.kind === "clock") this.#onClock(now, from, message.time);
     else if (message.kind === "journal-part") this.#inherit(from, message);
     else this.handover.onAck(now, from, message);
   }
@@ -277,11 +279,13 @@ export class Journals implements DeadlineTarget {
     this.#deps.deadlines.set(this.#deadline, now + (isBusy ? TRIM.busyMs : TRIM.intervalMs));
   }
 
-  #onClock(now: Instant, time: number): void {
+  #onClock(now: Instant, from: NodeId, time: number): void {
     const { self, layout, isUp } = this.#deps;
     const begun = this.#begunAlone;
-    if (begun.length > 0 && layout().nodes.every(({ id }) => id === self || isUp(id))) {
-      begun.length = 0;
+    if (begun.length > 0) {
+      const isKnown = (id: NodeId): boolean => id === self || isUp(id) || this.#heard.has(id);
+      if (layout().nodes.every(({ id }) => isKnown(id))) begun.length = 0;
+      this.#heard.add(from);
     }
     const wasBehind = begun.length > 0 && this.#time() < time;
     this.clock.observe(now, time);
@@ -340,7 +344,9 @@ export class Journals implements DeadlineTarget {
     const { self, layout, isUp } = this.#deps;
     const isAlone =
       layout().nodes.length > 1 && !layout().nodes.some(({ id }) => id !== self && isUp(id));
-    if (!isOn && !isNew && isAlone) this.#begunAlone.push(journal);
+    if (isOn || isNew || !isAlone) return;
+    this.#begunAlone.push(journal);
+    this.#heard.clear();
   }
 
   #ownsPartitions(): boolean {
