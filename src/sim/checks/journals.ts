@@ -20,7 +20,8 @@
  * S62, for the state that a backup restores at some moments after its scan:
  *
  *     batches   it has all puts of a batch or none
- *     moment    it has the puts that were acknowledged before, and none that began later
+ *     moment    it has the puts that were acknowledged before, and none that began later; a
+ *               linearizable put counts once it is in the rows of a second node
  */
 import { bytesToBinary } from "../../core/base/utf8.ts";
 import { contains } from "../../core/model/causality/context.ts";
@@ -63,6 +64,9 @@ class StoredEvidence {
   /** When a node first stored each plain value, and a row of each key. */
   readonly storedAt: Map<string, number> = new Map();
   readonly keyStoredAt: Map<Key, number> = new Map();
+  /** When a second node stored each plain value. */
+  readonly copiedAt: Map<string, number> = new Map();
+  readonly #firstNodes: Map<string, NodeId> = new Map();
   readonly #records: Map<Key, (readonly [NodeId, CausalRecord])[]> = new Map();
   /** The last epochs in which each member was leaving, and had nothing left to hand over. */
   readonly #leavingIn: Map<NodeId, number> = new Map();
@@ -89,6 +93,8 @@ class StoredEvidence {
           this.#leavingIn.delete(node);
         }
       },
+      onRejected: (_node, { key, row }) =>
+        this.#addDots(key, row && decodeRow(row.slice())?.record),
       onSend: (from, _to, message) => {
         const report = message.kind === "rebalance" ? message.payload : undefined;
         if (report?.kind !== "progress-report" || report.pendingHandoffs > 0) return;
@@ -160,6 +166,9 @@ class StoredEvidence {
     for (const dot of valueDots(record)) {
       const name = valueName(key, dot);
       if (!this.storedAt.has(name)) this.storedAt.set(name, this.#run.now);
+      if (!this.#firstNodes.has(name)) this.#firstNodes.set(name, node);
+      if (this.#firstNodes.get(name) === node || this.copiedAt.has(name)) continue;
+      this.copiedAt.set(name, this.#run.now);
     }
     this.#addDots(key, record);
   }
@@ -324,6 +333,8 @@ class RestoreChecker extends BaseChecker {
     const state = stateAt(archive, time);
     for (const put of this.#evidence.promisedPuts(archive.openedAt)) {
       if (put.completedAt! >= at) continue;
+      const copiedAt = this.#evidence.copiedAt.get(putName(put)) ?? 0;
+      if (put.mode === "linearizable" && copiedAt >= at) continue;
       this.checked++;
       if (this.#has(state, put)) continue;
       this.violations.push(`the state at ${at} ms lacks the acknowledged ${putName(put)}`);
