@@ -147,7 +147,7 @@ function testEmptyAndDeleted(engine: EngineName, fixture: EngineFixture): void {
 }
 
 function testIndex(engine: EngineName, fixture: EngineFixture): void {
-  void test(`engine ${engine}: a secondary index has the rows from before and after it`, async () => {
+  void test(`engine ${engine}: a secondary index has older and newer rows`, async () => {
     const bucket = fixture.store.bucket("indexed", json<{ n: number }>());
     await Promise.all(Array.from({ length: KEYS }, (_, n) => bucket.put(`k${n}`, { n })));
     const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });

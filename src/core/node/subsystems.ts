@@ -25,6 +25,7 @@ import {
   rowDeadFromMs,
   rowDigest,
 } from "../storage/row.ts";
+import { indexBytesOf } from "../replication/secondary-index/local-indexes.ts";
 import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
@@ -106,6 +107,7 @@ export function createSizeLimits(
     hasRows: (partition) => deps.rows.keyspaces(partition).size > 0,
     wallMs: keepers.wallMs,
     deadFromMs: rowDeadFromMs,
+    indexBytesOf,
     contextOf: (partition, key) => {
       const row = keepers.replica().load(partition, key);
       return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;

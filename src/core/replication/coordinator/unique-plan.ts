@@ -42,7 +42,7 @@ const ENTRIES_MAX = 4_000;
 const TOO_MANY: Failed = failed(
   "VALUE_TOO_LARGE",
   `a value may have ${VALUE_ENTRIES_MAX} entries of ${UNIQUE_ENTRY_BYTES_MAX} bytes in a unique ` +
-    `index, and a write ${ENTRIES_MAX}; nothing was written, so use shorter fields or smaller batches`,
+    `index, and a write ${ENTRIES_MAX}; nothing was written, so use smaller values or batches`,
 );
 
 export class UniquePlan implements Plan {

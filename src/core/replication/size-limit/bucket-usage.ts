@@ -11,7 +11,6 @@ import type { Instant } from "../../base/instant.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import { type Key, keyspace } from "../../model/ring/key.ts";
 import type { ScanPosition } from "../../storage/engine.ts";
-import { indexBytesOf } from "../secondary-index/local-indexes.ts";
 import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import type { PartitionSize } from "./messages.ts";
@@ -65,7 +64,7 @@ export class BucketUsage implements Size {
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array | undefined): void {
     const deadFromMs = row === undefined ? 0 : this.#deps.deadFromMs(row);
     const indexes = this.#indexes;
-    const indexBytes = indexes && deadFromMs > 0 ? indexBytesOf(indexes, key, row!) : 0;
+    const indexBytes = indexes && deadFromMs > 0 ? this.#deps.indexBytesOf(indexes, key, row!) : 0;
     const bytes = deadFromMs > 0 ? key.length + row!.length + indexBytes : 0;
     this.index.setRow(now, partition, key, bytes, deadFromMs);
     this.#countLocal(partition);

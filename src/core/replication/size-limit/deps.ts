@@ -3,6 +3,7 @@ import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
+import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -25,6 +26,7 @@ export interface SizeLimitDeps {
   readonly wallMs: () => number;
   /** Returns the wall-clock time at which the row expires: 0 for a tombstone, or Infinity. */
   readonly deadFromMs: (row: Uint8Array) => number;
+  readonly indexBytesOf: (indexes: IndexDefinitions, key: Key, row: Uint8Array) => number;
   /** Returns the context of the local row, or undefined unless it is readable and live. */
   readonly contextOf: (partition: number, key: Key) => CausalContext | undefined;
   /** Whether the limit on requests in flight admits another delete. */
