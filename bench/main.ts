@@ -269,7 +269,7 @@ async function indexes(): Promise<void> {
   const result = await benchIndexes(
     positive("rounds", values.rounds ?? "5"),
     positive("seconds", values.seconds ?? "3"),
-    positive("range-keys", values["range-keys"]),
+    positive("range-keys", values["range-keys"], 1e8),
   );
   console.log(formatIndexes(result));
   record("indexes", [result]);
