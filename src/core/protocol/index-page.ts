@@ -7,11 +7,11 @@
  * on one of its replicas, so the candidates of a read quorum of every partition miss nothing.
  */
 import type { DeclaredLevel } from "../model/ring/catalogue.ts";
+import { objectOf } from "../base/json-fields.ts";
 import {
   choicesOf,
   firstEntryOf,
   keyAt,
-  objectOf,
   positionBounds,
   positionOf,
 } from "../model/ring/index-entry.ts";

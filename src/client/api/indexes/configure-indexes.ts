@@ -16,11 +16,11 @@ import {
   newUniqueIndexes,
   normalizedIndexes,
 } from "../../../core/model/ring/index-definition.ts";
+import { objectOf } from "../../../core/base/json-fields.ts";
 import {
   choicesOf,
   entryAt,
   keyAt,
-  objectOf,
   uniqueEntriesOf,
 } from "../../../core/model/ring/index-entry.ts";
 import type { Key } from "../../../core/model/ring/key.ts";

@@ -7,7 +7,8 @@
  * Numbers and strings are encoded like the parts of a tuple key. Null, false and true sort before
  * them. A missing field, an empty array and an object count as null.
  */
-import { fromBinary, utf8Decode } from "../../base/utf8.ts";
+import { type JsonObject, objectOf, valuesAt } from "../../base/json-fields.ts";
+import { fromBinary } from "../../base/utf8.ts";
 import { type CausalRecord, EXPIRING, REGISTER } from "../causality/record.ts";
 import { registerValue } from "../causality/register.ts";
 import { PARTITION_KEY_PATH } from "./index-definition.ts";
@@ -15,9 +16,6 @@ import { bucketOf, type Key, type KeyBounds, kindOf, userKeyOf } from "./key.ts"
 import { encodePart, tupleOf, type TuplePart } from "./tuple.ts";
 
 export type EntryValue = TuplePart | boolean | null;
-
-/** A JSON object. */
-export type IndexedObject = Readonly<Record<string, unknown>>;
 
 /** Arrays give a value one entry for each combination of their elements, up to this many. */
 export const VALUE_ENTRIES_MAX = 1_000;
@@ -29,26 +27,14 @@ export const AFTER_ALL = "\xff";
 
 const NULL = "\x00\x00";
 const [FALSE, TRUE] = ["\x00\x01", "\x00\x02"];
-const OPENING_BRACE = 0x7b;
-const SPACE = 0x20;
 const LENGTH_BYTES = 2;
 
 export function encodeEntry(values: readonly EntryValue[]): string {
   return values.map(encodeValue).join("");
 }
 
-/** Returns undefined unless the value is a JSON object. */
-export function objectOf(value: Uint8Array): IndexedObject | undefined {
-  if (value.find((byte) => byte > SPACE) !== OPENING_BRACE) return undefined;
-  try {
-    return JSON.parse(utf8Decode(value) ?? "") as IndexedObject;
-  } catch {
-    return undefined;
-  }
-}
-
 /** Returns the siblings that are JSON objects, including those that have expired. */
-export function objectsOf({ dots }: CausalRecord): readonly IndexedObject[] {
+export function objectsOf({ dots }: CausalRecord): readonly JsonObject[] {
   return dots.flatMap((dot) => {
     const isValue = dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING);
     const object = isValue ? objectOf(registerValue(dot)) : undefined;
@@ -59,7 +45,7 @@ export function objectsOf({ dots }: CausalRecord): readonly IndexedObject[] {
 /** Returns the encoded values at each path. An entry is one choice from each list. */
 export function choicesOf(
   key: Key,
-  object: IndexedObject,
+  object: JsonObject,
   paths: readonly string[],
 ): readonly (readonly string[])[] {
   return paths.map((path) => {
@@ -76,7 +62,9 @@ export function entriesOf(choices: readonly (readonly string[])[]): readonly str
   for (let at = 1; at < choices.length; at++) {
     const values = choices[at]!;
     if (entries.length * values.length > VALUE_ENTRIES_MAX) return undefined;
-    entries = entries.flatMap((entry) => values.map((value) => entry + value));
+    const longer: string[] = [];
+    for (const entry of entries) for (const value of values) longer.push(entry + value);
+    entries = longer;
   }
   return entries.length > VALUE_ENTRIES_MAX ? undefined : entries;
 }
@@ -146,19 +134,4 @@ function encodeValue(value: unknown): string {
 
 function firstPartOf(key: Key): TuplePart {
   return kindOf(key) === "tuple" ? tupleOf(key)[0]! : fromBinary(userKeyOf(key));
-}
-
-function valuesAt(object: IndexedObject, path: string): readonly unknown[] {
-  if (!path.includes(".")) return fieldOf(object, path);
-  let values: readonly unknown[] = [object];
-  for (const name of path.split(".")) values = values.flatMap((each) => fieldOf(each, name));
-  return values;
-}
-
-/** Returns the elements of a field that is an array, and otherwise its value if it has one. */
-function fieldOf(object: unknown, name: string): readonly unknown[] {
-  const isObject = typeof object === "object" && object !== null && !Array.isArray(object);
-  if (!isObject || !Object.hasOwn(object, name)) return [];
-  const value = (object as IndexedObject)[name];
-  return Array.isArray(value) ? value : [value];
 }

@@ -12,11 +12,10 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
+import { type JsonObject, objectOf } from "../../base/json-fields.ts";
 import {
   choicesOf,
   firstEntryOf,
-  type IndexedObject,
-  objectOf,
   objectsOf,
   UNIQUE_ENTRY_BYTES_MAX,
   uniqueEntriesOf,
@@ -122,7 +121,7 @@ export class UniquePlan implements Plan {
     this.plan.end?.(now, outcome);
   }
 
-  #entriesOf(key: Key, objects: readonly IndexedObject[]): readonly NamedEntry[] | undefined {
+  #entriesOf(key: Key, objects: readonly JsonObject[]): readonly NamedEntry[] | undefined {
     const named: NamedEntry[] = [];
     for (const [index, { paths }] of Object.entries(this.#indexes)) {
       for (const object of objects) {

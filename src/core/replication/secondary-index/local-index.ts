@@ -12,11 +12,11 @@
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { fromBinary, toBinary } from "../../base/utf8.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
+import type { JsonObject } from "../../base/json-fields.ts";
 import {
   AFTER_ALL,
   choicesOf,
   entriesOf,
-  type IndexedObject,
   keyAt,
   positionOf,
 } from "../../model/ring/index-entry.ts";
@@ -31,7 +31,7 @@ import {
 } from "../../storage/engine.ts";
 
 /** The JSON objects among the siblings of a row. */
-export type RowObjects = readonly IndexedObject[] | typeof DAMAGED;
+export type RowObjects = readonly JsonObject[] | typeof DAMAGED;
 
 export const STATES: string = orderedPrefix("0", "tuple", "");
 const PRESENT = Uint8Array.of(1);
@@ -119,7 +119,7 @@ export class LocalIndex {
   }
 
   /** Returns undefined if the objects exceed a limit. */
-  positionsOf(key: Key, objects: readonly IndexedObject[]): string[] | undefined {
+  positionsOf(key: Key, objects: readonly JsonObject[]): string[] | undefined {
     const positions: string[] = [];
     for (const object of objects) {
       const entries = entriesOf(choicesOf(key, object, this.paths));
@@ -142,7 +142,8 @@ export class LocalIndex {
   #rowKeysOf(key: Key, objects: RowObjects): readonly Key[] {
     const positions = objects === DAMAGED ? undefined : this.positionsOf(key, objects);
     if (positions === undefined) return [(this.#unindexed + positionOf("", key)) as Key];
-    return positions.map((position) => (this.#entries + position) as Key);
+    // Unlike +, join returns a flat string, which the engine compares and copies faster.
+    return positions.map((position) => [this.#entries, position].join("") as Key);
   }
 }
 

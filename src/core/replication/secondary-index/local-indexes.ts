@@ -13,13 +13,13 @@ import type { ActorId } from "../../model/causality/actor.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
+import { objectOf } from "../../base/json-fields.ts";
 import {
   AFTER_ALL,
   choicesOf,
   entriesOf,
   ENTRY_BYTES_MAX,
   keyAt,
-  objectOf,
   objectsOf,
   positionBounds,
 } from "../../model/ring/index-entry.ts";
