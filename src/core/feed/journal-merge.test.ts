@@ -33,3 +33,16 @@ test("merge: the entries of a member that has missed the replay are checked, not
   const { replayed, entries } = round(merge, 7 * SECOND, { a: [], b: [5 * SECOND] });
   assert.deepEqual([replayed, entries.map(({ stamp }) => stamp)], [[], [NO_STAMP]]);
 });
+
+test("merge: a late entry is checked even if one read covers the whole replay", () => {
+  const members = new Map([
+    [A, 3 * SECOND],
+    [B, 5 * SECOND],
+  ]);
+  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, horizon: 1, members });
+  const { entries } = round(merge, 7 * SECOND, { a: [4 * SECOND, 6 * SECOND], b: [] });
+  assert.deepEqual(
+    entries.map(({ stamp }) => stamp),
+    [NO_STAMP, 6 * SECOND],
+  );
+});

@@ -228,13 +228,13 @@ export class JournalMerge {
   #takeFrom(source: Source, upTo: number, replayed: JournalEntry[]): readonly JournalEntry[] {
     const count = source.entries.findIndex(({ time }) => time > upTo);
     const taken: JournalEntry[] = [];
-    // A late entry may have been replaced by one that is still to be replayed.
-    const isReplaying = upTo < this.#resumedAt;
     for (const entry of source.entries.splice(0, count < 0 ? Infinity : count)) {
       const isOld = entry.time <= source.done;
+      // A late entry may have been replaced by a repair, which no replay shows to the filter.
+      const isLate = entry.time < this.#resumedAt;
       // After a missed replay, the consumer may have gone back to a state before this entry.
       if (isOld && !source.hasMissedReplay) replayed.push(entry);
-      else taken.push(isReplaying || isOld ? { ...entry, stamp: NO_STAMP } : entry);
+      else taken.push(isLate || isOld ? { ...entry, stamp: NO_STAMP } : entry);
     }
     source.done = Math.max(source.done, Math.min(upTo, source.known));
     source.responses = source.responses.filter(([time]) => time > upTo);
