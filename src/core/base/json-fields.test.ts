@@ -46,8 +46,9 @@ test("json fields: a valid text gives the values of JSON.parse", () => {
   for (let count = 0; count < 3_000; count++) {
     const text = drawText(random, 0);
     const object = objectOf(utf8Encode(text))!;
-    for (const path of PATHS)
+    for (const path of PATHS) {
       assert.deepEqual(valuesAt(object, path), parsedValuesAt(text, path), text);
+    }
   }
 });
 
@@ -60,6 +61,7 @@ test("json fields: a damaged text does not throw, and a cut one is no object", (
     const object = objectOf(bytes);
     if (object !== undefined) for (const path of PATHS) valuesAt(object, path);
   }
-  for (const text of ["", "17", "[{}]", "{} {}", "{a:1}"])
+  for (const text of ["", "17", "[{}]", "{} {}", "{a:1}"]) {
     assert.equal(objectOf(utf8Encode(text)), undefined);
+  }
 });
