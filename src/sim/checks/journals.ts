@@ -364,11 +364,23 @@ class RestoreChecker extends BaseChecker {
       const missing = put.batch.find((each) => each.value !== undefined && !this.#has(state, each));
       // The store itself can keep a part of a failed batch whose only disk is lost.
       if (missing === undefined || this.#evidence.lostNodes.size > 0) continue;
+      if (this.#wasLostInCrash(archive, put, missing)) continue;
       this.violations.push(`the state at ${time} has ${putName(put)} without ${putName(missing)}`);
     }
   }
 
   /** Whether the state has the put's value, or one that has replaced it. */
+  /** Reads can repair the rows of a failed batch one by one, before a crash erases its entry. */
+  #wasLostInCrash({ entries }: ArchiveRecord, put: HistoryEntry, other: HistoryEntry): boolean {
+    if (put.status === "ok" || !this.#evidence.hasRestarts) return false;
+    return !entries.some(({ rows }) => {
+      const names = rows.flatMap(({ key, record }) => {
+        return valueDots(decodeRecord(record)!).map((dot) => valueName(key, dot));
+      });
+      return names.includes(putName(put)) && names.includes(putName(other));
+    });
+  }
+
   #has(state: State, put: HistoryEntry): boolean {
     const { context } = state.get(put.key) ?? EMPTY_RECORD;
     return (this.#evidence.dots.get(putName(put)) ?? []).some((dot) =>
