@@ -46,7 +46,8 @@ async function read(
 function samplesOf(setting: Setting): readonly string[] {
   const candidates = [
     ...(setting.choices ?? []),
-    ..."a b c a:1 b:1 c:1 a=1 b=1 c=1 0=a 0=b 0=c true 1 2 4 16 32 64 1024 2048 4096 131072 262144 524288 16777216 33554432 67108864 0.25 0.5".split(
+
+    ..."a b c a:1 b:1 c:1 a=1 b=1 c=1 0=a 0=b 0=c true 1 2 4 16 32 64 1024 2048 4096 131072 262144 524288 16777216 33554432 67108864 0.25 0.5 https://a https://b".split(
       " ",
     ),
   ];

@@ -61,22 +61,20 @@ for (const kind of ["plain", "tuple"] as const) {
     while ((await db.status())[0]!.storage!.scrub === null) await nextTick();
     const bucket = db.bucket("b");
     const names = Array.from({ length: 2_000 }, (_, index) => `${index % 100}-${index}`);
-    const keyFor = (name: string): string | [string, number] =>
-      kind === "plain" ? name : [name, 1];
+    const keyFor = (name: string): string | string[] => (kind === "plain" ? name : name.split("-"));
     for (let from = 0; from < names.length; from += 500) {
       await Promise.all(
         names.slice(from, from + 500).map((name) => bucket.put(keyFor(name), 1, PATIENT)),
       );
     }
     takeReadRows(engine);
-    const found = await bucket.scan({ prefix: "42-", ...PATIENT }).toArray();
+    const prefix = kind === "plain" ? "42-" : ["42"];
+    const found = await bucket.scan({ prefix, ...PATIENT }).toArray();
     const expected = names.filter((name) => name.startsWith("42-")).map(keyFor);
     assert.deepEqual(found.map(({ key }) => String(key)).sort(), expected.map(String).sort());
     const { length } = takeReadRows(engine);
     t.diagnostic(`${length} rows read, ${found.length} returned`);
-    // A scan reads past each run of keys. Tuple keys have a run for each length of the first part.
-    const runs =
-      PARTITIONS * (kind === "plain" ? 1 : new Set(names.map((name) => name.length)).size);
-    assert.ok(length <= 2 * (found.length + runs), `${length} rows were read`);
+    // A scan reads past the keys in each partition.
+    assert.ok(length <= 2 * (found.length + PARTITIONS), `${length} rows were read`);
   });
 }
