@@ -34,15 +34,14 @@ test("merge: the entries of a member that has missed the replay are checked, not
   assert.deepEqual([replayed, entries.map(({ stamp }) => stamp)], [[], [NO_STAMP]]);
 });
 
-test("merge: a late entry is checked even if one read covers the whole replay", () => {
+test("merge: a late entry keeps its stamp, and the rest of the replay is checked", () => {
   const members = new Map([
-    [A, 3 * SECOND],
+    [A, 2 * SECOND],
     [B, 5 * SECOND],
   ]);
   const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, horizon: 1, members });
-  const { entries } = round(merge, 7 * SECOND, { a: [4 * SECOND, 6 * SECOND], b: [] });
-  assert.deepEqual(
-    entries.map(({ stamp }) => stamp),
-    [NO_STAMP, 6 * SECOND],
-  );
+  const stampsOf = ({ entries }: MergedEntries): number[] => entries.map(({ stamp }) => stamp);
+  // The other copy of that write can be after the cursor, on a member that is skipped next.
+  assert.deepEqual(stampsOf(round(merge, 3 * SECOND, { a: [3 * SECOND], b: [] })), [3 * SECOND]);
+  assert.deepEqual(stampsOf(round(merge, 6 * SECOND, { a: [], b: [4 * SECOND] })), [NO_STAMP]);
 });

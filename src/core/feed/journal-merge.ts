@@ -51,7 +51,7 @@ class Source {
   holes: Hole[] = [];
   /** False if the last read has reached the end, or has failed. */
   hasMore = true;
-  /** Set if the merge has resumed without it, so that it is too late to replay its entries. */
+  /** Set if entries were passed on before its replay had ended, so that it is too late for that. */
   hasMissedReplay = false;
   /** For a removed member, the member that has inherited the journal. */
   heir: NodeId | undefined = undefined;
@@ -184,6 +184,10 @@ export class JournalMerge {
     this.#time = Math.max(this.#time, upTo);
     const replayed: JournalEntry[] = [];
     const entries = sources.flatMap((source) => this.#takeFrom(source, upTo, replayed));
+    // An entry that is still to be replayed may have replaced one that is passed on now.
+    if (entries.length > 0 && upTo < this.#resumedAt) {
+      for (const source of sources) source.hasMissedReplay = true;
+    }
     for (const each of [replayed, entries]) each.sort((left, right) => left.time - right.time);
     const [journal, timeAfter] = [this.#journal, this.#time];
     const after = new Map(sources.map(({ member, done }) => [member, done]));
@@ -230,11 +234,9 @@ export class JournalMerge {
     const taken: JournalEntry[] = [];
     for (const entry of source.entries.splice(0, count < 0 ? Infinity : count)) {
       const isOld = entry.time <= source.done;
-      // A late entry may have been replaced by a repair, which no replay shows to the filter.
-      const isLate = entry.time < this.#resumedAt;
       // After a missed replay, the consumer may have gone back to a state before this entry.
       if (isOld && !source.hasMissedReplay) replayed.push(entry);
-      else taken.push(isLate || isOld ? { ...entry, stamp: NO_STAMP } : entry);
+      else taken.push(isOld ? { ...entry, stamp: NO_STAMP } : entry);
     }
     source.done = Math.max(source.done, Math.min(upTo, source.known));
     source.responses = source.responses.filter(([time]) => time > upTo);

@@ -195,8 +195,9 @@ export class FeedConsumer extends JournalClient {
     const restarts = sim.phase === "safety" && random.chance(RESTART_RATE);
     const last = restarts && writes.length > 0 ? random.integer(writes.length) : undefined;
     record.writes.push(...writes.slice(0, (last ?? Infinity) + 1));
-    for (const { time, stamp } of this.hasMissedRead ? merged.entries : []) {
-      if (stamp !== NO_STAMP && stamp <= this.#resumedAt) record.repeats.add(time);
+    for (const { time, stamp } of merged.entries) {
+      const isRepeat = (this.hasMissedRead ? stamp : time) <= this.#resumedAt;
+      if (stamp !== NO_STAMP && isRepeat) record.repeats.add(time);
     }
     if (last !== undefined) return this.#resume(writes[last]!.position(random.chance(0.5)));
     if (merged.hasGap) record.gaps++;

@@ -11,7 +11,7 @@ export interface FeedRecord {
   openedAt: Instant;
   /** The delivered writes, including those that a restart has repeated. */
   readonly writes: FeedWrite[];
-  /** The times of entries from before a cursor that was resumed without all journals. */
+  /** The times of entries from before a cursor that was made or resumed without all journals. */
   readonly repeats: Set<number>;
   /** The rows whose values a majority of the replicas had when the feed asked for them. */
   readonly confirmed: Set<FeedRow>;
