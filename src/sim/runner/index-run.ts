@@ -111,7 +111,8 @@ export class IndexWorkload {
       const { byTags, ...others } = sim.layout.catalogue.get(bucket)!.indexes!;
       const indexes = byTags === undefined ? { ...others, ...TAGS } : others;
       const node = this.#random.pick(sim.members);
-      if (sim.isUp(node)) sim.changeBucket(bucket, { indexes }, node);
+      // A smaller cluster has one voter, whose lost disk can take an agreed layout with it.
+      if (sim.isUp(node) && sim.members.length >= 3) sim.changeBucket(bucket, { indexes }, node);
       this.#changeLater();
     });
   }
