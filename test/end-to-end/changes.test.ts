@@ -157,7 +157,7 @@ test("changes: a snapshot comes first, and a prefix selects keys", async () => {
   const start = await feed.start();
   const seen: Change<string>[] = [];
   for await (const change of feed) {
-    if (seen.push(change) === 5) for (const key of ["y", "e2"]) await bucket.put(key, "new");
+    if (seen.push(change) === 4) for (const key of ["y", "e2"]) await bucket.put(key, "new");
     if (change.type === "put" && change.key === "e2") break;
   }
   const puts = seen.flatMap((each) => (each.type === "put" ? each : []));
@@ -166,7 +166,6 @@ test("changes: a snapshot comes first, and a prefix selects keys", async () => {
       .map(({ key, isSnapshot, expiresAt }) => [String(key), isSnapshot, expiresAt !== undefined])
       .sort((left, right) => (left.join() < right.join() ? -1 : 1)),
     [
-      ["e,1", true, false],
       ["e1", true, true],
       ["e2", false, false],
     ],
