@@ -46,7 +46,9 @@ async function keysOf<K>(range: { toArray(): Promise<readonly { key: K }[]> }): 
 
 function putAll<V>(bucket: Bucket<V>, count: number, valueOf: (n: number) => V): Promise<unknown> {
   const put = (_: unknown, n: number) => ({ type: "put", key: `k${n}`, value: valueOf(n) });
-  return bucket.batch(Array.from({ length: count }, put) as Parameters<Bucket<V>["batch"]>[0]);
+  return bucket.batch(Array.from({ length: count }, put) as Parameters<Bucket<V>["batch"]>[0], {
+    retries: 20,
+  });
 }
 
 for (const mode of ["overwrite", "lww", "linearizable"] as const) {
@@ -165,7 +167,9 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     const users = db.bucket(`users-${mode}`, json<{ email?: string }>(), { mode });
     await users.configure({ sharded: false });
     await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
-    const puts = Array.from({ length: 50 }, (_, n) => users.put(`u${n}`, { email: "a" }));
+    const puts = Array.from({ length: 50 }, (_, n) =>
+      users.put(`u${n}`, { email: "a" }, { retries: 20 }),
+    );
     const results = await Promise.allSettled(puts);
     const winner = results.findIndex(({ status }) => status === "fulfilled");
     const refused = results.filter((result) => {
@@ -223,11 +227,9 @@ test("unique: a client with an old catalogue does not turn it off", async () => 
   const late = await RemoteClient.connect([dev.addresses[1]!]);
   after(() => late.close());
   await new CatalogueClient(late).change("staged", change, undefined, true);
-  await eventually(
-    "the change arrives",
-    async () => bucket.settings().indexes?.["byM"] !== undefined,
-  );
-  assert.deepEqual(bucket.settings().indexes, { ...indexes, byM: { paths: ["m"] } });
+  await eventually("the change arrives", async () => {
+    assert.deepEqual(bucket.settings().indexes, { ...indexes, byM: { paths: ["m"] } });
+  });
 });
 
 test("unique: many values can share the part of an entry that is stored", async () => {
@@ -235,8 +237,8 @@ test("unique: many values can share the part of an entry that is stored", async 
   await bucket.configure({ sharded: false });
   await bucket.configureIndexes({ byUrl: { paths: ["url"], unique: true } });
   const urlOf = (n: number) => ({ url: "x".repeat(600) + n });
-  await putAll(bucket, 300, urlOf);
-  await bucket.put("new", urlOf(300));
+  // Each of these puts reads all earlier keys, so sending them at once would overload the node.
+  for (let n = 0; n <= 300; n++) await bucket.put(`k${n}`, urlOf(n), { retries: 10 });
   await assert.rejects(bucket.put("copy", urlOf(299)), { code: "UNIQUE_VIOLATION" });
 });
 
@@ -249,7 +251,7 @@ test("indexes: entries count toward the size limit of their bucket", async () =>
       () => bucket.delete("small"),
       (each: unknown) => each,
     );
-    return GrammeError.is(error, "BUCKET_FULL");
+    assert.ok(GrammeError.is(error, "BUCKET_FULL"));
   });
 });
 

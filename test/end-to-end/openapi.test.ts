@@ -184,7 +184,7 @@ async function callIndexRoutes(api: CheckedClient): Promise<void> {
   await api.call("PATCH /v1/buckets/indexed/settings", { body: { indexes } });
   await api.call("PUT /v1/kv/indexed/a", { body: '{"n":1}' });
   await eventually("the index is built", async () => {
-    return (await api.call("GET /v1/indexes/indexed/byN"))[0]!["isReady"] === true;
+    assert.equal((await api.call("GET /v1/indexes/indexed/byN"))[0]!["isReady"], true);
   });
   assert.equal((await api.call("GET /v1/indexes/indexed/byN/range?prefix=[1]")).length, 2);
   await api.call("GET /v1/indexes/indexed/byN/count");
@@ -229,10 +229,13 @@ async function callLayoutRoutes(api: CheckedClient): Promise<void> {
   const desired = { members, isForced: true };
   const [plan] = await api.call("POST /v1/layout/plan", { body: { desired } });
   await api.call("POST /v1/layout/apply", { body: { desired, epoch: plan!["epoch"] } });
-  await api.call("POST /v1/layout/pause", { body: {} });
+  // A command returns once the voters agree, which can be before this node has stored the layout.
+  const command = (name: string): Promise<unknown> =>
+    eventually(`${name} succeeds`, () => api.call(`POST /v1/layout/${name}`, { body: {} }));
+  await command("pause");
   await callNodeRoutes(api);
-  await api.call("POST /v1/layout/resume", { body: {} });
-  await api.call("POST /v1/layout/revert", { body: {} });
+  await command("resume");
+  await command("revert");
 }
 
 test("openapi: the requests and responses of every operation match the document", async (t) => {
@@ -242,8 +245,7 @@ test("openapi: the requests and responses of every operation match the document"
   t.after(() => dev.stop());
   const base = `http://${at(port)}`;
   const api = new CheckedClient(base, await (await fetch(`${base}/openapi.json`)).text());
-  await eventually("n0 is safe to stop", async () => (await fetch(`${base}/v1/safe-to-stop`)).ok);
-  await api.call("GET /v1/safe-to-stop");
+  await eventually("n0 is safe to stop", () => api.call("GET /v1/safe-to-stop"));
   await callValueRoutes(api);
   await callListingRoutes(api);
   await callIndexRoutes(api);
