@@ -11,6 +11,7 @@ import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 export interface Scrubbed {
   /** Starts a pass at a position that `position` has returned, or at the beginning. */
   scrub(from: string | undefined, done: (result: ScrubResult) => void): void;
+  /** Does not pass a damaged row, because a restart before its repair forgets the damage. */
   position(): string | undefined;
 }
 

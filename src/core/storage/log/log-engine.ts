@@ -313,7 +313,7 @@ export class LogEngine implements Engine {
     this.#scrub.addListener(done);
   }
 
-  /** The number of the segment at which the running scrub is, if any. */
+  /** The number of the segment at which the running scrub would resume after a restart. */
   get scrubPosition(): number | undefined {
     return this.#scrub?.position;
   }

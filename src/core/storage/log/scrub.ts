@@ -35,6 +35,7 @@ export class Scrub {
   #segments = 0;
   #bytes = 0;
   #damagedRows = 0;
+  #firstDamaged: number | undefined = undefined;
   #check: Generator<number, SegmentCheck, unknown> | undefined = undefined;
 
   /** Skips the segments before number `from`. */
@@ -43,9 +44,9 @@ export class Scrub {
     this.#pending = [...deps.segments].filter(({ isSealed, number }) => isSealed && number >= from);
   }
 
-  /** The number of the segment that is being checked, if any. */
+  /** The number of the first segment with a damaged row, or else of the one being checked. */
   get position(): number | undefined {
-    return this.#pending[this.#next]?.number;
+    return this.#firstDamaged ?? this.#pending[this.#next]?.number;
   }
 
   /** Adds a callback for the result. Callers that arrive during a scrub share it. */
@@ -89,6 +90,7 @@ export class Scrub {
     this.#segments++;
     this.#bytes += check.bytes;
     this.#damagedRows += check.damagedRows;
+    if (check.damagedRows > 0) this.#firstDamaged ??= segment.number;
     segment.isUnreadable = false;
     // An invalid hint file (the segment's index on disk) is rewritten while the in-memory index
     // still has every key.

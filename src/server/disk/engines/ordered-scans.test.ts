@@ -50,6 +50,10 @@ test("ordered scrub: resumes at its position after a restart", async (t) => {
   assert.ok(before.length > 100 && before.length < 200, `${before.length} rows were read`);
   assert.deepEqual(await scrub(Infinity), [rows.slice(before.length), 1]);
   assert.deepEqual(await scrub(Infinity), [rows, 1], "the next scrub starts at the beginning");
+
+  database.corrupt(rows[0]!);
+  await scrub(10);
+  assert.deepEqual(await scrub(Infinity), [rows, 2], "a restart has hidden a damaged row");
 });
 
 for (const kind of ["plain", "tuple"] as const) {

@@ -22,7 +22,7 @@ export class OrderedScrub implements Scrubbed {
   readonly #engine: OrderedEngine;
   readonly #job: () => BackgroundJob | undefined;
   #result = { segments: 0, bytes: 0, damagedRows: 0 };
-  /** The lower bound of the database keys that are left. */
+  /** The lower bound of the database keys that are left, or that include a damaged row. */
   #position: string | undefined = undefined;
   #isStopped = false;
 
@@ -72,7 +72,8 @@ export class OrderedScrub implements Scrubbed {
       const startedAt = performance.now();
       const slice = this.#checkSlice(bounds, limit);
       if (slice === undefined) return false;
-      this.#position = start = slice.next;
+      start = slice.next;
+      if (this.#result.damagedRows === 0) this.#position = start;
       limit = slice.bytes > SLICE_BYTES ? Math.ceil(limit / 2) : Math.min(2 * limit, SLICE_ROWS);
       const job = this.#job();
       const now = performance.now();
