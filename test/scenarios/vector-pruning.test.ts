@@ -5,6 +5,7 @@ import { recordOf } from "#src/sim/checks/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
 
 /** Long enough for several GC rounds. */
@@ -93,4 +94,22 @@ test("vector pruning: a row with a TTL is not pruned while a replica's clock is 
     assert.deepEqual(entryCounts(sim), [5, 5, 5]);
     assert.ok(sim.converged);
   }
+});
+
+test("vector pruning: a replica that misses the last step of a round is repaired soon", () => {
+  const sim = cluster();
+  crashAndPut(sim, 5);
+  const victim = sim.replicas(ID)[2]!;
+  const stop = dropMessages(sim, (message, to) => {
+    return (
+      to === victim && message.kind === "tombstone-gc" && message.payload.kind === "gc-collect"
+    );
+  });
+  assert.ok(sim.runUntil(() => sim.eventCount("vector-pruned") > 0, { within: ROUNDS_MS }));
+  const finished = sim.eventCount("gc-round-finished");
+  assert.ok(
+    sim.runUntil(() => sim.eventCount("gc-round-finished") > finished, { within: 120_000 }),
+  );
+  stop();
+  assert.ok(isPruned(sim));
 });

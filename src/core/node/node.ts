@@ -194,7 +194,9 @@ export class Node {
     this.#journals = this.#createJournals(deps);
     this.#indexes = this.#createIndexes(deps);
     this.#replica = this.#createReplica(deps);
-    this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
+    this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps(), (now, peer) => {
+      this.#antiEntropy.onWriteMissed(now, peer);
+    });
     this.#antiEntropy = createAntiEntropy(
       deps,
       this.#backgroundDeps(),

@@ -74,7 +74,11 @@ export function createAntiEntropy(
   });
 }
 
-export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): TombstoneGc {
+export function createTombstoneGc(
+  deps: NodeDeps,
+  background: BackgroundDeps,
+  onCollectMissed: (now: Instant, peer: NodeId) => void,
+): TombstoneGc {
   const { keepers, layout, isUp, scheduler, onGcEpoch } = background;
   return new TombstoneGc({
     self: deps.id,
@@ -87,6 +91,7 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
     job: scheduler.job("tombstone-gc"),
     wallMs: keepers.wallMs,
     onGcEpoch,
+    onCollectMissed,
   });
 }
 

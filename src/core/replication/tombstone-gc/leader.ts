@@ -47,6 +47,7 @@ export interface GcLeaderDeps {
   readonly isUp: (peer: NodeId) => boolean;
   readonly wallMs: () => number;
   readonly advanceGcEpoch: (now: Instant, gcEpoch: number) => void;
+  readonly onCollectMissed: (now: Instant, peer: NodeId) => void;
   readonly send: (to: NodeId, message: GcMessage) => void;
   readonly emit: (event: GcEvent) => void;
 }
@@ -385,6 +386,10 @@ export class GcLeader {
     this.#requests.delete(round.id);
     this.#finished.push(round);
     const collected = round.collectable.length;
+    // This node no longer tracks the rows that it has collected, so only a repair finds them.
+    for (const member of collected > 0 ? round.waiting : []) {
+      this.#deps.onCollectMissed(now, member);
+    }
     if (round.rowKind === "tombstone") this.#countCollected(now, collected);
     this.#deps.emit({
       kind: "gc-round-finished",

@@ -36,6 +36,8 @@ export interface TombstoneGcDeps {
   readonly wallMs: () => number;
   /** Aborts work that started before the GC epoch `oldest`. */
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
+  /** Reports a member that may still have rows that the other replicas have collected. */
+  readonly onCollectMissed: (now: Instant, peer: NodeId) => void;
 }
 
 /** The status of tombstone GC on one node. */
