@@ -367,6 +367,29 @@ test("commit log: a client in another region stays with a leader whose election 
   assert.equal(read?.status, "ok");
 });
 
+test("commit log: a request that has waited for a pong returns to a leader that has recovered", () => {
+  const { sim, client, first, second, third, put } = started({
+    nodes: 4,
+    config: { requestTimeoutMs: 4_000, fallbackDelayMs: 1_000 },
+  });
+  const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(2_000);
+  const targets: NodeId[] = [];
+  sim.observe({
+    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+  });
+  let pinged: string | undefined;
+  const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && (pinged = to) !== third);
+  client.send({ kind: "put", key: KEY, value: "2" }, outsider, {}, () => {});
+  assert.ok(sim.runUntil(() => pinged === second, { within: 3_000 }));
+  stop();
+  sim.node(first).crash();
+  sim.node(first).restart();
+  sim.runFor(4_000);
+  assert.deepEqual(targets, [first]);
+});
+
 test("commit log: a waiting write does not plan from a row that was damaged meanwhile", () => {
   const { sim, client, first, second, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");

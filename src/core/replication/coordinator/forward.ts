@@ -57,6 +57,9 @@ export class ForwardOperation extends CoordinatorOperation {
   /** A bitmask of the replicas tried so far. `#pinged` holds those whose pong is still pending. */
   #tried = 0;
   #pinged = 0;
+  /** The replicas whose pong was overdue or lost, and those of them that were pinged again. */
+  #passedOver = 0;
+  #pingedAgain = 0;
   #current = -1;
   #sentAt: Instant = 0;
   /**
@@ -88,6 +91,7 @@ export class ForwardOperation extends CoordinatorOperation {
     this.env.liveness.onConfirmed(replicas[replica]!, startedAt);
     if ((this.#pinged & bit) === 0) return;
     this.#pinged &= ~bit;
+    this.#passedOver &= ~bit;
     if (this.#current >= 0) this.#tried &= ~bit;
     else if (this.#isAwaited(now)) this.#forward(now, replica);
   }
@@ -158,6 +162,7 @@ export class ForwardOperation extends CoordinatorOperation {
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     this.#markUnresponsive();
+    this.#readmitRecovered();
     // Stop waiting for pongs: one replica has rejected the request, and the grace period for the
     // others has ended.
     if (this.#rejection !== undefined && this.#nextReplica() < 0) this.#pinged = 0;
@@ -223,16 +228,37 @@ export class ForwardOperation extends CoordinatorOperation {
     const bit = 1 << replica;
     if ((this.#pinged & bit) === 0) return;
     this.#pinged &= ~bit;
-    if (this.#current < 0) this.#tryNext(now);
+    this.#passedOver |= bit;
+    const isAwaitingOther = (this.#pinged & ~this.#passedOver) !== 0;
+    if (this.#current < 0 && !isAwaitingOther) this.#tryNext(now);
   }
 
   /**
    * Marks the replicas with a pending ping as unresponsive, so that later requests try others
-   * first.
+   * first. A ping counts only once, because its replica may have recovered since.
    */
   #markUnresponsive(): void {
+    const overdue = this.#pinged & ~this.#passedOver;
     for (const [replica, target] of this.admitted.replicas.entries()) {
-      if ((this.#pinged & (1 << replica)) !== 0) this.env.liveness.onUnresponsive(target);
+      if ((overdue & (1 << replica)) !== 0) this.env.liveness.onUnresponsive(target);
+    }
+    this.#passedOver |= overdue;
+  }
+
+  /**
+   * Gives one more turn to a replica that has recovered while this request waited for another one.
+   * New requests go to it, so a later replica would become a second coordinator.
+   */
+  #readmitRecovered(): void {
+    const { liveness } = this.env;
+    for (const [replica, target] of this.admitted.replicas.entries()) {
+      const bit = 1 << replica;
+      if ((this.#passedOver & ~this.#pingedAgain & bit) === 0) continue;
+      if (!liveness.isConnected(target) || !liveness.isResponsive(target)) continue;
+      this.#pingedAgain |= bit;
+      this.#passedOver &= ~bit;
+      this.#pinged &= ~bit;
+      this.#tried &= ~bit;
     }
   }
 
