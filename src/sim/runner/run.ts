@@ -21,6 +21,7 @@ import { BlockingWorkload } from "./blocking-run.ts";
 import { CollectionWorkload } from "./collection-run.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
@@ -413,11 +414,7 @@ class Run {
     if (this.#options.nemesis.dataLossNodes > 1) return;
     for (const { key, mode, id } of this.#targets) {
       const isRefilling = (): boolean => sim.replicas(id).some((node) => sim.isRefilling(node, id));
-      const isLost = (): boolean => {
-        const rows = sim.replicas(id).flatMap((node) => sim.row(node, id) ?? []);
-        return rows.length > 0 && rows.every((row) => row === DAMAGED);
-      };
-      const isBlocked = (): boolean => isLost() && isRefilling();
+      const isBlocked = (): boolean => this.#hasOnlyDamagedRows(id) && isRefilling();
       // A hint may still supply the row.
       this.#until(() => !isBlocked(), SUCCEED_WITHIN_MS);
       if (!isBlocked()) continue;
@@ -426,6 +423,11 @@ class Run {
       this.#reader.put(key, `rewritten.${sim.history.length}`, { mode, node, w: "quorum" });
       this.#until(() => !isRefilling(), CONVERGE_WITHIN_MS);
     }
+  }
+
+  #hasOnlyDamagedRows(id: Key): boolean {
+    const rows = this.#sim.replicas(id).flatMap((node) => this.#sim.row(node, id) ?? []);
+    return rows.length > 0 && rows.every((row) => row === DAMAGED);
   }
 
   /** Expects the layout change to finish and every member to store only its own partitions. */
@@ -456,7 +458,8 @@ class Run {
         (target, index) =>
           new LivenessProbe(sim, node, target, index % 2 === 0 ? "read-write" : "read"),
       );
-      const withinMs = this.#untilDone(probes);
+      // A probe may be the first to detect that only a hint still has an intact copy of its key.
+      const withinMs = this.#untilDone(probes, ({ target }) => this.#hasOnlyDamagedRows(target.id));
       // A late layout change may have removed the node.
       if (!sim.members.includes(node)) continue;
       for (const probe of probes.filter(({ isDone }) => !isDone)) {
