@@ -229,7 +229,7 @@ async function callLayoutRoutes(api: CheckedClient): Promise<void> {
   const desired = { members, isForced: true };
   const [plan] = await api.call("POST /v1/layout/plan", { body: { desired } });
   await api.call("POST /v1/layout/apply", { body: { desired, epoch: plan!["epoch"] } });
-  // A command returns once the voters agree, which can be before this node has stored the layout.
+  // On a busy machine, a node may need longer to store a layout than a command waits for that.
   const command = (name: string): Promise<unknown> =>
     eventually(`${name} succeeds`, () => api.call(`POST /v1/layout/${name}`, { body: {} }));
   await command("pause");

@@ -369,12 +369,7 @@ async function changeCatalogue(
  * linearizable is read from the rows alone.
  */
 async function awaitEpoch(host: Host, epoch: number): Promise<number> {
-  const endsAt = performance.now() + ADOPTION_WAIT_MS;
-  const until = async (isDone: () => boolean): Promise<void> => {
-    while (host.state === "running" && !isDone() && performance.now() < endsAt) {
-      await sleep(ADOPTION_POLL_MS);
-    }
-  };
+  const until = adoptionWait(host);
   await until(() => host.layout().epoch >= epoch);
   const unmerged = (partition: number): number =>
     host.logs.unmergedSequence(performance.now(), partition);
@@ -383,10 +378,22 @@ async function awaitEpoch(host: Host, epoch: number): Promise<number> {
   return host.layout().epoch;
 }
 
+/** Returns a function that waits for a condition. All of its calls share one deadline. */
+function adoptionWait(host: Host): (isDone: () => boolean) => Promise<void> {
+  const endsAt = performance.now() + ADOPTION_WAIT_MS;
+  return async (isDone) => {
+    while (host.state === "running" && !isDone() && performance.now() < endsAt) {
+      await sleep(ADOPTION_POLL_MS);
+    }
+  };
+}
+
 async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {
   const agreement = await new Promise<LayoutAgreement>((done) => host.changeLayout(next, done));
   switch (agreement.kind) {
     case "agreed":
+      // The operator's next command must find the new layout on this node.
+      await adoptionWait(host)(() => host.layout().epoch >= agreement.layout.epoch);
       return { kind: agreement.isOurs ? "agreed" : "outdated", epoch: agreement.layout.epoch };
     case "unavailable":
       return { kind: "unavailable", needed: agreement.needed, got: agreement.got };
