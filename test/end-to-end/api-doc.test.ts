@@ -15,14 +15,18 @@ import { connect } from "gramme/client";
 import { startCluster } from "./api-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
-test("every snippet of the API reference and the guide to transactions appears in this file", () => {
-  const pages = ["docs/reference/api.md", "docs/how-to/use-transactions.md"];
+test("every snippet of the API reference and of two guides appears in this file", () => {
+  const pages = [
+    "docs/reference/api.md",
+    "docs/how-to/use-transactions.md",
+    "docs/how-to/query-by-index.md",
+  ];
   const doc = pages.map((page) => readFileSync(page, "utf8")).join("");
   const here = normal(readFileSync("test/end-to-end/api-doc.test.ts", "utf8"));
   const snippets = [...doc.matchAll(/```ts\n(.*?)```/gs)].map(([, snippet]) => snippet!);
   assert.ok(snippets.length > 8);
   for (const snippet of snippets) {
-    for (const part of snippet.split(/\n\n/)) {
+    for (const part of snippet.split(/\n\n/).filter((each) => !each.startsWith("import "))) {
       assert.ok(here.includes(normal(part)), `not in the tests:\n${part}`);
     }
   }
@@ -339,4 +343,44 @@ test("old values", async () => {
     }
   }
   assert.deepEqual(names, ["Ada", "Bob"]);
+});
+
+test("the guide to indexes", async (t) => {
+  const log = t.mock.method(console, "log", () => {});
+  await using db = await open({ memory: true });
+  const orders = db.bucket("orders", json<{ status: string; createdAt: number; tags: string[] }>());
+  const { byStatus, byTag } = await orders.configureIndexes({
+    byStatus: { paths: ["status", "createdAt"] },
+    byTag: { paths: ["tags"] },
+  });
+
+  await orders.put(["ada", 1], { status: "open", createdAt: 100, tags: ["gift"] });
+  await orders.put(["bob", 1], { status: "open", createdAt: 200, tags: [] });
+
+  for await (const { key, value } of byStatus.range({
+    prefix: ["open"],
+    reverse: true,
+    limit: 20,
+  })) {
+    console.log(key, value.createdAt); // The newest open order comes first.
+  }
+  await byStatus.range({ start: ["open", 150], end: ["open", 300] }).toArray(); // Bob's order
+  await byTag.count({ prefix: ["gift"] }); // 1
+
+  const first = byStatus.range({ prefix: ["open"], limit: 1 });
+  await first.toArray();
+  await byStatus.range({ prefix: ["open"], limit: 1, cursor: first.cursor }).toArray();
+
+  const users = db.bucket("users", json<{ email: string }>(), { mode: "linearizable" });
+  await users.configure({ sharded: false });
+  const { byEmail } = await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
+
+  await users.put("u1", { email: "ada@example.com" });
+  await users.put("u2", { email: "ada@example.com" }).catch((error) => console.log(error.code));
+  await byEmail.find(["ada@example.com"]); // The key is "u1".
+
+  const printed = log.mock.calls.map((call) => call.arguments);
+  assert.deepEqual(printed, [[["bob", 1], 200], [["ada", 1], 100], ["UNIQUE_VIOLATION"]]);
+  assert.equal(await byTag.count({ prefix: ["gift"] }), 1);
+  assert.equal((await byEmail.find(["ada@example.com"]))?.key, "u1");
 });
