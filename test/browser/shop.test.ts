@@ -1,6 +1,6 @@
 /**
  * Tests examples/shop with two of its processes and a cluster of three nodes. The tests build on
- * each other, and a node that one of them kills stays down.
+ * each other.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { connect, json, text } from "gramme/client";
 import type { Page } from "playwright-core";
 import { readSource } from "../../scripts/tidy/source-text.ts";
-import { Dev } from "../support/cli.ts";
+import { Dev, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
@@ -24,9 +24,11 @@ const WITHIN_MS = 60_000;
 const dev = await Dev.start();
 const db = await connect(dev.addresses, { requestTimeoutMs: 10_000 });
 const children: ChildProcess[] = [];
+let restarted: RunningProcess | undefined;
 after(async () => {
   await stopShops();
   await db.close();
+  restarted?.process.kill("SIGKILL");
   await dev.stop();
 });
 
@@ -106,6 +108,11 @@ async function idOf(email: string): Promise<string> {
   return (await users.index("byEmail").find([email]))!.key;
 }
 
+/** Returns the process of the node that orders the writes to a user's orders. */
+async function leaderPidOf(userId: string): Promise<number> {
+  return (await dev.pids()).get(orders.ownersOf([userId, "any"])[0]!)!;
+}
+
 test("shop: it has no casts, and its data layer has at most 150 lines and five buckets", () => {
   for (const name of readdirSync(SOURCES).filter((each) => each.endsWith(".ts"))) {
     const { code, comments } = readSource(name, readFileSync(SOURCES + name, "utf8"));
@@ -150,7 +157,7 @@ test("shop: concurrent requests make each change once, while a node is killed", 
   );
   const cookie = signUps.find(({ ok }) => ok)!.headers.get("set-cookie")!;
   const eve = await idOf("eve@example.com");
-  const victim = (await dev.pids()).get(orders.ownersOf([eve, "any"])[0]!)!;
+  const victim = await leaderPidOf(eve);
   using feed = await orders.watch();
 
   const [clients, rounds] = [4, 5];
@@ -192,10 +199,14 @@ test("shop: concurrent requests make each change once, while a node is killed", 
   for (const each of writes.values()) assert.equal([...each.values()].join(), "open,paid,shipped");
   await assertPoints(eve, placed, placed * 12);
   assert.deepEqual([await users.count(), await orders.count()], [1, placed]);
+
+  const command = /^ +node .* (start --id .*)$/m.exec(dev.running.stderr)![1]!;
+  restarted = await RunningProcess.start(command.split(" "));
+  await eventually("a healthy cluster", () => dev.json(["safe-to-stop", "n1"]), WITHIN_MS);
 });
 
 browserTest(
-  "shop: a customer orders and pays, and a second page follows, while a node is down",
+  "shop: a customer orders and pays, and a second page follows, while a node is killed",
   async (ada) => {
     const name = "<img src=x> Ada";
     await ada.goto(shops[0]);
@@ -225,7 +236,11 @@ browserTest(
     await bob.getByLabel("Status").selectOption("open");
     await ada.getByRole("button", { name: "Order" }).last().click();
     await untilRows(bob, "warehouse", [`${mocha} open`]);
+    const adaId = await idOf("ada@example.com");
+    const victim = await leaderPidOf(adaId);
+    const paying = ada.waitForRequest(/status$/).then(() => process.kill(victim, "SIGKILL"));
     await ada.getByRole("button", { name: "Pay" }).click();
+    await paying;
     await untilRows(bob, "warehouse", []);
     await ada.getByText(`${name} has 14 points.`).waitFor();
     await bob.getByLabel("Status").selectOption("paid");
@@ -239,7 +254,6 @@ browserTest(
     await ada.getByText(`${name} has 14 points.`).waitFor();
 
     const sessions = db.bucket("sessions", text);
-    const adaId = await idOf("ada@example.com");
     const own = (await sessions.scan().toArray()).filter(({ value }) => value === adaId);
     assert.equal(own.length, 1);
     assert.ok((await sessions.ttl(own[0]!.key))! <= 30 * 60_000);
