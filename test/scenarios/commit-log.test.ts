@@ -390,6 +390,21 @@ test("commit log: a request that has waited for a pong returns to a leader that 
   assert.deepEqual(targets, [first]);
 });
 
+test("commit log: a node that is not a replica returns to a leader that has missed a ping", () => {
+  const { sim, first, second, third, put } = started({ nodes: 4 });
+  const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
+  const targets: NodeId[] = [];
+  sim.observe({
+    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+  });
+  sim.runFor(2_000);
+  const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && to === first);
+  assert.equal(put(outsider, "1"), "ok");
+  stop();
+  assert.deepEqual([put(outsider, "2"), put(outsider, "3")], ["ok", "ok"]);
+  assert.deepEqual(targets, [second, second, first]);
+});
+
 test("commit log: a waiting write does not plan from a row that was damaged meanwhile", () => {
   const { sim, client, first, second, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");

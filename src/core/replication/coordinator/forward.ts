@@ -351,6 +351,19 @@ export class ForwardOperation extends CoordinatorOperation {
     };
     effects.send(target, forwardRequest(withEnvelope(request, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
+    if (request.mode === "linearizable") this.#pingSkipped(replica);
+  }
+
+  /**
+   * Pings the unresponsive replicas that precede this one. A node that is not a replica may hear
+   * nothing else from them, and would keep a second leader in competition with the first.
+   */
+  #pingSkipped(replica: number): void {
+    const { effects, liveness } = this.env;
+    for (const [at, target] of this.admitted.replicas.slice(0, replica).entries()) {
+      if ((this.#tried & (1 << at)) !== 0 || liveness.isResponsive(target)) continue;
+      if (liveness.isConnected(target)) effects.send(target, ping(this.admitted.id));
+    }
   }
 
   /** Returns what this node would answer to a read. A put reads only after its first commit. */
