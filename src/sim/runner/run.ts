@@ -214,8 +214,11 @@ class Run {
     if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
     this.#finishJournals();
-    const problems = this.#isHealthy && this.#findings.length === 0 ? indexes?.finish() : [];
-    for (const detail of problems ?? []) this.#report("liveness", "L1", detail);
+    if (indexes !== undefined && this.#isHealthy && this.#findings.length === 0) {
+      for (const detail of indexes.finish()) this.#report("liveness", "L1", detail);
+      // In a linearizable bucket, a read of an expired key removes it, which is a write.
+      this.#expectConvergence();
+    }
     this.#runCheckers();
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
@@ -414,7 +417,7 @@ class Run {
     if (this.#options.nemesis.dataLossNodes > 1) return;
     for (const { key, mode, id } of this.#targets) {
       const isRefilling = (): boolean => sim.replicas(id).some((node) => sim.isRefilling(node, id));
-      const isBlocked = (): boolean => this.#hasOnlyDamagedRows(id) && isRefilling();
+      const isBlocked = (): boolean => this.#blocksRefill(id);
       // A hint may still supply the row.
       this.#until(() => !isBlocked(), SUCCEED_WITHIN_MS);
       if (!isBlocked()) continue;
@@ -425,9 +428,12 @@ class Run {
     }
   }
 
-  #hasOnlyDamagedRows(id: Key): boolean {
-    const rows = this.#sim.replicas(id).flatMap((node) => this.#sim.row(node, id) ?? []);
-    return rows.length > 0 && rows.every((row) => row === DAMAGED);
+  /** Whether a replica is refilling the key, and all of its rows are damaged. */
+  #blocksRefill(id: Key): boolean {
+    const sim = this.#sim;
+    const rows = sim.replicas(id).flatMap((node) => sim.row(node, id) ?? []);
+    if (rows.length === 0 || rows.some((row) => row !== DAMAGED)) return false;
+    return sim.replicas(id).some((node) => sim.isRefilling(node, id));
   }
 
   /** Expects the layout change to finish and every member to store only its own partitions. */
@@ -459,7 +465,7 @@ class Run {
           new LivenessProbe(sim, node, target, index % 2 === 0 ? "read-write" : "read"),
       );
       // A probe may be the first to detect that only a hint still has an intact copy of its key.
-      const withinMs = this.#untilDone(probes, ({ target }) => this.#hasOnlyDamagedRows(target.id));
+      const withinMs = this.#untilDone(probes, ({ target }) => this.#blocksRefill(target.id));
       // A late layout change may have removed the node.
       if (!sim.members.includes(node)) continue;
       for (const probe of probes.filter(({ isDone }) => !isDone)) {
