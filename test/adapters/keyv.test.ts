@@ -1,18 +1,18 @@
 /** Runs Keyv's published adapter suite, and tests the behavior that it does not cover. */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
-import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { open, text } from "gramme";
 import { KeyvGramme } from "gramme/keyv";
 import { Keyv, type KeyvStoreAdapter } from "keyv";
+import { downloadKeyvSuites } from "./keyv-suites.ts";
 import { vitestApi } from "./vitest-api.ts";
 
 // The suite moves the clock, and a node never moves its expiry time back, so each part gets a node.
-for (const [name, suite] of Object.entries({ keyvTestSuite, keyvIteratorTests })) {
+for (const [name, suite] of Object.entries(await downloadKeyvSuites())) {
   describe(name, async () => {
     const db = await open({ memory: true });
     after(() => db.close());
-    suite(vitestApi as never, Keyv, (): KeyvStoreAdapter => new KeyvGramme(db));
+    suite(vitestApi, Keyv, (): KeyvStoreAdapter => new KeyvGramme(db));
   });
 }
 
