@@ -52,6 +52,7 @@ const QUICK_END_TO_END = [
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [
   /^test\/(chaos|package|scenarios)\//,
+  /^test\/browser\/site\./,
   /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/against-redis)\./,
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];

@@ -3,6 +3,7 @@
  * check` and as a test. Each rule is a pure function in scripts/tidy/.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { findBannedWords } from "./tidy/bans.ts";
 import { formatFinding, type Finding } from "./tidy/finding.ts";
 import { findForbiddenImports, findImportCycles } from "./tidy/imports.ts";
@@ -55,12 +56,21 @@ function tidy(): Finding[] {
   const sources = paths
     .filter((path) => /^(src|console|test|bench|examples|scripts)\/.*\.tsx?$/.test(path))
     .map((path) => readSource(path, readFileSync(path, "utf8")));
-  const manifest = JSON.parse(readFileSync("package.json", "utf8")) as Manifest;
-  const lock = JSON.parse(readFileSync("package-lock.json", "utf8")) as Lock;
   return [
     ...sources.flatMap((source) => SOURCE_RULES.flatMap((rule) => rule(source))),
     ...findImportCycles(sources),
     ...findDuplicateTypeNames(sources),
+    ...[".", "site"].flatMap(checkPackage),
+    ...paths
+      .filter((path) => path.endsWith(".md"))
+      .flatMap((path) => findDeadLinks(path, readFileSync(path, "utf8"), readPage)),
+  ];
+}
+
+function checkPackage(folder: string): Finding[] {
+  const manifest = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest;
+  const lock = JSON.parse(readFileSync(join(folder, "package-lock.json"), "utf8")) as Lock;
+  return [
     ...findMissingEntryPoints(manifest, existsSync),
     ...findLooseVersions(manifest),
     ...findOtherPeerVersions(manifest),
@@ -68,10 +78,7 @@ function tidy(): Finding[] {
     ...findUndeniedScripts(manifest, lock),
     ...findLockedHosts(lock),
     ...findMissingPlatforms(lock),
-    ...paths
-      .filter((path) => path.endsWith(".md"))
-      .flatMap((path) => findDeadLinks(path, readFileSync(path, "utf8"), readPage)),
-  ];
+  ].map((finding) => ({ ...finding, path: join(folder, finding.path) }));
 }
 
 function readPage(path: string): string | undefined {

@@ -1,40 +1,27 @@
 /** Tests the playground as a static folder, which a plain file server serves below a path. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, readFile, rmSync } from "node:fs";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { Page } from "playwright-core";
-import { mediaTypeOf } from "#src/cli/sim/playground-files.ts";
 import { Player } from "#src/sim/playground/player.ts";
 import { SCENARIOS } from "#src/sim/playground/scenarios.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
+import { serveFolder } from "./static-server.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "gramme-playground-"));
-const server = createServer(({ url: path = "" }, response) => {
-  readFile(join(folder, path), (error, content) => {
-    response.writeHead(error ? 404 : 200, { "content-type": mediaTypeOf(path) });
-    response.end(content);
-  });
-});
 let url = "";
 
 before(async () => {
   const script = fileURLToPath(new URL("../../scripts/playground.js", import.meta.url));
-  await promisify(execFile)(process.execPath, [script, join(folder, "site")]);
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/site/index.html`;
+  await promisify(execFile)(process.execPath, [script, folder]);
+  url = await serveFolder(folder);
 });
-after(() => {
-  server.close();
-  rmSync(folder, { recursive: true });
-});
+after(() => rmSync(folder, { recursive: true }));
 
 function click(page: Page, name: string): Promise<void> {
   return page.getByRole("button", { name, exact: true }).last().click();
