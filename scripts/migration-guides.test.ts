@@ -9,7 +9,7 @@ import { test } from "node:test";
 import * as api from "gramme";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { SETTINGS } from "#src/server/config/process-settings.ts";
-import { gramme } from "../test/support/cli.ts";
+import { fullHelp } from "../test/support/cli.ts";
 
 const GUIDES = ["riak", "cassandra", "dynamodb"];
 const PROTO = "proto/gramme/v1";
@@ -29,7 +29,7 @@ test("every command in the migration guides exists and has the flags shown", asy
   }
   assert.ok(linesByCommand.size > 10);
   for (const [command, lines] of linesByCommand) {
-    const { stdout } = await gramme([...command.split(" "), "--help"]);
+    const stdout = await fullHelp(command.split(" "));
     assert.ok(stdout.startsWith(`Usage: gramme ${command} `), `unknown command: ${command}`);
     const flags = matches(stdout, FLAG);
     for (const flag of matches(lines.join("\n"), FLAG)) {
@@ -39,7 +39,7 @@ test("every command in the migration guides exists and has the flags shown", asy
 });
 
 test("every other flag in the migration guides is a node setting or a flag of import", async () => {
-  const { stdout } = await gramme(["import", "--help"]);
+  const stdout = await fullHelp(["import"]);
   const known = matches([stdout, ...SETTINGS.map(({ flag }) => flag)].join("\n"), FLAG);
   assertAllExist(/^--[a-z][\w-]*/gm, known);
 });

@@ -6,10 +6,11 @@
  * loaded, so `gramme put` does not load the simulator. Commands set `process.exitCode` and let the
  * event loop drain, so that exiting never truncates output.
  */
-import { Command, CommanderError } from "commander";
+import { type Command, CommanderError } from "commander";
 import { VERSION } from "../server/version.ts";
 import { EXIT } from "./shared/exit-codes.ts";
 import { reportFailure } from "./shared/failure.ts";
+import { CliCommand } from "./shared/help.ts";
 import {
   dropServiceVariables,
   warnAboutRepeatedFlags,
@@ -252,7 +253,7 @@ Getting started:
   $ gramme get user:1          read it back`;
 
 async function main(args: readonly string[]): Promise<void> {
-  const program = new Command("gramme")
+  const program = new CliCommand("gramme")
     .description("Gramme: a leaderless, always-writable, replicated key-value store.")
     .version(VERSION, "-v, --version", "print the version")
     .helpOption("-h, --help", "show help")

@@ -52,7 +52,7 @@ test("coverage: every flag of every command has a test", async () => {
     const listed = [...page.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)].map(([, flag]) => flag!);
     flags.set(
       command,
-      listed.filter((flag) => flag !== "--help"),
+      listed.filter((flag) => !flag.startsWith("--help")),
     );
   }
   const names = [...flags].flatMap(([command, listed]) => {

@@ -63,7 +63,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["dev --nodes 2 --replicas 3", /replicas: .*\(got 3\)/],
   ["dev --base-port 65535", /--base-port 65535/],
   ["sim --seeds 9..3", /--seeds.*'9\.\.3' is invalid/],
-  ["sim --inject-bug gremlin", /--inject-bug.*'gremlin' is invalid/],
+  ["sim --inject-bug gremlin", /--inject-bug.*'gremlin' is invalid. Run gramme sim --list-bugs/],
   ["overlay join", /unknown command 'join'/],
   ["overlay put key", /missing required argument 'value'/],
   ["overlay get key --node host:0", /port 0/],
@@ -148,4 +148,20 @@ test("cli: every command has help with examples", async () => {
   assert.match((await gramme(["--help"])).stdout, /^Monitoring:\n {2}status /m);
   assert.equal((await gramme(["help", "put"])).stdout, (await gramme(["put", "--help"])).stdout);
   assert.match((await gramme(["--version"])).stdout, /^\d+\.\d+\.\d+\n$/);
+});
+
+test("cli: the help of every command fits in 80 columns", async () => {
+  for (const [command, page] of await (cachedPages ??= helpPages())) {
+    assert.deepEqual(page.match(/^.{81,}/gm), null, command);
+  }
+});
+
+test("cli: only --help-all lists the rare flags, but they are suggested for a typo", async () => {
+  const { stdout } = await gramme(["start", "--help"]);
+  assert.match(stdout, /^Storage:\n {2}--data-dir /m);
+  assert.doesNotMatch(stdout, /--restored|GRAMME_DATA_DIR|Logging/);
+  const all = await gramme(["start", "--help-all"]);
+  assert.equal(all.code, 0);
+  assert.match(all.stdout, /GRAMME_DATA_DIR[^]*--restored/);
+  assert.match((await gramme(["start", "--restord"])).stderr, /Did you mean --restored/);
 });

@@ -56,10 +56,16 @@ export async function grammeJson(args: readonly string[]): Promise<Record<string
   return JSON.parse(stdout) as Record<string, unknown>;
 }
 
-/** Returns the help of every command and subcommand, keyed by its path, such as "layout plan". */
-export async function helpPages(path: readonly string[] = []): Promise<Map<string, string>> {
+/** Returns the help of a command with all of its flags. */
+export async function fullHelp(path: readonly string[]): Promise<string> {
   const { code, stdout } = await gramme([...path, "--help"]);
   assert.equal(code, 0, path.join(" "));
+  return stdout.includes("--help-all") ? (await gramme([...path, "--help-all"])).stdout : stdout;
+}
+
+/** Returns the help of every command and subcommand, keyed by its path, such as "layout plan". */
+export async function helpPages(path: readonly string[] = []): Promise<Map<string, string>> {
+  const stdout = await fullHelp(path);
   const pages = new Map(path.length === 0 ? [] : [[path.join(" "), stdout]]);
   const listing = path.length === 0 ? stdout : (/^Commands:\n(?:.+\n)+/m.exec(stdout)?.[0] ?? "");
   for (const [, name] of listing.matchAll(/^ {2}(?!help )([a-z][a-z-]*)[ |]/gm)) {
@@ -241,7 +247,7 @@ function start(
   cli: string = CLI,
 ): ChildProcess {
   // Otherwise the nodes of all tests would share the default data directories in the checkout.
-  const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help)$/.test(arg));
+  const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help|help-all)$/.test(arg));
   const isStart = args[args[0] === "overlay" ? 1 : 0] === "start";
   const needsMemory = isStart && !hasStorage && !env["GRAMME_DATA_DIR"] && !cwd;
   const inherited = Object.entries(process.env).filter(

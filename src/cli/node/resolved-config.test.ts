@@ -130,7 +130,7 @@ test("settings: every flag of start is declared in the schema, and the help show
   const known = SETTINGS.flatMap(({ flag }) => flag ?? []);
   assert.deepEqual(
     flags.toSorted(),
-    [...known, "--config <path>", "--memory", "--set <name=value>"].toSorted(),
+    [...known, "--config <path>", "--help-all", "--memory", "--set <name=value>"].toSorted(),
   );
   assert.match(
     command.helpInformation(),

@@ -35,8 +35,10 @@ import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { checkWorkers } from "../../server/config/worker-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { groupFlags } from "../shared/help.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
+import { SETTING_FLAG_GROUPS } from "./flag-groups.ts";
 
 interface SourcedValue {
   /** Undefined for a secret. */
@@ -117,12 +119,13 @@ export function addSettingFlags(command: Command, settings: readonly Setting[]):
   for (const setting of settings) {
     if (setting.flag !== undefined) command.addOption(createOption(setting, setting.flag));
   }
-  if (settings.every(({ flag }) => flag !== undefined)) return command;
-  return command.option(
+  command.option(
     "--set <name=value>",
     `set any setting by its key, for example ${exampleOverride(settings)}; can be repeated`,
     (text, previous?: readonly Override[]) => [...(previous ?? []), parseOverride(text, settings)],
   );
+  groupFlags(command, SETTING_FLAG_GROUPS);
+  return command;
 }
 
 /** Reads and validates each of the settings on its own. `checkSettings` validates them together. */
@@ -234,7 +237,9 @@ export function toObject(configured: ConfiguredSettings, settings: readonly Sett
 }
 
 function createOption(setting: Setting, flag: string): Option {
-  const description = setting.description.replace(/^./, (first) => first.toLowerCase());
+  const description = setting.description.replace(/^(?!Kubernetes|Redis)./, (first) =>
+    first.toLowerCase(),
+  );
   const option = new Option(flag, description);
   if (setting.variable !== undefined) option.env(setting.variable);
   if (option.isBoolean()) return option;

@@ -58,22 +58,13 @@ export function defineStart(command: Command): void {
   addStartFlags(command);
   addExamples(command, [
     ["gramme start", "one durable node at 127.0.0.1:7400"],
-    ["gramme start --data-dir /var/lib/gramme", "choose its data directory"],
-    ["gramme start --workers 4", "use four cores, and ports 7400 to 7403"],
-    ["gramme start --memory", "write no data to disk"],
-    ["gramme start --id n0 --listen 0.0.0.0:7400 --allow-insecure --advertise db0:7400 \\", ""],
-    ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, on a trusted network"],
-    ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "discover addresses via seeds"],
-    ["gramme start --id n3 --advertise db3:7400 --join db0 …", "join an existing cluster"],
-    ["gramme start --id $HOSTNAME … --bootstrap-expect 3 --seeds db", "same flags on all nodes"],
-    ["gramme start … --peers n0=db0:7400@rack-a,n1=db1:7400@rack-b*2", "zones and weights"],
+    ["gramme start --config gramme.yaml", "read the settings from a file"],
+    ["gramme start --redis 127.0.0.1:6379", "also serve Redis clients"],
+    ["gramme start --id n0 … --peers n0=db0:7400,n1=db1:7400", "create a cluster"],
+    ["gramme start --id n2 … --join db0", "join an existing cluster"],
     ["gramme start … --peers e0=db0:7400@eu/a,…,u0=db3:7400@us/a,…", "regions and zones"],
     ["gramme start … --overlay db0:7500", "publish the layout to a Kademlia overlay"],
     ["gramme start … --http 127.0.0.1:7480", "serve data, probes and metrics"],
-    ["gramme start … --redis 127.0.0.1:6379", "serve Redis clients"],
-    ["gramme start … --grpc 127.0.0.1:7490", "serve gRPC clients"],
-    ["gramme start … --set request.timeoutMs=500", "a setting that has no flag"],
-    ["gramme start --config gramme.yaml", "read the settings from a file"],
   ]);
   command.action(async () => {
     try {

@@ -152,10 +152,7 @@ export function addExamples(
   command: Command,
   lines: readonly (readonly [string, string])[],
 ): Command {
-  const columnWidth = Math.max(...lines.map(([example]) => example.length));
-  const text = lines.map(([example, description]) =>
-    `  $ ${example.padEnd(columnWidth)}   ${description}`.trimEnd(),
-  );
+  const text = lines.map(([example, description]) => `  $ ${example}  ${description}`.trimEnd());
   return command.addHelpText("after", `\nExamples:\n${text.join("\n")}`);
 }
 

@@ -31,6 +31,7 @@ import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { addExamples, durationOption, integerIn, jsonFlag } from "../shared/flags.ts";
+import { groupFlags } from "../shared/help.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
@@ -96,8 +97,13 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
 ];
 
 export function defineSim(command: Command): void {
-  const bug = new Option("--inject-bug <name>", "inject a known bug that the checkers must find");
-  bug.choices([...INJECTED_BUGS.keys()]);
+  // The choices are for the shell's completion. They are too many for the help or an error.
+  const bug = new Option("--inject-bug <name>", "inject a known bug that the checkers must find")
+    .choices([...INJECTED_BUGS.keys()])
+    .argParser((name) => {
+      if (INJECTED_BUGS.has(name)) return name;
+      throw new InvalidArgumentError("Run gramme sim --list-bugs for the names.");
+    });
   command
     .option("--seed <number>", "run one seed (default: a random seed)", integerIn(0, SEED_MAX))
     .addOption(
@@ -133,6 +139,13 @@ export function defineSim(command: Command): void {
     "\nExit codes: 0 success, 10 a node crashed, 11 safety violation, 12 liveness violation,\n" +
       "13 an event required for coverage never occurred.",
   );
+  groupFlags(command, [
+    { heading: "Kinds of run", common: RUN_KINDS.map(([flag]) => flag).join(" ") },
+    {
+      heading: "Debugging",
+      common: "--inject-bug --list-bugs --check-determinism --shrink --trace",
+    },
+  ]);
   addExamples(command, [
     ["gramme sim --seed 7", "run one seed"],
     ["gramme sim --seed 7 --trace n2", "print every event of node n2"],
