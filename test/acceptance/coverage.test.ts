@@ -155,8 +155,8 @@ test("coverage: every status field is accurate and has a test", async () => {
     assert.ok(degraded.totals.cacheHitRate! > 0, "an overwrite reads a recent row");
     const { state, lastSeenMs } = degraded.nodes[2]!;
     assert.ok(state === "down" && lastSeenMs! > 0 && lastSeenMs! < left[0]!.uptimeMs);
-    const { stdout } = await gramme(["status", "--node", cluster.addresses[0]!]);
-    assert.match(stdout, /^n2 +\S+ +down +- +- +\d+ m?s ago +- +- +-$/m);
+    const { stdout } = await gramme(["status", "--details", "--node", cluster.addresses[0]!]);
+    assert.match(stdout, /^n2 +\S+ +down( +-){5}$[^]*^n2 +\d+ m?s ago +- +- +-$/m);
     const { reason, ...down } = left[2] as object as { readonly reason: string };
     assert.deepEqual(down, { id: "n2", address: cluster.addresses[2], state: "down" });
     assert.match(reason, /127\.0\.0\.1/);

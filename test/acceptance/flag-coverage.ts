@@ -5,6 +5,7 @@
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
+  ["test/end-to-end/cli", "cli: status", ["status --details"]],
   [
     "test/end-to-end/cluster-statefulset",
     "statefulset: the cluster follows the replica count",

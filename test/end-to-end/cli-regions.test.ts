@@ -78,7 +78,7 @@ test("regions: a running cluster gains a region, and continues after losing it",
   assert.match(await run("layout plan --region-replicas us=3"), /in region us, 2 nodes cannot/);
   assert.match(await run("layout apply --region-replicas us=2"), /^exit 0/);
   assert.match(await run("layout plan --region ap"), /the region of e0 is fixed at eu/);
-  assert.match(await run("status"), /^us +2 +2 of 2 +16 of 16/m);
+  assert.match(await run("status --details"), /^us +2 +2 of 2 +16 of 16/m);
 
   await first.stop("SIGKILL");
   assert.match(await run(`backup ${directory}`, u0), /^exit 3.*the backup is incomplete/s);

@@ -99,7 +99,7 @@ test("repair: a node that lost its disk has all keys when the command returns", 
     }
     assert.equal(pairs.length, PAIRS);
     assert.ok(pairs.every(({ verifiedMs }) => verifiedMs < 60_000));
-    const shown = await run(cluster, ["status", "--partitions"]);
+    const shown = await run(cluster, ["status", "--details", "--partitions"]);
     assert.match(shown.stdout, /PAIRS VERIFIED +OLDEST CHECK\nn0 .* 32 of 32 /);
     assert.match(shown.stdout, /PARTITION +NODE +PEER +STATE +VERIFIED\n +0 +n0 +n1 +verified +\d/);
   } finally {

@@ -184,9 +184,11 @@ test("cli: status lists every node", async () => {
     assert.ok((node["keys"] as number) > 0);
     assert.equal((node["peers"] as readonly unknown[]).length, 2);
   }
-  const shown = await dev.run(["status"]);
-  assert.match(shown.stdout, /3 of 3 nodes up/);
-  assert.match(shown.stdout, /^availability +100 % of nodes, 256 of 256 partitions have a/m);
+  const brief = (await dev.run(["status"])).stdout;
+  assert.match(brief, /^healthy: 3 of 3 nodes up, 256 of 256 partitions have a quorum\n/);
+  assert.match(brief, /\n\nNODE +ADDRESS +STATE +PID .*\n(n\d .*\n){3}$/, "there is one table");
+  const shown = await dev.run(["status", "--details"]);
+  assert.match(shown.stdout, /^availability +100 % of nodes$/m);
   assert.match(shown.stdout, /^requests +[1-9].*mean read [\d.]+ ms, mean write [\d.]+ ms$/m);
   assert.doesNotMatch(shown.stdout, /.{101}/, "every line fits in 100 columns");
   assert.match(shown.stdout, /MEMORY.*\nn0 .* [\d.]+ MB of [\d.]+ [MGT]B /);

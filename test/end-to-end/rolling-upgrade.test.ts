@@ -161,7 +161,7 @@ async function checkMixedCluster(cluster: Cluster, next: string): Promise<void> 
     });
   }
   for (const cli of [CLI, next]) {
-    const { stdout, stderr } = await cluster.run(cli, "status");
+    const { stdout, stderr } = await cluster.run(cli, "status", "--details");
     assert.match(stdout, RegExp(`^n0 .* ${NEXT_VERSION} +${FORMAT_MAX} of ${NEXT_FORMAT}$`, "m"));
     assert.match(stdout, RegExp(`^n2 .* ${VERSION} +${FORMAT_MAX} of ${FORMAT_MAX}$`, "m"));
     assert.doesNotMatch(stderr, /finalize-upgrade/);

@@ -59,7 +59,7 @@ test("unsharded: every interface declares it, and each bucket gets its own coord
 
   const { nodes } = (await dev.json(["status"])) as { nodes: readonly NodeStatus[] };
   for (const { unsharded } of nodes) assert.equal(unsharded.length, 4);
-  const { stdout } = await dev.run(["status"]);
+  const { stdout } = await dev.run(["status", "--details"]);
   assert.match(stdout, /^n1 +4 of 4 +[\d.]+ kB +[\d.]+ × +by-/m);
 });
 

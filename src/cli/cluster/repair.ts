@@ -57,7 +57,7 @@ export function defineRepair(command: Command): void {
     ["gramme repair", ""],
     ["gramme repair --partition 17", ""],
     ["gramme repair --replica n2", "after replacing the disk of n2"],
-    ["gramme repair --no-wait", "follow the progress with gramme status"],
+    ["gramme repair --no-wait", "follow the progress with gramme status --details"],
   ]);
   command.action((flags: RepairFlags) =>
     withCluster(flags, (client) => repair(client, flags, flags.timeout)),

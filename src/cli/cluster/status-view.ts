@@ -1,4 +1,4 @@
-/** Formats the summary and the tables of `gramme status` for a terminal of 100 columns. */
+/** Formats the verdict and the tables of `gramme status` for a terminal of 100 columns. */
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -33,12 +33,36 @@ const PROBLEM_COLORS = { critical: "red", warning: "yellow", notice: "bold" } as
 const CODE_COLUMNS = 22;
 const LEGEND = [
   "FORMAT is the format version in use, and the highest that the node supports.",
-  "Counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
+  "Request counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
   "MEMORY is the resident memory of the process, and its --max-memory.",
   "A pair is one partition compared with one other replica. Pairs are verified automatically.",
 ].join("\n");
 
+/** Formats the verdict, its problems, and one table of the nodes. */
 export function formatStatus(
+  layout: Layout,
+  nodes: readonly NodeEntry[],
+  cluster: ClusterView,
+): string {
+  const { clusterId, epoch, strategy, partitionCount } = layout;
+  const { verdict, totals, unavailablePartitions, change } = cluster;
+  const up = Math.round(totals.availability * cluster.nodes.length);
+  const available = partitionCount - unavailablePartitions.length;
+  return [
+    `${colorize(VERDICT_COLORS[verdict.level], verdict.level)}: ` +
+      `${up} of ${cluster.nodes.length} nodes up, ` +
+      `${available} of ${partitionCount} partitions have a quorum`,
+    ...formatProblems(cluster),
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${describeReplicas(layout)}, ` +
+      `${formatCount(partitionCount, "partition")} (${strategy})`,
+    ...(change === null ? [] : [`layout: ${formatChange(layout)}`, `  ${change.reason}`]),
+    "",
+    formatTableWithin(nodeTable(nodes), COLUMNS_MAX),
+  ].join("\n");
+}
+
+/** Formats what `--details` adds: the totals, and a table for each topic. */
+export function formatDetails(
   layout: Layout,
   nodes: readonly NodeEntry[],
   cluster: ClusterView,
@@ -48,25 +72,16 @@ export function formatStatus(
   if (cluster.regions.length > 0) tables.unshift(regionTable(layout, cluster));
   if (cluster.journals.length > 0) tables.push(journalTable(cluster));
   return [
-    formatSummary(layout, cluster),
+    formatTotals(cluster),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
     ...formatUnsharded(layout, responding),
     LEGEND,
   ].join("\n\n");
 }
 
-function formatSummary(layout: Layout, cluster: ClusterView): string {
-  const { clusterId, epoch, strategy, partitionCount } = layout;
-  const { verdict, totals, nodes, unavailablePartitions, backupAgeMs, change } = cluster;
-  const up = Math.round(totals.availability * nodes.length);
-  const available = partitionCount - unavailablePartitions.length;
-  const withQuorum = `${available} of ${partitionCount} partitions`;
+function formatTotals({ totals, backupAgeMs }: ClusterView): string {
   return [
-    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${up} of ${nodes.length} nodes up, ${describeReplicas(layout)}, ` +
-      `${formatCount(partitionCount, "partition")} (${strategy})`,
-    `availability  ${formatPercent(totals.availability)} of nodes, ` +
-      `${available === partitionCount ? withQuorum : colorize("red", withQuorum)} have a quorum`,
+    `availability  ${formatPercent(totals.availability)} of nodes`,
     `requests      ${totals.requests} (${totals.failedRequests} failed), ` +
       `mean read ${formatLatency(totals.meanReadMs)}, ` +
       `mean write ${formatLatency(totals.meanWriteMs)}`,
@@ -75,11 +90,6 @@ function formatSummary(layout: Layout, cluster: ClusterView): string {
     ...(backupAgeMs === null
       ? []
       : [`backup        can restore up to ${formatDuration(backupAgeMs)} ago`]),
-    ...(change === null
-      ? []
-      : [`layout        ${formatChange(layout)}`, `              ${change.reason}`]),
-    `health        ${colorize(VERDICT_COLORS[verdict.level], verdict.level)}`,
-    ...formatProblems(cluster),
   ].join("\n");
 }
 
@@ -112,46 +122,46 @@ function regionTable({ partitionCount }: Layout, { regions }: ClusterView): Text
   };
 }
 
-function memberTable(nodes: readonly NodeEntry[], { nodes: members }: ClusterView): TextTable {
-  const lastSeen = new Map(members.map(({ id, lastSeenMs }) => [id, lastSeenMs]));
+function nodeTable(nodes: readonly NodeEntry[]): TextTable {
   const rows = nodes.map((node) => {
     const { id, address } = node;
     if (node.state === "down") {
-      const ms = lastSeen.get(id) ?? null;
-      const seen = ms === null ? "unknown" : `${formatDuration(ms)} ago`;
-      return [id, address, colorize("red", "down"), "-", "-", seen, "-", "-", "-"];
+      return [id, address, colorize("red", "down"), "-", "-", "-", "-", "-"];
     }
-    const { state, pid, uptimeMs, peers, version, formatVersion, formatMax } = node;
-    const connected = peers.filter((peer) => peer.state === "connected").length;
+    const { state, pid, uptimeMs, keys, bytes, hints } = node;
     return [
       id,
       address,
       state === "running" ? colorize("green", "up") : colorize("yellow", state),
       String(pid),
       formatDuration(uptimeMs),
-      "now",
-      formatProgress(connected, peers.length),
-      version,
-      formatProgress(formatVersion, formatMax),
+      String(keys),
+      formatBytes(bytes),
+      hints === 0 ? "0" : colorize("yellow", String(hints)),
     ];
   });
-  const head = [
-    "NODE",
-    "ADDRESS",
-    "STATE",
-    "PID",
-    "UPTIME",
-    "LAST SEEN",
-    "PEERS",
-    "VERSION",
-    "FORMAT",
-  ];
-  return { head, right: ["PID"], rows };
+  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "HINTS"];
+  return { head, right: ["PID", "KEYS", "BYTES", "HINTS"], rows };
+}
+
+function memberTable(nodes: readonly NodeEntry[], { nodes: members }: ClusterView): TextTable {
+  const lastSeen = new Map(members.map(({ id, lastSeenMs }) => [id, lastSeenMs]));
+  const rows = nodes.map((node) => {
+    if (node.state === "down") {
+      const ms = lastSeen.get(node.id) ?? null;
+      return [node.id, ms === null ? "unknown" : `${formatDuration(ms)} ago`, "-", "-", "-"];
+    }
+    const { id, peers, version, formatVersion, formatMax } = node;
+    const connected = peers.filter((peer) => peer.state === "connected").length;
+    const format = formatProgress(formatVersion, formatMax);
+    return [id, "now", formatProgress(connected, peers.length), version, format];
+  });
+  return { head: ["NODE", "LAST SEEN", "PEERS", "VERSION", "FORMAT"], rows };
 }
 
 function requestTable(nodes: readonly NodeStatus[]): TextTable {
   const rows = nodes.map((node) => {
-    const { id, openRequests, hints, repair } = node;
+    const { id, openRequests, repair } = node;
     const { requests, failedRequests, meanReadMs, meanWriteMs } = sumActivity([node]);
     return [
       id,
@@ -160,30 +170,27 @@ function requestTable(nodes: readonly NodeStatus[]): TextTable {
       formatLatency(meanReadMs),
       formatLatency(meanWriteMs),
       String(openRequests),
-      hints === 0 ? "0" : colorize("yellow", String(hints)),
       formatProgress(repair.verified, repair.pairs),
       repair.oldestVerifiedMs === null ? "-" : formatDuration(repair.oldestVerifiedMs),
     ];
   });
-  const right = ["REQUESTS", "FAILED", "MEAN READ", "MEAN WRITE", "IN FLIGHT", "HINTS"];
+  const right = ["REQUESTS", "FAILED", "MEAN READ", "MEAN WRITE", "IN FLIGHT"];
   return { head: ["NODE", ...right, "PAIRS VERIFIED", "OLDEST CHECK"], right, rows };
 }
 
 function storageTable(nodes: readonly NodeStatus[]): TextTable {
   const rows = nodes.map((node) => {
-    const { id, keys, bytes, residentBytes, memory } = node;
+    const { id, residentBytes, memory } = node;
     const disk = node.storage?.disk ?? null;
     const memoryUse = `${formatBytes(residentBytes)} of ${formatBytes(memory.limitBytes)}`;
     return [
       id,
-      String(keys),
-      formatBytes(bytes),
       disk === null ? "-" : `${formatBytes(disk.freeBytes)} of ${formatBytes(disk.sizeBytes)}`,
       node.condition.full === "memory" ? colorize("red", memoryUse) : memoryUse,
       formatPercent(sumActivity([node]).cacheHitRate),
     ];
   });
-  const right = ["KEYS", "BYTES", "DISK FREE", "MEMORY", "CACHE HITS"];
+  const right = ["DISK FREE", "MEMORY", "CACHE HITS"];
   return { head: ["NODE", ...right], right, rows };
 }
 

@@ -15,9 +15,10 @@ import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatDuration, formatTable } from "../shared/output.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
-import { formatStatus, type NodeEntry } from "./status-view.ts";
+import { formatDetails, formatStatus, type NodeEntry } from "./status-view.ts";
 
 interface StatusFlags extends AdminFlags {
+  readonly details?: true;
   readonly partitions?: true;
   readonly check?: true;
 }
@@ -29,9 +30,14 @@ const MISSING_SHOWN = 20;
 export function defineStatus(command: Command): void {
   adminFlags(command)
     .option("--check", "exit with 3 if the cluster is unavailable, and with 8 if it is degraded")
+    .option(
+      "--details",
+      "also show versions, requests, latency, disks, memory, regions and journals",
+    )
     .option("--partitions", "show when each replica pair was last verified");
   addExamples(command, [
     ["gramme status", ""],
+    ["gramme status --details", "show all tables"],
     ["gramme status --check", "fail unless the cluster is healthy"],
     ["gramme status --json", "print the full status of every node"],
     ["gramme status --partitions", "include anti-entropy results per partition"],
@@ -52,7 +58,8 @@ export function defineStatus(command: Command): void {
       if (flags.check) process.exitCode = EXIT_CODES[cluster.verdict.level];
       if (flags.json) return printJson({ ...clusterDocument(layout, nodes, pairs), cluster });
       print(formatStatus(layout, nodes, cluster));
-      printDetails(nodes);
+      if (flags.details) print(`\n${formatDetails(layout, nodes, cluster)}`);
+      printDiagnostics(nodes);
       if (pairs !== undefined) printPairs(pairs);
     });
   });
@@ -69,7 +76,7 @@ function clusterDocument(
   return pairs === undefined ? document : { ...document, pairs: pairs.map(pairDocument) };
 }
 
-function printDetails(nodes: readonly NodeEntry[]): void {
+function printDiagnostics(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
     if (node.state === "down") printStderr(`${nodeName(node.id)} is unreachable: ${node.reason}`);
     else printDamagedKeys(node);
