@@ -63,13 +63,13 @@ export function formatImport(result: ImportResult): string {
   const { records, imported, benchBefore, benchAfter } = result;
   const share = (2 * imported.perSecond) / (benchBefore.perSecond + benchAfter.perSecond);
   const line = (name: string, cost: PutCost): string =>
-    `${name}: ${cost.perSecond} per second, ${Math.round(cost.maxRssBytes / 1e6)} MB; CPU per ` +
-    `record: ${cost.clientMicros} µs in the command, ${cost.nodesMicros} µs in the nodes`;
+    `${name}: ${cost.perSecond} per second, ${Math.round(cost.maxRssBytes / 2 ** 20)} MiB; ` +
+    `CPU per record: ${cost.clientMicros} µs in the command, ${cost.nodesMicros} µs in the nodes`;
   return [
     line("bench before", benchBefore),
     line(`import of ${records}`, imported),
     line("bench after", benchAfter),
-    `The import has ${share.toFixed(2)} of the rate. The targets are 0.5 and 200 MB.`,
+    `The import has ${share.toFixed(2)} of the rate. The targets are 0.5 and 190 MiB.`,
   ].join("\n");
 }
 

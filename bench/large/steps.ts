@@ -75,7 +75,7 @@ const CONNECTIONS = 256;
 const PACED_PER_SECOND = 5_100;
 /** The longest join, in multiples of `LargeOptions.seconds`. */
 const JOIN_LENGTHS_MAX = 10;
-const MB = 1e6;
+const MIB = 2 ** 20;
 
 export async function benchLarge(names: readonly string[], given: LargeOptions): Promise<object[]> {
   const unknown = names.find((name) => !(name in STEPS));
@@ -138,8 +138,8 @@ async function restart({ dir, keys }: Options): Promise<object> {
   const percent = round((100 * read) / (keys * RECORD_BYTES));
   return {
     readySeconds,
-    readAtReadyMB: round(readAtReady / MB),
-    readMB: round(read / MB),
+    readAtReadyMiB: round(readAtReady / MIB),
+    readMiB: round(read / MIB),
     percent,
   };
 }
@@ -163,7 +163,7 @@ async function repair({ dir, keys }: Options): Promise<object> {
   return {
     seconds: secondsSince(startedAt),
     moved: await cluster.metric('gramme_anti_entropy_keys_total{result="moved"}'),
-    readMB: cluster.pids.map((pid, at) => round((bytesRead(pid) - before[at]!) / MB)),
+    readMiB: cluster.pids.map((pid, at) => round((bytesRead(pid) - before[at]!) / MIB)),
   };
 }
 
@@ -303,10 +303,10 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
   isDone.abort();
   await clients;
   const rows = await node.metric("gramme_rows ");
-  const rowMB = (await node.metric("gramme_row_bytes ")) / MB;
+  const rowMiB = (await node.metric("gramme_row_bytes ")) / MIB;
   const isComplete = !(await isChanging());
-  const megabytesPerSecond = round(rowMB / seconds);
-  return { seconds, isComplete, rows, megabytesPerSecond, p99Ms: p99Of(latencies), ...counts };
+  const mibPerSecond = round(rowMiB / seconds);
+  return { seconds, isComplete, rows, mibPerSecond, p99Ms: p99Of(latencies), ...counts };
 }
 
 /** Puts plain keys one by one, and tuple keys in batches. Returns the time of the slowest write. */

@@ -36,7 +36,7 @@ test("layout: plan shows the effect of each flag", async () => {
       "n0=a",
     ]);
     assert.match(stdout, /^now +16 +any +- +3\nmoving +\d+ +any +any except \(no zone\) +/m);
-    assert.match(stdout, /^duration +about .* at 2.0 MB\/s; longer/m);
+    assert.match(stdout, /^duration +about .* at 1.9 MiB\/s; longer/m);
     const moved = await dev.run(["layout", "plan", "--add", "n1=127.0.0.1:1"]);
     assert.match(moved.stdout, /nothing to change/);
     assert.match(

@@ -191,7 +191,7 @@ test("cli: status lists every node", async () => {
   assert.match(shown.stdout, /^availability +100 % of nodes$/m);
   assert.match(shown.stdout, /^requests +[1-9].*mean read [\d.]+ ms, mean write [\d.]+ ms$/m);
   assert.doesNotMatch(shown.stdout, /.{101}/, "every line fits in 100 columns");
-  assert.match(shown.stdout, /MEMORY.*\nn0 .* [\d.]+ MB of [\d.]+ [MGT]B /);
+  assert.match(shown.stdout, /MEMORY.*\nn0 .* [\d.]+ MiB of [\d.]+ [MGT]iB /);
   assert.doesNotMatch(shown.stdout, /\u001b/, "no color without a terminal");
 });
 

@@ -206,7 +206,7 @@ test("top: finds large values and collections, and forgets deleted ones", async 
   await eventually("the keys are listed", async () => {
     assert.deepEqual(await largest("limit=2"), ["large-set 2 n0,n1,n2", "large-value 1 n0,n1,n2"]);
   });
-  assert.match(await cli(TOKENS.root, "--only", "n2", "--limit", "1"), /\nlarge-set .* kB +n2\n/);
+  assert.match(await cli(TOKENS.root, "--only", "n2", "--limit", "1"), /\nlarge-set .* KiB +n2\n/);
   await redis.del("large-set");
   await eventually("the set is gone", async () => {
     assert.deepEqual(await largest("limit=1&node=n1"), ["large-value 1 n1"]);

@@ -60,7 +60,7 @@ test("unsharded: every interface declares it, and each bucket gets its own coord
   const { nodes } = (await dev.json(["status"])) as { nodes: readonly NodeStatus[] };
   for (const { unsharded } of nodes) assert.equal(unsharded.length, 4);
   const { stdout } = await dev.run(["status", "--details"]);
-  assert.match(stdout, /^n1 +4 of 4 +[\d.]+ kB +[\d.]+ × +by-/m);
+  assert.match(stdout, /^n1 +4 of 4 +[\d.]+ KiB +[\d.]+ × +by-/m);
 });
 
 test("unsharded: a bucket with data keeps its setting, even with force or after a drop", async () => {

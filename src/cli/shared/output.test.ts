@@ -38,14 +38,14 @@ test("output: color codes do not count toward cell width", () => {
 });
 
 test("output: sizes and durations use readable units", () => {
-  const bytes = [0, 999, 1_500, 12_000_000, 2e9, 3e15];
+  const bytes = [0, 1_023, 1_536, 12 * 2 ** 20, 2 ** 31, 3_000 * 2 ** 40];
   assert.deepEqual(bytes.map(formatBytes), [
     "0 B",
-    "999 B",
-    "1.5 kB",
-    "12.0 MB",
-    "2.0 GB",
-    "3000.0 TB",
+    "1023 B",
+    "1.5 KiB",
+    "12.0 MiB",
+    "2.0 GiB",
+    "3000.0 TiB",
   ]);
   const spans = [850, 12_300, 200_000, 7_500_000, 349_200_000];
   assert.deepEqual(spans.map(formatDuration), [

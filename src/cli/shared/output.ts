@@ -7,6 +7,7 @@
  */
 import { styleText, stripVTControlCharacters } from "node:util";
 import { nodeName } from "../../core/model/ring/node-id.ts";
+import { SIZE } from "../../server/config/quantity.ts";
 
 export type TextStyle = Parameters<typeof styleText>[0];
 type Stream = NodeJS.WriteStream;
@@ -83,16 +84,10 @@ export function formatTableWithin(table: TextTable, columnsMax: number): string 
   }
 }
 
-/** Formats a size in decimal units: 999 B, 1.5 kB, 2.0 GB. */
+/** Formats a size in the units that settings accept: 999 B, 1.5 KiB, 2.0 GiB. */
 export function formatBytes(bytes: number): string {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  let amount = bytes;
-  let unit = 0;
-  while (amount >= 1_000 && unit < units.length - 1) {
-    amount /= 1_000;
-    unit += 1;
-  }
-  return `${unit === 0 ? amount : amount.toFixed(1)} ${units[unit]}`;
+  const [unit, worth] = SIZE.findLast(([, each]) => bytes >= each) ?? SIZE[0]!;
+  return `${(bytes / worth).toFixed(worth === 1 ? 0 : 1)} ${unit}`;
 }
 
 /** Formats a duration in at most two units: 850 ms, 12 s, 3 min 20 s, 2 h 5 min, 4 d 1 h. */

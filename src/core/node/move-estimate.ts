@@ -2,8 +2,8 @@
  * Estimates the duration of a layout change. All nodes receive their partitions in parallel, each
  * at the throughput of its last transfer.
  *
- *     n3   192 partitions, 3.1 GB    at 40 MB/s: 1 min 41 s
- *     n4    12 partitions, 0.2 GB                            the slowest node sets the total
+ *     n3   192 partitions, 3.1 GiB   at 40 MiB/s: 1 min 43 s
+ *     n4    12 partitions, 0.2 GiB                           the slowest node sets the total
  */
 import type { PlannedNode } from "../model/ring/plan-report.ts";
 import type { TransferStatus } from "./status.ts";
@@ -18,7 +18,7 @@ export interface MoveEstimate {
 
 /** The per-partition overhead, measured on a busy two-core machine. It is only a rough guide. */
 const PARTITIONS_PER_SECOND = 8;
-/** The default throughput: one 32 KB page every 16 ms, the transfer rate under client load. */
+/** The default throughput: one 32 KiB page every 16 ms, the transfer rate under client load. */
 const BYTES_PER_SECOND = 2_000_000;
 /** In smaller transfers, round trips dominate the elapsed time. */
 const SAMPLE_BYTES_MIN = 10_000_000;

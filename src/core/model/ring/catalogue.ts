@@ -79,7 +79,7 @@ export const SETTING_NAMES = [
   "journal",
   "indexes",
 ] as const;
-/** Every layout carries the whole catalogue. At this limit it has about 100 kB at most. */
+/** Every layout carries the whole catalogue. At this limit it has about 100 KiB at most. */
 export const DECLARED_BUCKETS_MAX = 1_024;
 /** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
