@@ -56,6 +56,15 @@ test("bundle: gramme/sim imports no Node.js module and no package", () => {
   );
 });
 
+test("bundle: the published types describe each setting, and do not import valibot", () => {
+  const folder = "dist/types/server/config";
+  const files = ["node-settings", "replication-settings", "server-limits"];
+  const code = files.map((name) => readFileSync(`${folder}/${name}.d.ts`, "utf8")).join("");
+  assert.doesNotMatch(code, /valibot|ValuesOf|SettingSchema/);
+  assert.match(code, /Default: 5 s\. \*\/\n +readonly drainMs: number;/);
+  assert.match(code, /on all nodes\. \*\/\n +readonly replicas\?: number;/);
+});
+
 /** Returns a chunk, and the chunks and modules that load with it. */
 function staticImports(chunk: string): string[] {
   const found = new Set([chunk]);

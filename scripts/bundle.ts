@@ -32,6 +32,7 @@ import { type Plugin, rolldown } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
 import { settingsJsonSchema } from "#src/server/config/json-schema.ts";
 import { pruneDeclarations } from "./declarations.ts";
+import { withSettingInterfaces } from "./setting-interfaces.ts";
 
 interface PackageManifest {
   readonly name: string;
@@ -228,7 +229,7 @@ replace("dist/gramme.schema.json", formatJson(settingsJsonSchema()));
 
 const declarations = pruneDeclarations(
   entryPoints.map(({ types }) => types),
-  (path) => readFileSync(join("dist", path), "utf8"),
+  (path) => withSettingInterfaces(readFileSync(join("dist", path), "utf8")),
 );
 for (const [path, content] of declarations) {
   mkdirSync(dirname(join("dist/types", path)), { recursive: true });

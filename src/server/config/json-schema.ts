@@ -2,7 +2,7 @@
 import { type JsonSchema, toJsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
 import { SETTINGS } from "./process-settings.ts";
-import { formatDefault, type Setting } from "./setting.ts";
+import { describeSetting, type Setting } from "./setting.ts";
 
 export function settingsJsonSchema(all: readonly Setting[] = SETTINGS): JsonSchema {
   const settings = all.filter((setting) => !setting.isFlagOnly);
@@ -19,11 +19,6 @@ export function settingsJsonSchema(all: readonly Setting[] = SETTINGS): JsonSche
 
 /** Every key is optional in a file, because a flag or a variable can supply it. */
 function toEntry(setting: Setting): [string, v.GenericSchema] {
-  const sentences = [
-    `${setting.description}.`,
-    `Default: ${formatDefault(setting) ?? "none"}.`,
-    ...(setting.isClusterWide ? ["Use the same value on all nodes."] : []),
-  ];
-  const schema = v.pipe(setting.schema, v.description(sentences.join(" ")));
+  const schema = v.pipe(setting.schema, v.description(describeSetting(setting)));
   return [setting.field, v.optional(schema, setting.default)];
 }

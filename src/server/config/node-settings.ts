@@ -48,25 +48,16 @@ import {
 import {
   REPLICATION_ENTRIES,
   type ReplicationOptions,
-  type ReplicationSettings,
   toNodeConfig,
 } from "./replication-settings.ts";
 import { formatSeed, parseSeed, PORT_DEFAULT, type Seed } from "./seed.ts";
 import { checkLimits, LIMITS, type ServerLimits } from "./server-limits.ts";
-import {
-  RELOADABLE,
-  required,
-  section,
-  setting,
-  type SettingEntries,
-  validate,
-} from "./setting.ts";
+import { RELOADABLE, required, section, setting, validate, type ValuesOf } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
   resolveStorage,
   STORAGE,
   type StorageOptions,
-  type StorageSection,
   withoutCustomEngine,
 } from "./storage-settings.ts";
 import { TLS, type TlsSettings } from "./tls-settings.ts";
@@ -86,106 +77,9 @@ import { requirePeerAuthentication } from "./access-settings.ts";
 import { defaultMaxMemory, MAX_MEMORY_MIN } from "./max-memory.ts";
 
 /** The settings that differ from node to node, or that describe how a node finds its cluster. */
-export interface LocalSettings {
-  /** Name of this node, unique in its cluster. Required. */
-  readonly id: string;
-  /** Address to listen on for other nodes and native clients, as `host:port`. Required. */
-  readonly listen: string;
-  /**
-   * Address that other nodes and clients use to reach this node. Default: its address in `peers`,
-   * or `listen`.
-   */
-  readonly advertise?: string;
-  /**
-   * Initial members of a new cluster. A member without an address is discovered through `seeds`.
-   * Use the same members on all nodes. Default: a single-node cluster.
-   */
-  readonly peers?: readonly MemberSettings[];
-  /**
-   * Hosts or DNS SRV records (srv:NAME) used to discover the addresses of members. Default: none.
-   */
-  readonly seeds?: readonly string[];
-  /** Members of an existing cluster to join. Default: none. */
-  readonly join?: readonly string[];
-  /**
-   * When joining, add this node to the layout without waiting for an operator. Default: `false`.
-   */
-  readonly autoJoin?: boolean;
-  /**
-   * Start without confirming with the layout voters that this node is still a member.
-   * Default: `false`.
-   */
-  readonly skipMembershipCheck?: boolean;
-  /**
-   * Number of nodes that form a new cluster through the seeds; their ids are numbered from 0. Use
-   * the same value on all nodes. Default: none.
-   */
-  readonly bootstrapExpect?: number;
-  /** Directory in which the node stores its data. Default: in memory only. */
-  readonly dataDir?: string;
-  /**
-   * Failure domain of this node, such as a rack or an availability zone. Default: its zone in
-   * `peers`, or none.
-   */
-  readonly zone?: string;
-  /**
-   * Region of this node, such as a data center. Each region has its own replicas of every key.
-   * Default: its region in `peers`, or none.
-   */
-  readonly region?: string;
-  /**
-   * Capacity of this node relative to the others; twice the weight gets twice the partitions.
-   * Default: its weight in `peers`, or 1.
-   */
-  readonly weight?: number;
-  /**
-   * Listen on a non-loopback address without TLS; any host that can connect gets full access.
-   * Default: `false`.
-   */
-  readonly allowInsecure?: boolean;
-  /** Enables TLS for peers and native clients. Default: plain TCP. */
-  readonly tls?: TlsSettings;
-}
-
-/** The settings that all nodes of a cluster can share, with their defaults filled in. */
-export interface SharedSettings extends ReplicationSettings {
-  /** Name of the cluster. Use the same value on all nodes. Default: `"gramme"`. */
-  readonly clusterId: string;
-  /**
-   * Number of replicas of each key, in each region if there are regions. Use the same value on all
-   * nodes. Default: 3, or the number of nodes if there are fewer.
-   */
-  readonly replicas?: number;
-  /**
-   * Regions that have their own number of replicas, as in `["us=2"]`. Use the same value on all
-   * nodes. Default: none.
-   */
-  readonly regionReplicas?: readonly string[];
-  /** Number of partitions in the ring. Use the same value on all nodes. Default: 256. */
-  readonly partitions: number;
-  /**
-   * Strategy that assigns partitions to nodes. Use the same value on all nodes. Default:
-   * `"balanced"`.
-   */
-  readonly placement: StrategyName;
-  /**
-   * Number of tokens per node for the placements `ring` and `xor`. Use the same value on all nodes.
-   * Default: 256.
-   */
-  readonly virtualNodes: number;
-  /**
-   * Memory budget of the node for rows, indexes, requests and replies. Default: half of the cgroup
-   * limit or of the physical memory.
-   */
-  readonly maxMemory?: number;
-  /** Limits on connections to peers and clients. Default: see `ServerLimits`. */
-  readonly limits: ServerLimits;
-  /**
-   * Storage engine and sync policy. Requires `dataDir`. Default: the `log` engine, which syncs
-   * every write before acknowledging it.
-   */
-  readonly storage: StorageSection;
-}
+export type LocalSettings = ValuesOf<typeof LOCAL>;
+/** The settings outside the sections that all nodes of a cluster can share. */
+export type SharedSettings = ValuesOf<typeof SHARED>;
 
 /**
  * The settings of a cluster node. docs/reference/configuration.md and `gramme config explain` list
@@ -203,10 +97,15 @@ export interface SharedSettings extends ReplicationSettings {
  * ```
  */
 export interface NodeSettings
-  extends
-    LocalSettings,
-    ReplicationOptions,
-    Partial<Omit<SharedSettings, keyof ReplicationSettings | "limits" | "storage">> {
+  extends Partial<LocalSettings>, Partial<SharedSettings>, ReplicationOptions {
+  /** Name of this node, unique in its cluster. Required. */
+  readonly id: string;
+  /** Address to listen on for other nodes and native clients, as `host:port`. Required. */
+  readonly listen: string;
+  /** Directory in which the node stores its data. Default: in memory only. */
+  readonly dataDir?: string;
+  /** Enables TLS for peers and native clients. Default: plain TCP. */
+  readonly tls?: TlsSettings;
   /**
    * Authenticates nodes to each other and protects contexts from forgery. It must be random, have
    * at least 32 characters and be the same on all nodes. Default: none, in which case the cluster
@@ -278,7 +177,7 @@ const SEEDS = listOf(
   SEEDS_MAX,
 );
 
-export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
+export const LOCAL_ENTRIES = {
   id: required(NODE_ID, "Name of this node, unique in its cluster", {
     flag: "--id <name>",
     defaultText: "n0 for a single node, otherwise required",
@@ -374,7 +273,7 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
   tls: v.optional(TLS),
 };
 
-export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
+const SHARED_TOP_ENTRIES = {
   clusterId: setting(
     text("a name of 1 to 64 characters of A-Z a-z 0-9 . _ -", /^[A-Za-z0-9._-]{1,64}$/),
     CLUSTER_ID_DEFAULT,
@@ -441,12 +340,19 @@ export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
       defaultText: "half of the cgroup limit or of the physical memory",
     },
   ),
+};
+
+export const SHARED_ENTRIES = {
+  ...SHARED_TOP_ENTRIES,
   ...REPLICATION_ENTRIES,
   limits: v.optional(LIMITS, {}),
   storage: v.optional(STORAGE, {}),
 };
 
-const NODE = section<LocalSettings & SharedSettings & Pick<NodeSettings, "secret" | "tokens">>({
+export const LOCAL = section(LOCAL_ENTRIES);
+export const SHARED = section(SHARED_TOP_ENTRIES);
+
+const NODE = section({
   ...LOCAL_ENTRIES,
   ...SHARED_ENTRIES,
   // Only the command line has a default address. A program that embeds a node must choose one.

@@ -3,7 +3,7 @@
  * shutdown), and the list of all settings.
  */
 import * as v from "valibot";
-import { LOG_LEVELS, type LogLevel, SLOW_MS_DEFAULT } from "./log-level.ts";
+import { LOG_LEVELS, SLOW_MS_DEFAULT } from "./log-level.ts";
 import { WORKERS } from "./member-settings.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import {
@@ -14,6 +14,7 @@ import {
   type Setting,
   setting,
   validate,
+  type ValuesOf,
 } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
@@ -29,31 +30,9 @@ import {
   text,
 } from "./value-schemas.ts";
 
-export interface ListenerSettings {
-  readonly listen?: string;
-  readonly allowAnonymous: boolean;
-}
-
-export interface ProcessSettings {
-  readonly workers: number;
-  readonly secretFile?: string;
-  readonly overlay?: readonly string[];
-  readonly tokens?: string;
-  readonly shutdownTimeoutMs: number;
-  readonly statefulset?: string;
-  readonly serviceAccountDir: string;
-  readonly http: ListenerSettings & {
-    readonly corsOrigins?: readonly string[];
-    readonly shutdownDelayMs: number;
-  };
-  readonly grpc: ListenerSettings;
-  readonly redis: ListenerSettings & {
-    readonly cluster?: string;
-    readonly clusterPublished?: string;
-    readonly databases?: readonly string[];
-  };
-  readonly log: { readonly level: LogLevel; readonly slowMs: number };
-}
+export type ProcessSettings = ValuesOf<typeof PROCESS>;
+/** The settings that every gateway has. */
+export type ListenerSettings = ValuesOf<typeof GRPC>;
 
 const DELAY = duration(0, 10 * MINUTE);
 
@@ -64,7 +43,7 @@ const SECRET_FILE = setting(
   { flag: "--secret-file <path>", isClusterWide: true },
 );
 
-const HTTP = section<ProcessSettings["http"]>({
+const HTTP = section({
   listen: setting(ADDRESS, undefined, "Address of the HTTP gateway", {
     flag: "--http <host:port>",
   }),
@@ -80,14 +59,14 @@ const HTTP = section<ProcessSettings["http"]>({
   ),
 });
 
-const GRPC = section<ProcessSettings["grpc"]>({
+const GRPC = section({
   listen: setting(ADDRESS, undefined, "Address of the gRPC gateway", {
     flag: "--grpc <host:port>",
   }),
   allowAnonymous: allowAnonymous("gRPC"),
 });
 
-const REDIS = section<ProcessSettings["redis"]>({
+const REDIS = section({
   listen: setting(ADDRESS, undefined, "Address of the Redis gateway", {
     flag: "--redis <host:port>",
   }),
@@ -113,7 +92,7 @@ const REDIS = section<ProcessSettings["redis"]>({
   allowAnonymous: allowAnonymous("Redis"),
 });
 
-const LOG = section<ProcessSettings["log"]>({
+const LOG = section({
   level: setting(oneOf(LOG_LEVELS), "info", "Write log lines of this level and above to stderr", {
     ...RELOADABLE,
     flag: "--log <level>",
@@ -129,7 +108,7 @@ const LOG = section<ProcessSettings["log"]>({
   ),
 });
 
-export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>({
+export const PROCESS = section({
   workers: setting(
     WORKERS,
     1,

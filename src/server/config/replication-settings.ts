@@ -9,6 +9,7 @@ import {
   setting,
   type SettingDetails,
   type SettingEntries,
+  type ValuesOf,
 } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
@@ -22,131 +23,17 @@ import {
 } from "./value-schemas.ts";
 
 /** Default consistency levels, timeouts and limits for requests. Sizes are in bytes. */
-export interface RequestSettings {
-  /**
-   * Number of replicas that must respond to a read. Use the same value on all nodes. Default:
-   * `"quorum"`.
-   */
-  readonly r: NodeConfig["r"];
-  /**
-   * Number of replicas that must store a write. Use the same value on all nodes. Default:
-   * `"quorum"`.
-   */
-  readonly w: NodeConfig["w"];
-  /**
-   * Number of responses to a read that must come from primary replicas, not fallbacks. Use the same
-   * value on all nodes. Default: `"one"`.
-   */
-  readonly pr: NodeConfig["pr"];
-  /**
-   * Number of copies of a write that must be on primary replicas, not fallbacks. Use the same value
-   * on all nodes. Default: `"one"`.
-   */
-  readonly pw: NodeConfig["pw"];
-  /**
-   * Timeout for requests that do not set their own; a write to a collection gets 1 s more per 1,000
-   * members. Default: 1000 (1 s).
-   */
-  readonly timeoutMs: number;
-  /** Longest timeout that a request may set. Default: 60000 (1 min). */
-  readonly timeoutMsMax: number;
-  /** Time to wait for the first replicas before a read also queries the others. Default: 20. */
-  readonly speculativeReadDelayMs: number;
-  /**
-   * Fraction of reads that may query one extra replica early when a replica is slower than normal.
-   * Default: 0.05.
-   */
-  readonly hedgeRatio: number;
-  /**
-   * Update the stale replicas that a read finds; damaged rows are always repaired. Default: `true`.
-   */
-  readonly readRepair: boolean;
-  /**
-   * Time to wait for an unresponsive replica before a write goes to a fallback node. Default: 200.
-   */
-  readonly fallbackDelayMs: number;
-  /**
-   * Maximum number of concurrent requests on a node; further requests fail with OVERLOADED.
-   * Default: 4096.
-   */
-  readonly inFlightMax: number;
-  /** Maximum total size of the concurrent requests on a node. Default: 64 MiB. */
-  readonly inFlightBytesMax: number;
-  /** Maximum size of one value. Use the same value on all nodes. Default: 16 MiB. */
-  readonly valueBytesMax: number;
-  /**
-   * Maximum total size of a key's siblings after a put. Use the same value on all nodes. Default:
-   * 64 MiB.
-   */
-  readonly recordBytesMax: number;
-  /**
-   * Maximum number of siblings of a key after a put. Use the same value on all nodes. Default: 100.
-   */
-  readonly siblingsMax: number;
-  /**
-   * Maximum number of entries in the context that a client sends. Use the same value on all nodes.
-   * Default: 4096.
-   */
-  readonly vectorEntriesMax: number;
-}
-
+export type RequestSettings = ValuesOf<typeof REQUEST>;
 /** Settings of hinted handoff. Sizes are in bytes. */
-export interface HintSettings {
-  /**
-   * Store hints for unavailable replicas; without them, writes cannot use fallback nodes. Use the
-   * same value on all nodes. Default: `true`.
-   */
-  readonly enabled: boolean;
-  /** Maximum size of the hints stored for one unavailable replica. Default: 256 MiB. */
-  readonly bytesPerTargetMax: number;
-  /** Maximum total size of the hints stored on a node. Default: 1 GiB. */
-  readonly bytesMax: number;
-  /**
-   * Stop storing hints for a replica that has been down this long; anti-entropy repairs it.
-   * Default: 10800000 (3 h).
-   */
-  readonly windowMs: number;
-  /**
-   * Remove the hints for a replica that has been down this long, once all other replicas store
-   * them; 0 disables expiry. Use the same value on all nodes. Default: 0.
-   */
-  readonly expiryMs: number;
-  /** Delay between a replica reconnecting and the start of hint delivery. Default: 1000 (1 s). */
-  readonly deliveryDelayMs: number;
-}
-
+export type HintSettings = ValuesOf<typeof HINTS>;
 /** Settings of tombstone GC. */
-export interface TombstoneSettings {
-  /**
-   * Interval over which new tombstones and expired values are batched for collection. Default: 1000
-   * (1 s).
-   */
-  readonly gcIntervalMs: number;
-  /** Minimum length of a GC epoch; collecting a tombstone takes two epochs. Default: 5000 (5 s). */
-  readonly gcEpochMs: number;
-}
-
+export type TombstoneSettings = ValuesOf<typeof TOMBSTONES>;
 /** Settings of the scheduler for background work. */
-export interface BackgroundSettings {
-  /** Maximum percentage of a node's time for background work, even when idle. Default: 100. */
-  readonly percentMax: number;
-  readonly transferPageRows: number;
-}
-
+export type BackgroundSettings = ValuesOf<typeof BACKGROUND>;
 /** Settings of the gossip protocol, which spreads the state of members. */
-export interface GossipSettings {
-  /** Interval at which a node sends membership updates to other members. Default: 200. */
-  readonly intervalMs: number;
-}
-
+export type GossipSettings = ValuesOf<typeof GOSSIP>;
 /** Settings of anti-entropy. */
-export interface AntiEntropySettings {
-  /**
-   * Interval between comparisons of a partition with another replica; it grows up to eightfold
-   * while they agree. Default: 600000 (10 min).
-   */
-  readonly intervalMs: number;
-}
+export type AntiEntropySettings = ValuesOf<typeof ANTI_ENTROPY>;
 
 export interface ReplicationSettings {
   /** Consistency levels, timeouts and size limits. Default: see `RequestSettings`. */
@@ -170,7 +57,7 @@ export type ReplicationOptions = {
 const LEVEL = consistencyLevel(REPLICAS_MAX);
 const CLUSTER_WIDE = { isClusterWide: true };
 
-const REQUEST = section<RequestSettings>({
+export const REQUEST = section({
   r: coreSetting("r", LEVEL, "Number of replicas that must respond to a read", {
     ...CLUSTER_WIDE,
     flag: "--r <level>",
@@ -260,7 +147,7 @@ const REQUEST = section<RequestSettings>({
   ),
 });
 
-const HINTS = section<HintSettings>({
+export const HINTS = section({
   enabled: coreSetting(
     "hintedHandoff",
     BOOLEAN,
@@ -300,7 +187,7 @@ const HINTS = section<HintSettings>({
   ),
 });
 
-const TOMBSTONES = section<TombstoneSettings>({
+export const TOMBSTONES = section({
   gcIntervalMs: boundedSetting(
     "gcIntervalMs",
     duration,
@@ -314,7 +201,7 @@ const TOMBSTONES = section<TombstoneSettings>({
   ),
 });
 
-const BACKGROUND = section<BackgroundSettings>({
+export const BACKGROUND = section({
   percentMax: boundedSetting(
     "backgroundPercentMax",
     integer,
@@ -329,7 +216,7 @@ const BACKGROUND = section<BackgroundSettings>({
   ),
 });
 
-const GOSSIP = section<GossipSettings>({
+export const GOSSIP = section({
   intervalMs: boundedSetting(
     "gossipIntervalMs",
     duration,
@@ -338,7 +225,7 @@ const GOSSIP = section<GossipSettings>({
   ),
 });
 
-const ANTI_ENTROPY = section<AntiEntropySettings>({
+export const ANTI_ENTROPY = section({
   intervalMs: boundedSetting(
     "antiEntropyIntervalMs",
     duration,

@@ -1,66 +1,14 @@
 /** The section `limits`: bounds on the connections to peers and clients. */
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
-import { RELOADABLE, section, setting } from "./setting.ts";
+import { RELOADABLE, section, setting, type ValuesOf } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
-import {
-  duration,
-  GIB,
-  integer,
-  KIB,
-  MIB,
-  MINUTE,
-  type SettingSchema,
-  size,
-} from "./value-schemas.ts";
+import { duration, GIB, integer, KIB, MIB, MINUTE, size } from "./value-schemas.ts";
 
 /** Limits on the connections to peers and native clients. Sizes are in bytes. */
-export interface ServerLimits {
-  /**
-   * Size of the send queue for one peer; as it fills, low-priority messages are dropped first.
-   * Default: 64 MiB.
-   */
-  readonly outboundBytesMax: number;
-  /**
-   * Maximum size of a message between nodes; it must fit the largest record. Use the same value on
-   * all nodes. Default: 256 MiB.
-   */
-  readonly frameBytesMax: number;
-  /**
-   * Maximum number of native client connections; further connections are rejected. Default: 1024.
-   */
-  readonly clientConnectionsMax: number;
-  /**
-   * Number of open requests at which the node stops reading from a client connection. Default:
-   * 1024.
-   */
-  readonly clientInFlightMax: number;
-  /**
-   * Size of unread responses at which the node stops reading from a client connection. Default: 64
-   * MiB.
-   */
-  readonly clientOutboundBytesMax: number;
-  /**
-   * Close a client connection that has been idle this long; 0 disables the timeout. Default: 600000
-   * (10 min).
-   */
-  readonly clientIdleMs: number;
-  /** Time allowed for a new connection to complete its handshake. Default: 5000 (5 s). */
-  readonly handshakeTimeoutMs: number;
-  /**
-   * Ping a peer that has been unresponsive this long, and disconnect after twice this time.
-   * Default: 3000 (3 s).
-   */
-  readonly peerTimeoutMs: number;
-  /** Shortest delay before reconnecting to a peer. Default: 50. */
-  readonly reconnectDelayMsMin: number;
-  /** Longest delay before reconnecting to a peer. Default: 1000 (1 s). */
-  readonly reconnectDelayMsMax: number;
-  /** Time that a stopping node waits for open requests to finish. Default: 5000 (5 s). */
-  readonly drainMs: number;
-}
+export type ServerLimits = ValuesOf<typeof LIMITS>;
 
-export const LIMITS: SettingSchema<ServerLimits> = section<ServerLimits>({
+export const LIMITS = section({
   outboundBytesMax: setting(
     size(64 * KIB, GIB),
     64 * MIB,

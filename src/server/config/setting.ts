@@ -5,10 +5,9 @@
  *
  *     drainMs: setting(duration(0, 10 * MINUTE), 5_000, "Time to wait for open requests")
  *
- * Validation, defaults, flags, environment variables, the JSON Schema of the configuration file and
- * the tables in docs/reference/configuration.md all derive from these declarations. Exported types
- * cannot be inferred under `isolatedDeclarations`, so each section also has a plain interface, and
- * the compiler checks that the two match.
+ * Validation, defaults, flags, environment variables, the JSON Schema of the configuration file,
+ * the tables in docs/reference/configuration.md and the types all derive from these declarations.
+ * The build adds the descriptions to the published types (see `scripts/setting-interfaces.ts`).
  */
 import * as v from "valibot";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -51,6 +50,19 @@ export type SettingEntries<Values> = {
   readonly [Key in keyof Values]-?: SettingSchema<Values[Key]>;
 };
 
+/** The type of a section's validated values. */
+export type ValuesOf<Section extends SettingSchema<unknown>> = v.InferOutput<Section>;
+
+/** A setting that has no default is absent unless it is set. */
+type WithOptional<Values, Absent extends keyof Values = KeysWithoutDefault<Values>> = Flat<
+  Omit<Values, Absent> & { [Key in Absent]?: Exclude<Values[Key], undefined> }
+>;
+type KeysWithoutDefault<Values> = {
+  [Key in keyof Values]-?: undefined extends Values[Key] ? Key : never;
+}[keyof Values];
+/** Makes the compiler write the members into a declaration file, instead of the aliases above. */
+type Flat<Values> = { readonly [Key in keyof Values]: Values[Key] } & {};
+
 export const RELOADABLE: SettingDetails = { isReloadable: true };
 
 export const UNKNOWN_SETTING = "there is no such setting";
@@ -76,12 +88,14 @@ export function required<Value>(
 }
 
 /** Rejects unknown keys, because a misspelled setting would otherwise be ignored silently. */
-export function section<Values>(entries: SettingEntries<Values>): SettingSchema<Values> {
+export function section<Values>(
+  entries: SettingEntries<Values>,
+): SettingSchema<WithOptional<Values>> {
   const schema = v.strictObject(entries as v.ObjectEntries, ({ expected }) => {
     if (expected === "Object") return "must be an object of settings";
     return expected === "never" ? UNKNOWN_SETTING : MISSING_SETTING;
   });
-  return schema as SettingSchema<unknown> as SettingSchema<Values>;
+  return schema as SettingSchema<unknown> as SettingSchema<WithOptional<Values>>;
 }
 
 /** Returns the settings of a section and of its subsections, in the order of declaration. */
@@ -205,6 +219,12 @@ export function howToApply({ howToChange, isReloadable }: SettingDetails): strin
 export function formatDefault(declared: Setting): string | undefined {
   if (declared.default === undefined) return declared.defaultText;
   return formatSettingValue(declared, declared.default);
+}
+
+/** Returns the text that an editor shows for a setting. */
+export function describeSetting(declared: Setting): string {
+  const advice = declared.isClusterWide ? " Use the same value on all nodes." : "";
+  return `${declared.description}. Default: ${formatDefault(declared) ?? "none"}.${advice}`;
 }
 
 /** `--data-dir` becomes GRAMME_DATA_DIR, and `hints.windowMs` becomes GRAMME_HINTS_WINDOW_MS. */
