@@ -11,6 +11,7 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { recordSettings } from "../support/usage.ts";
 
 const MIB = 1024 * 1024;
 
@@ -194,12 +195,14 @@ test("settings: reads within tailCacheBytes do not touch the disk", async (t) =>
     ] as const) {
       const dir = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
       t.after(() => rmSync(dir, { recursive: true }));
-      const store = await open({
-        dataDir: dir,
-        tailCacheBytes,
-        reserveBytes: 65_536,
-        sync: "never",
-      });
+      const store = await open(
+        recordSettings({
+          dataDir: dir,
+          tailCacheBytes,
+          reserveBytes: 65_536,
+          sync: "never",
+        }),
+      );
       for (let i = 0; i < 100; i++) await store.put(`${i}`, "x".repeat(50_000));
       const before = read.mock.callCount();
       for (let i = 0; i < 100; i++) await store.get(`${i}`);
@@ -227,7 +230,7 @@ test("settings: reconnectDelayMsMin and reconnectDelayMsMax set the reconnect ra
     await new Promise<void>((resolve) => rejecting.listen({ host: "127.0.0.1", port }, resolve));
     const peers = [{ id: "n2", address: at(port) }];
     const limits = { reconnectDelayMsMin, reconnectDelayMsMax };
-    const node = { id: "n1", listen: at(own), peers, limits };
+    const node = recordSettings({ id: "n1", listen: at(own), peers, limits });
     const store = await open({ node, connectTimeoutMs: 500 });
     if (reconnectDelayMsMax === 10) {
       await until("the node reconnects repeatedly", () => dials >= 40);

@@ -12,6 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { open, text, type OpenOptions, type Store } from "gramme";
 import { until } from "../support/local-cluster.ts";
 import { enginePackage } from "../support/programs.ts";
+import { recordSettings } from "../support/usage.ts";
 
 const KEYS = 200;
 const WRITERS = 4;
@@ -130,7 +131,7 @@ function countSyncs(t: TestContext): () => number {
 test("storage: sync always syncs before responding, interval soon after, and never only on close", async (t) => {
   const syncs = countSyncs(t);
   const opened = async (options: object): Promise<Store> => {
-    const store = await open({ dataDir: directory(t), ...LOG_SIZES, ...options });
+    const store = await open(recordSettings({ dataDir: directory(t), ...LOG_SIZES, ...options }));
     await store.put("first", 1);
     await sleep(QUIET_MS);
     return store;

@@ -5,6 +5,7 @@ import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { answered } from "../support/answered.ts";
+import { recordSettings } from "../support/usage.ts";
 
 function cluster(nodes: number, config: Partial<NodeConfig> = {}): Simulation {
   const sim = new Simulation({ seed: 1, nodes, replicas: 3, config });
@@ -118,7 +119,7 @@ test("handoff: a fallback whose responses are lost is replaced by the next", () 
 });
 
 test("handoff: when disabled, writes store no hints and use no fallbacks", () => {
-  const sim = cluster(5, { hintedHandoff: false });
+  const sim = cluster(5, recordSettings({ hintedHandoff: false }));
   const [preferred, ...down] = sim.replicas(ID);
   const outcomes = down.map((node) => {
     sim.node(node).crash();

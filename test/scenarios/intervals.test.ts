@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
+import { recordSettings } from "../support/usage.ts";
 
 test("intervals: gossipIntervalMs sets how soon updates are sent", () => {
   const [fast = 0, slow = 0] = [10, 5_000].map((gossipIntervalMs) => {
-    const sim = new Simulation({ seed: 1, nodes: 5, config: { gossipIntervalMs } });
+    const sim = new Simulation({ seed: 1, nodes: 5, config: recordSettings({ gossipIntervalMs }) });
     let count = 0;
     sim.observe({
       onSend: (_from, _to, message) => {

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import type { Key } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { recordSettings } from "../support/usage.ts";
 
 const KEYS = 40;
 const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
@@ -71,7 +72,7 @@ test("copies: values are transferred once, however often they are verified", () 
 
 test("copies: a busy node sends pages of the configured size", () => {
   for (const transferPageRows of [8, 100]) {
-    const config = { backgroundPercentMax: 99, transferPageRows };
+    const config = recordSettings({ backgroundPercentMax: 99, transferPageRows });
     const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, config });
     sim.runFor(2_000);
     const client = sim.client("c1");

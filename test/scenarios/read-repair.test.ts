@@ -2,10 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
+import { recordSettings } from "../support/usage.ts";
 
 /** Returns three replicas, of which the third has missed a write and gets no hint. */
 function clusterWithOneBehind(readRepair = true): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 3, config: { readRepair, hintedHandoff: false } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 3,
+    config: recordSettings({ readRepair, hintedHandoff: false }),
+  });
   sim.runFor(100);
   sim.network.partition(["n3"]);
   const put = sim.client("c1").put("k", "v", { node: "n1" });

@@ -10,6 +10,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { type NodeLogEntry, parseLogLine } from "#src/server/runtime/node-log.ts";
 import { at, freeBasePort } from "./ports.ts";
+import { recordCommand } from "./usage.ts";
 
 export interface ProcessResult {
   readonly code: number | null;
@@ -253,6 +254,7 @@ function start(
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR|npm_)/.test(name),
   );
+  recordCommand(args, env);
   return spawn(process.execPath, [cli, ...args, ...(needsMemory ? ["--memory"] : [])], {
     cwd,
     stdio: ["pipe", "pipe", "pipe"],

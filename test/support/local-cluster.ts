@@ -16,6 +16,7 @@ import type { ServerLimits } from "#src/server/config/server-limits.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { at, freePorts } from "./ports.ts";
 import { TcpProxy } from "./tcp-proxy.ts";
+import { recordSettings } from "./usage.ts";
 
 export interface LocalClusterOptions {
   readonly count?: number;
@@ -75,10 +76,10 @@ export class LocalCluster {
   }
 
   async startNode(index: number, changes: Partial<NodeSettings> = {}): Promise<RunningNode> {
-    const node = await startNode(
-      { ...this.#settings[index]!, ...changes },
-      { onEvent: (event) => this.events[index]!.push(event), runProgram: runRedisProgram },
-    );
+    const node = await startNode(recordSettings({ ...this.#settings[index]!, ...changes }), {
+      onEvent: (event) => this.events[index]!.push(event),
+      runProgram: runRedisProgram,
+    });
     this.nodes[index] = node;
     return node;
   }

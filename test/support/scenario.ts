@@ -9,12 +9,14 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { recordSettings } from "./usage.ts";
 
 export class Scenario {
   readonly sim: Simulation;
   readonly #checkers: readonly Checker[];
 
   constructor(options: Partial<SimulationOptions> = {}) {
+    recordSettings(options.config);
     this.sim = new Simulation({ seed: 679, nodes: 3, replicas: 3, ...options });
     this.#checkers = ALL_CHECKERS.map((factory) => factory(this.sim));
     for (const { observer } of this.#checkers) if (observer) this.sim.observe(observer);

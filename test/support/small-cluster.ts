@@ -31,6 +31,7 @@ import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/replication/tombstone-gc/
 import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { NOT_CACHED, RowCache } from "#src/core/storage/row-cache.ts";
+import { recordSettings } from "./usage.ts";
 
 export interface Envelope {
   readonly from: string;
@@ -86,7 +87,7 @@ class Member {
     this.name = name;
     this.#cluster = cluster;
     this.#engine = new MemoryEngine({ completed: () => {}, failed: () => {} }, { high: 1, low: 2 });
-    const config = { ...DEFAULT_CONFIG, ...OWNERS_ONLY, ...options.config };
+    const config = { ...DEFAULT_CONFIG, ...OWNERS_ONLY, ...recordSettings(options.config) };
     const isSlow = (): boolean => this.#cache !== undefined;
     this.node = new Node({
       id: nodeId(name),

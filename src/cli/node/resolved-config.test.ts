@@ -1,7 +1,4 @@
-/**
- * Sets every setting from each of its sources. test/acceptance/setting-coverage.ts lists the tests
- * that show the effect of each setting on a node.
- */
+/** Sets every setting from each of its sources. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -97,7 +97,7 @@ export interface AdminFlags extends ClusterFlags {
 }
 
 const ADMIN_TIMEOUT_MS = 1_000;
-const CONNECTION_GROUP = "Connection options:";
+export const CONNECTION_GROUP = "Connection options:";
 
 export function clusterFlags(
   command: Command,

@@ -111,11 +111,10 @@ export function defineSim(command: Command): void {
         .argParser(parseSeedRange)
         .conflicts("seed"),
     )
-    .option(
-      "--jobs <count>",
-      "worker threads for --seeds",
-      integerIn(1, JOBS_MAX),
-      Math.min(2, availableParallelism()),
+    .addOption(
+      new Option("--jobs <count>", "worker threads for --seeds")
+        .argParser(integerIn(1, JOBS_MAX))
+        .default(Math.min(2, availableParallelism()), "2, or 1 on a single core"),
     );
   for (const [flag, description, conflicts = []] of RUN_KINDS) {
     command.addOption(new Option(flag, description).conflicts(conflicts));

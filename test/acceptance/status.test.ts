@@ -1,77 +1,13 @@
-/**
- * Checks that every setting, CLI flag and status field is covered by a test. It compares the tables
- * in `setting-coverage.ts`, `flag-coverage.ts` and `status-coverage.ts` with the actual product.
- */
+/** Checks the fields of `gramme status --json` against a real cluster and the CLI reference. */
 import assert from "node:assert/strict";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
-import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
-import { gramme, helpPages } from "../support/cli.ts";
+import { gramme } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
-import { FLAGS } from "./flag-coverage.ts";
-import type { CoveringTest } from "./covering-test.ts";
-import { SETTINGS } from "./setting-coverage.ts";
-import { STATUS_FIELDS } from "./status-coverage.ts";
 
-/** Asserts that the covering test exists and that its file mentions the name. */
-function assertCovered(name: string, word: string, [file, title]: CoveringTest): void {
-  const path = `dist/${file}.test.js`;
-  assert.ok(existsSync(path), `${name}: ${path} does not exist`);
-  const text = readFileSync(path, "utf8");
-  assert.ok(text.includes(title), `${name}: ${file} has no test "${title}"`);
-  const pattern = new RegExp(`(?<![\\w-])${word}(?![\\w-])`);
-  assert.ok(pattern.test(text), `${name}: ${file} does not mention ${word}`);
-}
-
-function assertAll(
-  description: string,
-  names: readonly string[],
-  table: Readonly<Record<string, CoveringTest>>,
-): void {
-  assert.deepEqual(names.toSorted(), Object.keys(table).toSorted(), description);
-}
-
-test("coverage: every setting has a test", () => {
-  const settings = SHARED_SETTINGS.filter(({ section }) => section !== "");
-  assertAll(
-    "settings",
-    settings.map(({ name }) => name),
-    SETTINGS,
-  );
-  for (const { name, field, configField } of settings) {
-    // Simulator tests use the name of the core's field.
-    assertCovered(name, `(${field}|${configField ?? field})`, SETTINGS[name]!);
-  }
-});
-
-test("coverage: every flag of every command has a test", async () => {
-  const flags = new Map<string, readonly string[]>();
-  for (const [command, page] of await helpPages()) {
-    const listed = [...page.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)].map(([, flag]) => flag!);
-    flags.set(
-      command,
-      listed.filter((flag) => !flag.startsWith("--help")),
-    );
-  }
-  const names = [...flags].flatMap(([command, listed]) => {
-    // `check` and `print` resolve the flags of `start` with the same code as `start`.
-    const start = command.replace(/config (?:check|print)$/, "start");
-    const inherited = start === command ? [] : flags.get(start)!;
-    return listed.filter((flag) => !inherited.includes(flag)).map((flag) => `${command} ${flag}`);
-  });
-  assert.ok(names.length > 100, `only ${names.length} flags were found`);
-  assertAll("flags", names, FLAGS);
-  for (const [name, covering] of Object.entries(FLAGS)) {
-    const flag = name.slice(name.lastIndexOf(" ") + 1);
-    // The short forms -r and -w also count.
-    const word = flag.length === 3 ? `--?${flag.slice(2)}` : flag;
-    assertCovered(name, word, covering);
-  }
-});
-
-test("coverage: every status field is accurate and has a test", async () => {
+test("status: the fields are accurate and documented", async () => {
   const cluster = await DurableCluster.start({ args: [...SMALL_RESERVE, "--partitions", "16"] });
   const fetchStatus = async (): Promise<StatusDocument> => {
     const args = ["status", "--partitions", "--json", "--node", cluster.addresses[0]!];
@@ -171,10 +107,9 @@ test("coverage: every status field is accurate and has a test", async () => {
     assert.equal(again.storage!.boot, "unclean");
     assert.ok(again.generation > nodes[2]!.generation);
 
-    const paths = [...pathsOf(before), ...pathsOf(after), ...pathsOf(left[2], "nodes[]")];
-    assertAll("status fields", [...new Set(paths)], STATUS_FIELDS);
-    for (const [name, covering] of Object.entries(STATUS_FIELDS)) {
-      assertCovered(name, name.slice(name.lastIndexOf(".") + 1).replaceAll("[]", ""), covering);
+    const reference = /^## status\n[^]*?^## /m.exec(readFileSync("docs/reference/cli.md", "utf8"))!;
+    for (const field of [...Object.keys(after), ...Object.keys(again)]) {
+      assert.match(reference[0], RegExp(`\`${field}(\\[\\])?\``), `${field} is not documented`);
     }
   } finally {
     await cluster.end();
@@ -190,21 +125,4 @@ interface StatusDocument {
   readonly partitions: number;
   readonly cluster: ClusterView;
   readonly nodes: readonly NodeStatus[];
-}
-
-/** Fields that can be null or empty. Each counts as a single leaf. */
-const WHOLE =
-  /^cluster$|\.(?:scrub|queuedBytes|degraded|log|buckets|unsharded|journals|condition)$/;
-
-/**
- * Returns the paths of all leaves, such as `nodes[].storage.dir`. Empty and null values are leaves.
- */
-function pathsOf(value: unknown, path = ""): readonly string[] {
-  if (WHOLE.test(path)) return [path];
-  if (Array.isArray(value) && value.length > 0) {
-    return value.flatMap((each: unknown) => pathsOf(each, `${path}[]`));
-  }
-  const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
-  if (fields.length === 0) return [path];
-  return fields.flatMap(([name, each]) => pathsOf(each, path === "" ? name : `${path}.${name}`));
 }
