@@ -91,7 +91,7 @@ export async function benchFailures(plan: FailurePlan): Promise<readonly Failure
   return cells;
 }
 
-export function formatCell(cell: FailureCell): string {
+function formatCell(cell: FailureCell): string {
   const { failure, engine, peakPerSecond, pacePerSecond, loadAverage } = cell;
   const title =
     `${failure}, ${engine}: ${Math.round(pacePerSecond)} ops/s (peak ` +

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-export const LIMIT_BYTES: number = 512 * 1024 * 1024;
+const LIMIT_BYTES: number = 512 * 1024 * 1024;
 const V1_ROOT = "/sys/fs/cgroup/memory";
 
 export class Cgroup {

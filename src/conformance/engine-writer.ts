@@ -28,7 +28,7 @@ export function toggledKey(index: number): Key {
 }
 
 /** A token encodes the write number and the key index. */
-export function tokenOf(number: number, index: number): number {
+function tokenOf(number: number, index: number): number {
   return number * WRITER_KEYS + index;
 }
 

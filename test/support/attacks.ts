@@ -10,7 +10,7 @@ import { encodeMessage } from "#src/core/wire/message-codec.ts";
 import { CLIENT, encodeFrame } from "./raw-connection.ts";
 import { encodeAuth } from "#src/core/wire/auth-codec.ts";
 
-export const PORT_NAMES = ["native", "http", "grpc", "redis"] as const;
+const PORT_NAMES = ["native", "http", "grpc", "redis"] as const;
 
 export interface AttackTarget {
   readonly ports: Readonly<Record<(typeof PORT_NAMES)[number], number>>;

@@ -67,10 +67,7 @@ export function parseLevel(text: string): Exclude<Level, "default"> {
 }
 
 /** Parses addresses from a flag that is repeated or has a comma-separated list. */
-export function parseAddresses(
-  text: string,
-  before: readonly string[] | undefined,
-): readonly string[] {
+function parseAddresses(text: string, before: readonly string[] | undefined): readonly string[] {
   const added = text.split(",").map((part) => part.trim());
   for (const address of added) assertDialable(address);
   return [...(before ?? []), ...added];

@@ -16,7 +16,7 @@
 import type { Instant } from "./instant.ts";
 import { ramp } from "./ramp.ts";
 
-export const BACKGROUND_KINDS = [
+const BACKGROUND_KINDS = [
   "anti-entropy",
   "hints",
   "tombstone-gc",

@@ -5,7 +5,7 @@
  *     warning    requests succeed, but the cluster is degraded
  *     notice     the cluster is healthy, but the problem must not last
  */
-export const PROBLEM_LEVELS = ["critical", "warning", "notice"] as const;
+const PROBLEM_LEVELS = ["critical", "warning", "notice"] as const;
 export type ProblemLevel = (typeof PROBLEM_LEVELS)[number];
 
 export type ProblemCode =

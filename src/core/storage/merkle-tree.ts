@@ -38,7 +38,7 @@ export function keyHash(key: Key): ChaskeyHash {
   return KEYS.ofText(key);
 }
 
-export function entryHash(key: ChaskeyHash, { high, low }: RecordDigest): ChaskeyHash {
+function entryHash(key: ChaskeyHash, { high, low }: RecordDigest): ChaskeyHash {
   return ENTRIES.ofWords(key.first, key.second, high | 0, low | 0);
 }
 

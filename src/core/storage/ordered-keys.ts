@@ -24,10 +24,6 @@ export class OrderedKeys<Value> {
     return this.#trees.length;
   }
 
-  hasAny(partition: number): boolean {
-    return this.#trees[partition] !== undefined;
-  }
-
   /** Accepts a key of any kind, and rejects a plain key without a search. */
   get(partition: number, key: Key): Value | undefined {
     const tree = this.#trees[partition];

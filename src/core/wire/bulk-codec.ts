@@ -130,7 +130,7 @@ export interface BulkMergeRequest {
 }
 
 /** The index is the wire code. Append only. */
-export const MERGE_RESULTS = [
+const MERGE_RESULTS = [
   "held",
   "not-owner",
   "stale-epoch",
@@ -149,7 +149,7 @@ export interface BulkMergeResponse {
 }
 
 /** The index is the wire code. Append only. */
-export const BULK_REJECTIONS = [
+const BULK_REJECTIONS = [
   "not-owner",
   "stale-epoch",
   "unknown-position",

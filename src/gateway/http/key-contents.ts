@@ -21,7 +21,7 @@ import { textOrBase64, valueFields } from "./response.ts";
 export const PREVIEW_BYTES = 1_024;
 export const MEMBERS_MAX = 100;
 
-export const NO_CONTENTS: KeyContents = {
+const NO_CONTENTS: KeyContents = {
   type: null,
   siblings: [],
   members: [],

@@ -7,9 +7,6 @@ export type TextOrBytes = string | { readonly base64: string };
 /** The exact bytes of a value. */
 export type TextOrBase64 = { readonly text: string } | { readonly base64: string };
 
-/** A value in a listing, a change, a sibling or a write. `value` is any JSON. */
-export type ValueFields = { readonly value: unknown } | TextOrBase64;
-
 /** A listed key: a plain key, or the parts of a tuple key. */
 export type KeyFields =
   | { readonly key: TextOrBytes }

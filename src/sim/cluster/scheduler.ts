@@ -15,7 +15,7 @@ import type { Message } from "../../core/node/messages.ts";
 export const DELIVER = 0;
 export const COMPLETE = 1;
 export const WAKE = 2;
-export const WORK = 3;
+const WORK = 3;
 export const ACTION = 4;
 export type EventKind =
   | typeof DELIVER

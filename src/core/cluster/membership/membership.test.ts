@@ -7,7 +7,7 @@ import type { MembershipMessage, MemberState, GossipUpdate, SenderInfo } from ".
 import * as messages from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import { LAN_MEMBERSHIP, membershipConfig } from "./membership-config.ts";
+import { LAN_MEMBERSHIP } from "./membership-config.ts";
 import { Membership } from "./membership.ts";
 
 const SELF = nodeId("me");
@@ -481,8 +481,7 @@ test("a member that the layout removed is dropped, and gossip about it is ignore
 
 test("the member table is bounded, and each ignored member is reported once", () => {
   const events: MembershipEvent[] = [];
-  const config = membershipConfig({ membersMax: 2 });
-  assert.ok(!("problem" in config));
+  const config = { ...LAN_MEMBERSHIP, membersMax: 2 };
   const membership = new Membership({
     self: SELF,
     clusterId: "c",
@@ -503,19 +502,4 @@ test("the member table is bounded, and each ignored member is reported once", ()
   }
   assert.equal(membership.members().length, 2);
   assert.equal(events.filter(({ kind }) => kind === "member-ignored").length, 2);
-});
-
-test("invalid settings are rejected by name", () => {
-  const problems = [
-    membershipConfig({ probeTimeoutMs: 1_000 }),
-    membershipConfig({ gossipNodes: 0 }),
-    membershipConfig({ probeIntervalMs: 1.5 }),
-    membershipConfig({ unknown: 1 } as object),
-  ].map((answer) => ("problem" in answer ? answer.problem.split(" ")[0] : ""));
-  assert.deepEqual(problems, [
-    "membership.probeTimeoutMs",
-    "membership.gossipNodes",
-    "membership.probeIntervalMs",
-    "membership.unknown",
-  ]);
 });

@@ -56,7 +56,7 @@ const EXTENDED_VERSION = 2;
 const EXPIRES_FLAG = 1;
 const MARKER_FLAG = 2;
 /** Far above the context size of any real record. A larger count is rejected before allocating. */
-export const ENTRIES_MAX = 65_536;
+const ENTRIES_MAX = 65_536;
 /**
  * Minimum encoded sizes, used to check counts against the remaining bytes. There is no fixed limit
  * on dots: a join of two records that were each within the write limits must stay decodable.

@@ -80,7 +80,7 @@ export const SETTING_NAMES = [
   "indexes",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 KiB at most. */
-export const DECLARED_BUCKETS_MAX = 1_024;
+const DECLARED_BUCKETS_MAX = 1_024;
 /** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 export const JOURNAL_BYTES_DEFAULT: number = 256 * 1024 * 1024;

@@ -19,9 +19,9 @@ export interface IndexDefinition {
 export type IndexDefinitions = Readonly<Record<string, IndexDefinition>>;
 
 export const PARTITION_KEY_PATH = "@partitionKey";
-export const INDEX_PATHS_MAX = 4;
+const INDEX_PATHS_MAX = 4;
 export const INDEX_PATH_LENGTH_MAX = 100;
-export const BUCKET_INDEXES_MAX = 16;
+const BUCKET_INDEXES_MAX = 16;
 /** Every layout carries all definitions. */
 export const INDEXES_MAX = 256;
 

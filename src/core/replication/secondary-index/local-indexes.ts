@@ -71,7 +71,7 @@ interface Backfill {
 type Work = number | "full" | "idle";
 
 /** Every query reads all unindexed keys. With more than this, a member counts for no quorum. */
-export const UNINDEXED_KEYS_MAX = 256;
+const UNINDEXED_KEYS_MAX = 256;
 /** The coordinator reads each possible holder of a unique entry. */
 const HOLDERS_MAX = 256;
 const RETRY_MS = 1_000;

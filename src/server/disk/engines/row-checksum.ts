@@ -9,7 +9,7 @@
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";
 
-export const CHECKSUM_BYTES = 4;
+const CHECKSUM_BYTES = 4;
 
 /** Returns a copy of the row with its checksum prepended. The copy is never modified. */
 export function withChecksum(row: Uint8Array): Uint8Array {

@@ -2,7 +2,7 @@
 import { ALL_KEYS, TWO_KEYS } from "../../session/command-spec.ts";
 import type { CommandOverrides } from "../command.ts";
 
-export const COORDINATOR_NOTE =
+const COORDINATOR_NOTE =
   "Decided by the key's coordinator. A network partition can produce two coordinators.";
 export const DECIDED: CommandOverrides = { concurrencyNote: COORDINATOR_NOTE };
 export const WHOLE_VALUE: CommandOverrides = {
