@@ -14,10 +14,7 @@ import { MemberStates } from "#src/core/cluster/membership/member-states.ts";
 import { Prober } from "#src/core/cluster/membership/prober.ts";
 import { Suspicion } from "#src/core/cluster/membership/suspicion.ts";
 import { type Undo, patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
-import {
-  type ObservedEvent,
-  MemberCluster,
-} from "#src/sim/subsystems/membership/member-cluster.ts";
+import { type ObservedEvent, MemberCluster } from "../test/membership/member-cluster.ts";
 
 /** A failure detector with some features disabled, to measure their benefit. */
 export interface DetectorVariant {

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MEMBER_BUGS } from "#src/sim/subsystems/membership/member-bugs.ts";
-import type { MemberBug } from "#src/sim/subsystems/membership/member-bugs.ts";
-import { runMemberScenario } from "#src/sim/subsystems/membership/member-scenario.ts";
+import { MEMBER_BUGS } from "./member-bugs.ts";
+import type { MemberBug } from "./member-bugs.ts";
+import { runMemberScenario } from "./member-scenario.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 5);
 /** The rarest bug appears in one run out of ten. */

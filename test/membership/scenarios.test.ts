@@ -8,11 +8,8 @@ import type { MembershipEvent } from "#src/core/cluster/membership/events.ts";
 import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
 import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
 import { readMembership, writeMembership } from "#src/core/wire/membership-codec.ts";
-import type {
-  MemberClusterOptions,
-  ObservedEvent,
-} from "#src/sim/subsystems/membership/member-cluster.ts";
-import { MemberCluster } from "#src/sim/subsystems/membership/member-cluster.ts";
+import type { MemberClusterOptions, ObservedEvent } from "./member-cluster.ts";
+import { MemberCluster } from "./member-cluster.ts";
 
 function warm(options: MemberClusterOptions): MemberCluster {
   const cluster = new MemberCluster(options);

@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RegisterBug } from "#src/sim/subsystems/paxos/register-bugs.ts";
-import { REGISTER_BUGS } from "#src/sim/subsystems/paxos/register-bugs.ts";
-import { randomRegisterOptions } from "#src/sim/subsystems/paxos/register-options.ts";
-import type { RegisterScenarioResult } from "#src/sim/subsystems/paxos/register-scenario.ts";
-import { runRegisterScenario } from "#src/sim/subsystems/paxos/register-scenario.ts";
+import type { RegisterBug } from "./register-bugs.ts";
+import { REGISTER_BUGS } from "./register-bugs.ts";
+import { randomRegisterOptions } from "./register-options.ts";
+import type { RegisterScenarioResult } from "./register-scenario.ts";
+import { runRegisterScenario } from "./register-scenario.ts";
 
 const SEEDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 /** The rarest bug appears in one run out of a hundred. */

@@ -3,13 +3,13 @@
  * checker (S10) must detect it. Like those in `sim/mutations`, each is patched in for the duration
  * of a test.
  */
-import { Acceptor } from "../../../core/consensus/paxos/acceptor.ts";
-import { JointQuorum } from "../../../core/consensus/paxos/joint-quorum.ts";
-import { Proposal } from "../../../core/consensus/paxos/proposal.ts";
-import { PromiseSet } from "../../../core/consensus/paxos/promise-set.ts";
-import type { RegisterEnvelope } from "../../../core/consensus/paxos/envelope.ts";
-import type { Undo } from "../../mutations/patch.ts";
-import { patchGetter, patchMethod, undoAll } from "../../mutations/patch.ts";
+import { Acceptor } from "#src/core/consensus/paxos/acceptor.ts";
+import { JointQuorum } from "#src/core/consensus/paxos/joint-quorum.ts";
+import { Proposal } from "#src/core/consensus/paxos/proposal.ts";
+import { PromiseSet } from "#src/core/consensus/paxos/promise-set.ts";
+import type { RegisterEnvelope } from "#src/core/consensus/paxos/envelope.ts";
+import type { Undo } from "#src/sim/mutations/patch.ts";
+import { patchGetter, patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
 import { AcceptorProcess } from "./acceptor-process.ts";
 import type { RegisterScenarioOptions } from "./register-options.ts";
 import { RegisterWorld } from "./register-world.ts";

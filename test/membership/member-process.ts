@@ -4,15 +4,15 @@
  * During a stall, timers are delayed and messages queue up. On resuming, timers run before
  * messages. That is the order of an event loop, and the harder one for a failure detector.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import type { Random } from "../../../core/base/random.ts";
-import type { MemberAddress } from "../../../core/cluster/membership/members.ts";
-import type { MembershipConfig } from "../../../core/cluster/membership/membership-config.ts";
-import { Membership } from "../../../core/cluster/membership/membership.ts";
-import type { MembershipMessage } from "../../../core/cluster/membership/messages.ts";
-import type { MembershipEffects } from "../../../core/cluster/membership/membership-env.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { type EventLoop, WakeTimer } from "../event-loop.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import type { Random } from "#src/core/base/random.ts";
+import type { MemberAddress } from "#src/core/cluster/membership/members.ts";
+import type { MembershipConfig } from "#src/core/cluster/membership/membership-config.ts";
+import { Membership } from "#src/core/cluster/membership/membership.ts";
+import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
+import type { MembershipEffects } from "#src/core/cluster/membership/membership-env.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { type EventLoop, WakeTimer } from "#src/sim/subsystems/event-loop.ts";
 
 export interface MemberBootParams {
   readonly generation: number;

@@ -5,12 +5,12 @@
  *
  *     clients ─▶ proposers ─▶ lossy network ─▶ acceptors ─▶ slow disks      then: heal, read again
  */
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { nodeId } from "../../../core/model/ring/node-id.ts";
-import type { Random } from "../../../core/base/random.ts";
-import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
-import type { LinearizabilityVerdict, RegisterEvent } from "../../checks/linearizability.ts";
-import { checkLinearizability } from "../../checks/linearizability.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Random } from "#src/core/base/random.ts";
+import type { VoterSets } from "#src/core/consensus/paxos/joint-quorum.ts";
+import type { LinearizabilityVerdict, RegisterEvent } from "#src/sim/checks/linearizability.ts";
+import { checkLinearizability } from "#src/sim/checks/linearizability.ts";
 import { AcceptorProcess } from "./acceptor-process.ts";
 import { ProposerProcess } from "./proposer-process.ts";
 import { SimulatedRegisterClient } from "./register-client.ts";

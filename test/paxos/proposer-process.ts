@@ -4,17 +4,14 @@
  * It performs the duties of a proposal's caller: routing responses by proposal id, waking proposals
  * at their deadlines, and passing on newer epochs.
  */
-import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
-import type {
-  RegisterOperation,
-  RegisterOutcome,
-} from "../../../core/consensus/paxos/operation.ts";
-import { Proposal } from "../../../core/consensus/paxos/proposal.ts";
-import { Proposer } from "../../../core/consensus/paxos/proposer.ts";
-import type { PaxosTransport } from "../../../core/consensus/paxos/round.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
-import { WakeTimer } from "../event-loop.ts";
+import type { PaxosResponse, PaxosRequest } from "#src/core/consensus/paxos/messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "#src/core/consensus/paxos/operation.ts";
+import { Proposal } from "#src/core/consensus/paxos/proposal.ts";
+import { Proposer } from "#src/core/consensus/paxos/proposer.ts";
+import type { PaxosTransport } from "#src/core/consensus/paxos/round.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { PROPOSER_ID_LIMIT } from "#src/core/protocol/ballot.ts";
+import { WakeTimer } from "#src/sim/subsystems/event-loop.ts";
 import type { AcceptorProcess } from "./acceptor-process.ts";
 import type { RegisterWorld } from "./register-world.ts";
 

@@ -7,15 +7,15 @@
  * The node enters a newer epoch as soon as it sees one, and makes that durable before responding. A
  * crash reverts it to its durable state.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import { Acceptor, rejection } from "../../../core/consensus/paxos/acceptor.ts";
-import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import { Acceptor, rejection } from "#src/core/consensus/paxos/acceptor.ts";
+import type { PaxosResponse, PaxosRequest } from "#src/core/consensus/paxos/messages.ts";
 import {
   type AcceptorState,
   decodeAcceptorState,
   encodeAcceptorState,
-} from "../../../core/consensus/paxos/acceptor-state.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+} from "#src/core/consensus/paxos/acceptor-state.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { RegisterWorld } from "./register-world.ts";
 
 interface Disk {

@@ -7,24 +7,24 @@
  *
  * A sync is a message that exchanges the full membership state, not a disk sync.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import { Random } from "../../../core/base/random.ts";
-import type { MembershipEvent } from "../../../core/cluster/membership/events.ts";
-import type { MemberAddress } from "../../../core/cluster/membership/members.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import { Random } from "#src/core/base/random.ts";
+import type { MembershipEvent } from "#src/core/cluster/membership/events.ts";
+import type { MemberAddress } from "#src/core/cluster/membership/members.ts";
 import {
   type MembershipConfig,
   LAN_MEMBERSHIP,
-} from "../../../core/cluster/membership/membership-config.ts";
+} from "#src/core/cluster/membership/membership-config.ts";
 import {
   type MembershipMessage,
   type MemberState,
   type PushPullMessage,
   membershipMessageBytes,
   sync,
-} from "../../../core/cluster/membership/messages.ts";
-import { type NodeId, nodeId } from "../../../core/model/ring/node-id.ts";
-import { EventLoop } from "../event-loop.ts";
-import { MemberNetwork } from "./member-network.ts";
+} from "#src/core/cluster/membership/messages.ts";
+import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import { EventLoop } from "#src/sim/subsystems/event-loop.ts";
+import { MemberNetwork } from "#src/sim/subsystems/membership/member-network.ts";
 import { MemberProcess, type MemberBootParams } from "./member-process.ts";
 
 export interface MemberClusterOptions {

@@ -6,14 +6,14 @@
  * text. A proposer does not change a value from a later epoch than its own, because that epoch has
  * different voters. The client retries once the proposer has learned the epoch.
  */
-import type { Random } from "../../../core/base/random.ts";
+import type { Random } from "#src/core/base/random.ts";
 import type {
   ChangeFunction,
   RegisterOperation,
   RegisterOutcome,
-} from "../../../core/consensus/paxos/operation.ts";
-import { utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
-import type { RegisterEvent, RegisterState } from "../../checks/linearizability.ts";
+} from "#src/core/consensus/paxos/operation.ts";
+import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import type { RegisterEvent, RegisterState } from "#src/sim/checks/linearizability.ts";
 import type { ProposerProcess } from "./proposer-process.ts";
 import type { RegisterWorld } from "./register-world.ts";
 

@@ -16,11 +16,11 @@
  * In rule M4, a sync is a message that exchanges the full membership state, and a packet is any
  * other message.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import { SYNC_BYTES_MAX } from "../../../core/cluster/membership/messages.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { MemberCluster, ObservedEvent } from "./member-cluster.ts";
-import type { NetworkCut } from "./member-network.ts";
+import type { NetworkCut } from "#src/sim/subsystems/membership/member-network.ts";
 
 export type MemberRule = "M1" | "M2" | "M3" | "M4" | "M5" | "M6";
 

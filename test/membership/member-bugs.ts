@@ -2,15 +2,15 @@
  * Injected bugs in membership, which prove that the rules of `member-checker.ts` work. Like those
  * in `sim/mutations`, each is patched in for the duration of a test.
  */
-import { Membership } from "../../../core/cluster/membership/membership.ts";
-import { MemberStates } from "../../../core/cluster/membership/member-states.ts";
-import { LocalMember } from "../../../core/cluster/membership/local-member.ts";
-import { Prober } from "../../../core/cluster/membership/prober.ts";
-import { Rejoin } from "../../../core/cluster/membership/rejoin.ts";
-import { BroadcastQueue } from "../../../core/cluster/membership/broadcast-queue.ts";
-import { Suspicion } from "../../../core/cluster/membership/suspicion.ts";
-import type { Undo } from "../../mutations/patch.ts";
-import { patchGetter, patchMethod, undoAll } from "../../mutations/patch.ts";
+import { Membership } from "#src/core/cluster/membership/membership.ts";
+import { MemberStates } from "#src/core/cluster/membership/member-states.ts";
+import { LocalMember } from "#src/core/cluster/membership/local-member.ts";
+import { Prober } from "#src/core/cluster/membership/prober.ts";
+import { Rejoin } from "#src/core/cluster/membership/rejoin.ts";
+import { BroadcastQueue } from "#src/core/cluster/membership/broadcast-queue.ts";
+import { Suspicion } from "#src/core/cluster/membership/suspicion.ts";
+import type { Undo } from "#src/sim/mutations/patch.ts";
+import { patchGetter, patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
 import type { MemberRule } from "./member-checker.ts";
 
 export interface MemberBug {

@@ -5,14 +5,14 @@
  * A process that sees an epoch can look up its voters, just as a node fetches a layout. The
  * processes themselves ensure that none sees an epoch before it has started.
  */
-import { assert } from "../../../core/base/assert.ts";
-import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
-import { Random } from "../../../core/base/random.ts";
-import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
-import type { PaxosMessage } from "../../../core/consensus/paxos/messages.ts";
-import type { AcceptorSet } from "../../../core/consensus/paxos/round.ts";
-import { readRegister, writeRegister } from "../../../core/wire/register-codec.ts";
-import { EventLoop } from "../event-loop.ts";
+import { assert } from "#src/core/base/assert.ts";
+import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
+import { Random } from "#src/core/base/random.ts";
+import type { VoterSets } from "#src/core/consensus/paxos/joint-quorum.ts";
+import type { PaxosMessage } from "#src/core/consensus/paxos/messages.ts";
+import type { AcceptorSet } from "#src/core/consensus/paxos/round.ts";
+import { readRegister, writeRegister } from "#src/core/wire/register-codec.ts";
+import { EventLoop } from "#src/sim/subsystems/event-loop.ts";
 import type { RegisterScenarioOptions } from "./register-options.ts";
 
 const LATE_FACTOR = 50;

@@ -2,7 +2,7 @@
  * The options of a register scenario, drawn from its seed: process counts, network quality and
  * fault rates.
  */
-import { Random } from "../../../core/base/random.ts";
+import { Random } from "#src/core/base/random.ts";
 
 export interface RegisterScenarioOptions {
   readonly acceptors: number;

@@ -7,7 +7,7 @@
  * converges and one more member crashes. Other runs start partitioned, with members that know only
  * their seeds.
  */
-import { Random } from "../../../core/base/random.ts";
+import { Random } from "#src/core/base/random.ts";
 import type { MemberFinding } from "./member-checker.ts";
 import { MemberChecker, STALL_MS_MAX } from "./member-checker.ts";
 import { MemberCluster } from "./member-cluster.ts";
