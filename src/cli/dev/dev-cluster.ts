@@ -9,7 +9,21 @@ import type { DevNode } from "../node/dev-node.ts";
 import { areFree, LocalCluster, type LocalClusterMember } from "../node/local-cluster.ts";
 import type { DevAction, DevLink, DevView } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
-import { DevLoad } from "./dev-load.ts";
+import { type LoadPlan, runLoad } from "../bench/load.ts";
+import { nativeTarget } from "../bench/target.ts";
+import { connectToCluster } from "../shared/cluster.ts";
+
+/** A load that was forgotten ends after `seconds`. */
+const LOAD_PLAN: LoadPlan = {
+  operation: "mixed",
+  rate: 200,
+  inFlight: 256,
+  keys: 1_000,
+  seconds: 600,
+  warmUpSeconds: 0,
+};
+const LOAD_VALUE = new TextEncoder().encode("This value was written by the load generator.");
+const CONNECT_TIMEOUT_MS = 2_000;
 
 export interface DevClusterOptions {
   readonly members: readonly LocalClusterMember[];
@@ -210,4 +224,39 @@ function addedMarker(dataDir: string, index: number): string {
 
 function includesLink(links: readonly DevLink[], [a, b]: DevLink): boolean {
   return links.some((link) => link.includes(a) && link.includes(b));
+}
+
+/** The light, steady load that the console can start. It uses the generator of `gramme bench`. */
+class DevLoad {
+  #run: AbortController | undefined = undefined;
+
+  get isRunning(): boolean {
+    return this.#run?.signal.aborted === false;
+  }
+
+  async start(addresses: readonly string[]): Promise<void> {
+    if (this.isRunning) return;
+    const run = (this.#run = new AbortController());
+    try {
+      const client = await connectToCluster(addresses, CONNECT_TIMEOUT_MS);
+      const workload = {
+        keys: LOAD_PLAN.keys,
+        value: LOAD_VALUE,
+        r: "default",
+        w: "default",
+      } as const;
+      const target = nativeTarget(client, workload);
+      void runLoad(target, { ...LOAD_PLAN, signal: run.signal }).finally(() => {
+        run.abort();
+        target.close();
+      });
+    } catch (error) {
+      run.abort();
+      throw error;
+    }
+  }
+
+  stop(): void {
+    this.#run?.abort();
+  }
 }

@@ -8,7 +8,14 @@
  *     /nodes/n2/…   all of the above, but forwarded to n2
  */
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  request as send,
+} from "node:http";
+import { pipeline } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { consoleFile } from "../../gateway/http/console-routes.ts";
@@ -22,7 +29,15 @@ import type { DevAction } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { mediaTypeOf, readPlaygroundFiles } from "../sim/playground-files.ts";
 import type { DevCluster } from "./dev-cluster.ts";
-import { forward } from "./forward.ts";
+
+interface ForwardTarget {
+  readonly port: number;
+  readonly path: string;
+  readonly signal: AbortSignal;
+}
+
+/** A node's responses can have long `Gramme-Context` headers. */
+const RESPONSE_HEADER_BYTES_MAX = 256 * 1024;
 
 const STARTUP_WAIT_MS = 4_000;
 const STARTUP_POLL_MS = 50;
@@ -178,4 +193,34 @@ function write(response: ServerResponse, { status, headers, type, body }: HttpRe
     ...(type && { "content-type": type }),
   });
   response.end(body);
+}
+
+/**
+ * Forwards one HTTP request to a node of `gramme dev`, and streams the response back.
+ *
+ * Resolves when the node has started to respond, or has failed to. A "refused" request had no
+ * effect, but a "lost" one may have. Connections are not reused, because that would blur the two.
+ */
+function forward(
+  request: IncomingMessage,
+  response: ServerResponse,
+  target: ForwardTarget,
+): Promise<"responded" | "refused" | "lost"> {
+  return new Promise((resolve) => {
+    const { method } = request;
+    const headers = { ...request.headers, connection: "close" };
+    const options = { host: DEV_HOST, agent: false, maxHeaderSize: RESPONSE_HEADER_BYTES_MAX };
+    const upstream = send({ ...options, ...target, method, headers }, (reply) => {
+      const { connection: _, ...replyHeaders } = reply.headers;
+      response.writeHead(reply.statusCode!, replyHeaders);
+      pipeline(reply, response, () => {});
+      resolve("responded");
+    });
+    upstream.on("error", ({ code }: NodeJS.ErrnoException) => {
+      resolve(code === "ECONNREFUSED" ? "refused" : "lost");
+    });
+    if (method === "GET") upstream.end();
+    else request.pipe(upstream);
+    request.once("error", () => upstream.destroy());
+  });
 }

@@ -8,7 +8,6 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Answer, MutationError, Part } from "./answer.ts";
 import { dataTypeOfPath, partName, partPath, typeMismatch } from "./data-type.ts";
-import { withDefaultTtl } from "./default-ttl.ts";
 import { increment } from "./increment.ts";
 import type { KeyView } from "./key-view.ts";
 import { claimed, positionBetween } from "./list-positions.ts";
@@ -17,6 +16,8 @@ import { viewAnswer, checkType, partsAt, type RankSpan, select, spanOf } from ".
 import { scoreOf } from "./score.ts";
 import type { PartRange } from "./selection.ts";
 import { StreamSteps } from "./stream-steps.ts";
+
+type TtlStep = Extract<MutationStep, { kind: "replace" | "expire-after" }>;
 
 export interface MutationOptions {
   /** A text that no concurrent mutation of the key uses. It makes new names unique. */
@@ -305,4 +306,33 @@ function add(view: KeyView, step: Step<"add">): MutationError | undefined {
   if (amount === undefined) view.put(path, value);
   else view.add({ kind: "add", path, amount, arithmetic: "exact" }, value);
   return undefined;
+}
+
+/**
+ * Adds a bucket's default TTL to a mutation that creates a key or replaces all of it.
+ *
+ * `steps` are those that will run. A mutation that sets or removes an expiry keeps its choice.
+ */
+function withDefaultTtl<Given extends { readonly kind: string }>(
+  steps: readonly (Given | TtlStep)[],
+  exists: boolean,
+  ttlMs: number,
+): readonly (Given | TtlStep)[] {
+  const has = (...kinds: readonly MutationStep["kind"][]): boolean => {
+    return steps.some(({ kind }) => (kinds as readonly string[]).includes(kind));
+  };
+  if (has("expire-at", "expire-after")) return steps;
+  if (!has("replace")) {
+    const isNew = (!exists || has("clear")) && has("put", "add");
+    return isNew ? [...steps, { kind: "expire-after", ms: ttlMs }] : steps;
+  }
+  return steps.map((step) => {
+    if (!isReplace(step)) return step;
+    const hasNoExpiry = step.ttlMs === Infinity || (step.ttlMs === undefined && !exists);
+    return hasNoExpiry ? { ...step, ttlMs } : step;
+  });
+}
+
+function isReplace(step: { readonly kind: string }): step is Extract<TtlStep, { kind: "replace" }> {
+  return step.kind === "replace";
 }

@@ -72,7 +72,8 @@ import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
-import { checkKeyKind } from "./key-rules.ts";
+import { kindOf } from "../../model/ring/key.ts";
+import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { SessionGetOperation } from "./session-get.ts";
@@ -837,4 +838,19 @@ function checkLevel(name: string, level: Level): Failed | undefined {
   if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) return undefined;
   const detail = `${name} must be ${NAMED_LEVELS_TEXT}, or an integer from 1, got ${level}`;
   return failed("INVALID_REQUEST", detail);
+}
+
+/** Rejects an operation that this kind of key does not allow. */
+function checkKeyKind(request: ClientRequest): Failed | undefined {
+  const problem = problemOf(request);
+  return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
+}
+
+function problemOf({ operation, key, value, session }: ClientRequest): string | undefined {
+  const kind = kindOf(key);
+  if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
+  if (operation !== "range") return undefined;
+  if (kind !== "tuple") return "a range needs a tuple as its prefix";
+  if (session) return "a range does not support session; use quorum reads and writes";
+  return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
 }

@@ -57,6 +57,9 @@ import {
   type RowReader,
   type RowWrite,
   DAMAGED,
+  DAMAGED_ROWS_MAX,
+  type EngineReader,
+  type RowAddress,
 } from "../../storage/engine.ts";
 import type { LocalPage } from "../../protocol/range-page.ts";
 import type { RangeQuery } from "../../protocol/range.ts";
@@ -78,7 +81,6 @@ import { type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
 import { rowsAfter, writtenRows } from "../journal/written-row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
-import { DamagedRows } from "./damaged-rows.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
@@ -825,4 +827,28 @@ export class Replica {
 
 function isAhead(theirs: LocalDot, own: LocalDot): boolean {
   return theirs.epoch !== own.epoch ? theirs.epoch > own.epoch : theirs.n > own.n;
+}
+
+/** Remembers the unreadable rows that a node has found, until they are repaired or removed. */
+class DamagedRows {
+  readonly #rows: Pick<EngineReader, "get" | "takeDamaged">;
+  readonly #partitions: Map<Key, number> = new Map();
+
+  constructor(rows: Pick<EngineReader, "get" | "takeDamaged">) {
+    this.#rows = rows;
+  }
+
+  add(partition: number, key: Key): void {
+    if (this.#partitions.size < DAMAGED_ROWS_MAX) this.#partitions.set(key, partition);
+  }
+
+  /** Returns the rows that are still unreadable, in the partitions that the node still holds. */
+  list(isHeld: (partition: number) => boolean): readonly RowAddress[] {
+    for (const { partition, key } of this.#rows.takeDamaged?.() ?? []) this.add(partition, key);
+    for (const [key, partition] of this.#partitions) {
+      const isDamaged = isHeld(partition) && this.#rows.get(partition, key) === DAMAGED;
+      if (!isDamaged) this.#partitions.delete(key);
+    }
+    return [...this.#partitions].map(([key, partition]) => ({ partition, key }));
+  }
 }

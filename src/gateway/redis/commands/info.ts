@@ -4,9 +4,13 @@ import { textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { REDIS_VERSION } from "../resp/redis-version.ts";
 import { VerbatimReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { RedisSession, RespServerState } from "../session/session.ts";
 import { maxmemoryOf } from "./config.ts";
-import { countKeys } from "./support/key-counts.ts";
+import { countKeyspaces, nearestReplica } from "../../../client/api/key-counts.ts";
+import { bucketOf, keyspace } from "../../../core/model/ring/key.ts";
+import type { KeyCounts } from "../../../net/admin-methods.ts";
+
+const NODE_TIMEOUT_MS = 500;
 
 type Fields = Readonly<Record<string, string | number>>;
 
@@ -74,7 +78,7 @@ const SECTIONS: Readonly<Record<string, (session: RedisSession) => Fields | Prom
       Array.from(server.stats.errors, ([code, count]) => [`errorstat_${code}`, `count=${count}`]),
     ),
   Cluster: ({ server }) => ({ cluster_enabled: server.slots === undefined ? 0 : 1 }),
-  Keyspace: keyspace,
+  Keyspace: keysByDatabase,
 };
 
 export async function info(session: RedisSession, args: CommandArgs): Promise<VerbatimReply> {
@@ -104,7 +108,7 @@ function commandStats({ server }: RedisSession): Fields {
 }
 
 /** Lists the databases that have keys, if the token may read them or has the grant `monitor`. */
-async function keyspace(session: RedisSession): Promise<Fields> {
+async function keysByDatabase(session: RedisSession): Promise<Fields> {
   const { databases, server } = session;
   const isMonitor = session.isAllowed("monitor", "");
   const visible = databases.filter((name) => isMonitor || session.isAllowed("read", `${name}/`));
@@ -116,4 +120,40 @@ async function keyspace(session: RedisSession): Promise<Fields> {
     if (keys > 0) fields[`db${database}`] = `keys=${keys},expires=${expiring},avg_ttl=${meanTtlMs}`;
   }
   return fields;
+}
+
+/**
+ * Counts the keys of databases for `INFO`. It lists no keys, because client libraries send `INFO`
+ * on every new connection.
+ *
+ * Omits a bucket if no replica of one of its partitions responds. Like `DBSIZE`, the cluster
+ * listener counts only the partitions that this node coordinates.
+ */
+async function countKeys(
+  server: RespServerState,
+  buckets: readonly string[],
+): Promise<ReadonlyMap<string, Pick<KeyCounts, "keys" | "expiring" | "ttlMs">>> {
+  const totals = new Map(buckets.map((bucket) => [bucket, { keys: 0, expiring: 0, ttlMs: 0 }]));
+  if (buckets.length === 0) return totals;
+  const isCoordinated = await server.slots?.preferredCoordinatorRule(false);
+  const layout = server.layout();
+  const all = [...Array(layout.partitionCount).keys()];
+  const { counts, missing } = await countKeyspaces(server.members, {
+    keyspaces: buckets.map((bucket) => keyspace(bucket, "plain")),
+    partitions: all.filter((partition) => isCoordinated?.(layout, partition) ?? true),
+    choose: nearestReplica({ id: server.nodeId, isConnected: (id) => server.host.isConnected(id) }),
+    timeoutMs: NODE_TIMEOUT_MS,
+  });
+  for (const bucket of buckets) {
+    const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
+    if (only === undefined ? missing.length > 0 : missing.includes(only)) totals.delete(bucket);
+  }
+  for (const count of counts) {
+    const total = totals.get(bucketOf(count.keyspace));
+    if (total === undefined) continue;
+    total.keys += count.keys;
+    total.expiring += count.expiring;
+    total.ttlMs += count.ttlMs;
+  }
+  return totals;
 }

@@ -6,7 +6,12 @@ import { redisKey } from "../session/redis-key.ts";
 import { partPath } from "../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { encodeScore, scoreOf } from "../../../core/model/crdt/score.ts";
-import type { PartRange } from "../../../core/model/crdt/selection.ts";
+import type {
+  PartRange,
+  NameBound,
+  RangeBounds,
+  ScoreBound,
+} from "../../../core/model/crdt/selection.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import {
   type CommandResult,
@@ -26,17 +31,27 @@ import {
 } from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
 import { firstOf, mapPages, type Pages } from "./support/part-pages.ts";
-import { parseBounds, type RangeBy } from "./support/range-bounds.ts";
 import type { Scored } from "./support/set-algebra.ts";
 import { arityError, RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseCount, parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
+import {
+  parseCount,
+  parseDouble,
+  parseInteger,
+  parseOption,
+  parseLenientDouble,
+} from "../resp/arguments.ts";
 import { ADDED } from "./numbers.ts";
 import type { Task } from "../session/task.ts";
 import { POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
+
+type RangeBy = RangeBounds["by"];
+
+const PARENTHESIS = 40;
+const BRACKET = 91;
 
 const members = new CollectionOps("sorted-set");
 const NEWEST = {
@@ -400,4 +415,34 @@ function randomMembers(session: DataSession, args: CommandArgs): Task<RespReply>
   const count = args[2] && parseSampleCount(args, "WITHSCORES");
   const pages = members.pages(session, args[1]!).random(count ?? 1);
   return count === undefined ? firstName(pages) : membersReply(session, scored(pages), hasScores);
+}
+
+/**
+ * Parses the bounds of a range of a sorted set.
+ *
+ *     by rank      0 -1             indexes; negative ones count from the end
+ *     by score     (1 +inf          minimum and maximum; `(` makes a bound exclusive
+ *     by name      [a (c            `-` and `+` sort before and after all names
+ */
+function parseBounds(by: RangeBy, from: Uint8Array, to: Uint8Array): RangeBounds {
+  if (by === "rank") return { by, start: parseInteger(from), stop: parseInteger(to) };
+  if (by === "score") return { by, min: parseScoreBound(from), max: parseScoreBound(to) };
+  const [min, max] = [parseNameBound(from), parseNameBound(to)];
+  // No name is below the empty one.
+  if (min === "+" || max === "-") return { by, max: { name: "", isOpen: true } };
+  return { by, ...(min !== "-" && { min }), ...(max !== "+" && { max }) };
+}
+
+function parseScoreBound(arg: Uint8Array): ScoreBound {
+  const isOpen = arg[0] === PARENTHESIS;
+  const score = parseLenientDouble(arg.subarray(isOpen ? 1 : 0), "ERR min or max is not a float");
+  return { score, isOpen };
+}
+
+function parseNameBound(arg: Uint8Array): NameBound | "-" | "+" {
+  const text = bytesToBinary(arg);
+  if (text === "-" || text === "+") return text;
+  const isOpen = arg[0] === PARENTHESIS;
+  if (isOpen || arg[0] === BRACKET) return { name: text.slice(1), isOpen };
+  throw new RedisError("ERR min or max not valid string range item");
 }
