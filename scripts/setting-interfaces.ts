@@ -5,12 +5,18 @@
  * show them, and the compiler of an application need not load the types of valibot.
  */
 import * as node from "#src/server/config/node-settings.ts";
+import * as overlay from "#src/server/config/overlay-settings.ts";
 import * as replication from "#src/server/config/replication-settings.ts";
 import * as limits from "#src/server/config/server-limits.ts";
 import { describeSetting, listSettings } from "#src/server/config/setting.ts";
 import type { SettingSchema } from "#src/server/config/value-schemas.ts";
 
-const EXPORTS: Readonly<Record<string, unknown>> = { ...node, ...replication, ...limits };
+const EXPORTS: Readonly<Record<string, unknown>> = {
+  ...node,
+  ...overlay,
+  ...replication,
+  ...limits,
+};
 const INFERRED_TYPE = /^export type (\w+) = ValuesOf<typeof (\w+)>;$/gm;
 const MEMBER = /^ {4}readonly (\w+)\??:/gm;
 

@@ -4,7 +4,6 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { OVERLAY_SETTINGS } from "#src/overlay/process-settings.ts";
 import { SETTINGS } from "#src/server/config/process-settings.ts";
 import { formatDefault, type Setting } from "#src/server/config/setting.ts";
 
@@ -19,8 +18,7 @@ const HEAD = [
 export function withSettings(page: string): string {
   return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
     if (name === "reloadable") return `${begin}${listReloadable()}\n${end}`;
-    const settings = [...SETTINGS, ...OVERLAY_SETTINGS];
-    const rows = settings.filter((setting) => tableOf(setting) === name).map(formatRow);
+    const rows = SETTINGS.filter(({ section }) => (section || "node") === name).map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
 }
@@ -33,10 +31,6 @@ function listReloadable(): string {
     return `- \`${names.join("`, `")}\``;
   });
   return items.join("\n");
-}
-
-function tableOf({ command, section }: Setting): string {
-  return section === "kademlia" ? section : (command ?? (section || "node"));
 }
 
 function formatRow(setting: Setting): string {

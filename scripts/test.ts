@@ -46,7 +46,7 @@ const LONG_SUITE = [
 const QUICK_END_TO_END = [
   /^test\/end-to-end\/(api|api-(doc|local-reads|value-size)|http|scan|tracing|watch)\./,
   /^test\/end-to-end\/host-(cluster|copying|format|hints|names|peer|remote-client|repair)\./,
-  /^test\/end-to-end\/(memory-trust|overlay|overlay-routing|peer-auth|remote-throttle|tls.*)\./,
+  /^test\/end-to-end\/(memory-trust|peer-auth|remote-throttle|tls.*)\./,
   /^test\/end-to-end\/gateway-changes\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */

@@ -16,8 +16,8 @@
 import type { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
-import type { OpenOptions, OverlayOptions } from "./open.ts";
-import type { OverlayStore } from "./overlay/overlay-store.ts";
+import type { OpenOptions } from "./open.ts";
+import type { KademliaOptions, KademliaStore } from "./kademlia/kademlia-store.ts";
 
 export type {
   ClusterOptions,
@@ -27,13 +27,9 @@ export type {
   NodeOptions,
   OpenOptions,
 } from "./open.ts";
-export type { OverlayOptions } from "./open.ts";
-export type { OverlaySettings } from "./overlay/overlay-settings.ts";
+export type { KademliaOptions, KademliaStore, KeyLookup } from "./kademlia/kademlia-store.ts";
+export type { OverlaySettings } from "./server/config/overlay-settings.ts";
 export type { RespSettings } from "./gateway/redis/resp-settings.ts";
-export type { OverlayStore } from "./overlay/overlay-store.ts";
-export type { OverlayStatus } from "./overlay/overlay-host.ts";
-export type { OverlayEvent } from "./overlay/overlay-host.ts";
-export type { KademliaSettings } from "./overlay/kademlia-settings.ts";
 export type { HttpSettings } from "./gateway/backend/gateway-settings.ts";
 export type { NodeSettings } from "./server/config/node-settings.ts";
 export type { MemberSettings } from "./server/config/member-settings.ts";
@@ -93,24 +89,21 @@ export async function open(options: OpenOptions): Promise<Store> {
 }
 
 /**
- * Opens a store on a Kademlia overlay. An overlay has no fixed membership: the nodes closest to a
- * key store its record. Its guarantees are weaker than a cluster's (see
- * docs/internals/kademlia.md).
+ * Connects to a cluster whose nodes have the setting `kademlia`. Unlike `connect`, it fetches no
+ * layout, and finds the nodes of each key by an iterative lookup. One reachable seed is enough.
  *
- * It resolves when a seed responds, or after one second. Unreachable seeds are retried and are not
- * an error.
- *
- * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
- * if it cannot listen or use its data directory.
+ * @throws {@link GrammeError} with the same codes as `connect`.
  *
  * @example
  * ```ts
- * await openOverlay({ listen: "127.0.0.1:7500" }); // the first node
- * await openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] }); // another node
- * await openOverlay({ seeds: ["127.0.0.1:7500"] }); // a client that stores no records
+ * await using db = await connectKademlia(["127.0.0.1:7400"]);
+ * await db.put("greeting", "hello");
  * ```
  */
-export async function openOverlay(options: OverlayOptions): Promise<OverlayStore> {
-  const { openOverlayStore } = await import("./open.ts");
-  return openOverlayStore(options ?? {});
+export async function connectKademlia(
+  seeds: readonly string[],
+  options: KademliaOptions = {},
+): Promise<KademliaStore> {
+  const { KademliaStore: Kademlia } = await import("./kademlia/kademlia-store.ts");
+  return Kademlia.connect(seeds, options);
 }

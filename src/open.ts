@@ -1,6 +1,6 @@
 /**
- * Connects the client API to an embedded node, its gateways or a Kademlia overlay. `open` and
- * `openOverlay` in index.ts load this module on demand, because it imports the whole server.
+ * Connects the client API to an embedded node and its gateways. `open` in index.ts loads this
+ * module on demand, because it imports the whole server.
  */
 import { runRedisProgram } from "./gateway/redis/lazy-program-runner.ts";
 import { Store } from "./client/api/store.ts";
@@ -19,11 +19,6 @@ import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { listenErrorCause } from "./net/tcp/listen-error.ts";
 import { throwLater } from "./net/tcp/throw-later.ts";
-import { AnnouncedMember } from "./overlay/announced-member.ts";
-import type { OverlayEvent } from "./overlay/overlay-host.ts";
-import type { OverlaySettings } from "./overlay/overlay-settings.ts";
-import { OverlayStore } from "./overlay/overlay-store.ts";
-import { startOverlay } from "./overlay/start-overlay.ts";
 import { type NodeSettings, resolveSettings } from "./server/config/node-settings.ts";
 import type { ReplicationOptions } from "./server/config/replication-settings.ts";
 import { SettingsError } from "./server/config/settings-error.ts";
@@ -82,11 +77,6 @@ export interface DataDirOptions
 export interface NodeOptions extends FatalErrorOptions {
   /** The node's settings. See docs/reference/configuration.md. */
   readonly node: NodeSettings;
-  /**
-   * Also runs a node of a Kademlia overlay, on which the member announces the cluster's layout.
-   * Clients can then find the cluster through any node of the overlay.
-   */
-  readonly overlay?: OverlaySettings;
   /** Also serves the HTTP API. See docs/reference/http.md. */
   readonly http?: HttpSettings;
   /** Also serves Redis clients. See docs/reference/redis.md. */
@@ -133,7 +123,6 @@ const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
 ]);
 const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
   "node",
-  "overlay",
   "http",
   "redis",
   "connectTimeoutMs",
@@ -228,13 +217,7 @@ async function openStandalone(settings: StandaloneSettings): Promise<Store> {
 
 async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<Store> {
   rejectUnknownOptions(options, NODE_OPTION_NAMES);
-  const {
-    overlay,
-    redis,
-    connectTimeoutMs = CONNECT_TIMEOUT_MS_DEFAULT,
-    onEvent,
-    signal,
-  } = options;
+  const { redis, connectTimeoutMs = CONNECT_TIMEOUT_MS_DEFAULT, onEvent, signal } = options;
   if (!(connectTimeoutMs >= 0 && connectTimeoutMs <= CONNECT_TIMEOUT_MS_MAX)) {
     const range = `from 0 to ${CONNECT_TIMEOUT_MS_MAX}`;
     const problem = `connectTimeoutMs must be ${range}, got ${connectTimeoutMs}`;
@@ -258,9 +241,7 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
     emit = (event) => running.host.emit(event);
     if (http !== undefined) announceListener(running, "http", http.address);
     if (connectTimeoutMs > 0) await running.readiness.wait(connectTimeoutMs, signal);
-    const inner =
-      overlay === undefined ? running.host : await announceOnOverlay(running, overlay, onFatal);
-    const served = redis === undefined ? inner : await withRedis(running, inner, redis);
+    const served = redis === undefined ? running.host : await withRedis(running, redis);
     // This comes last, so that `/readyz` fails until every listener is open.
     http?.serve(running);
     const backend = http === undefined ? served : withHttp(served, http);
@@ -280,26 +261,10 @@ function inheritedAccess({
   return { ...gatewayTls(tls), ...(tokens && { tokens }) };
 }
 
-async function announceOnOverlay(
-  node: RunningNode,
-  overlay: OverlaySettings,
-  onFatal: FatalListener,
-): Promise<Backend> {
-  try {
-    return await AnnouncedMember.start(node, overlay, onFatal);
-  } catch (error) {
-    throw toOpenError(error);
-  }
-}
-
-async function withRedis(
-  node: RunningNode,
-  backend: Backend,
-  redis: RespSettings,
-): Promise<Backend> {
+async function withRedis(node: RunningNode, redis: RespSettings): Promise<Backend> {
   const { RespServingBackend } = await import("./gateway/redis/resp-serving-backend.ts");
   try {
-    return await RespServingBackend.open(node, backend, {
+    return await RespServingBackend.open(node, node.host, {
       ...inheritedAccess(node.settings),
       ...redis,
     });
@@ -387,25 +352,4 @@ function withHttp(backend: Backend, http: HttpGateway): Backend {
       await backend.close();
     },
   };
-}
-
-/** Options for {@link openOverlay}. */
-
-export interface OverlayOptions extends OverlaySettings, FatalErrorOptions {
-  /** Receives the overlay's events. It should only record them and must not call the store. */
-  readonly onEvent?: (event: OverlayEvent) => void;
-}
-
-export function openOverlayStore({
-  onEvent,
-  onFatal,
-  ...settings
-}: OverlayOptions): Promise<OverlayStore> {
-  return openWithFatalHandler(onFatal, async (report) => {
-    try {
-      return new OverlayStore(await startOverlay(settings, onEvent, report));
-    } catch (error) {
-      throw toOpenError(error);
-    }
-  });
 }

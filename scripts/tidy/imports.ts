@@ -15,7 +15,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "cli",
     "*",
     "adapters app-sim conformance gateway rich-json",
-    "overlay",
+    "kademlia",
     "server client",
     "net sim",
     "core",
@@ -23,7 +23,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/cli": [
     "*",
     "dev",
-    "bench overlay convert transfer",
+    "bench kademlia convert transfer",
     "node backup inspect cluster security sim",
     "kv",
     "shared",

@@ -214,9 +214,9 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
   ],
   Other: [
     {
-      name: "overlay",
-      summary: "Run or use a Kademlia overlay, a store with open membership",
-      load: async () => (await import("./overlay/overlay.ts")).defineOverlay,
+      name: "kademlia",
+      summary: "Look up keys and records in a cluster that runs with --kademlia",
+      load: async () => (await import("./kademlia/kademlia.ts")).defineKademlia,
     },
     {
       name: "completion",

@@ -27,6 +27,14 @@ export async function connect(
   cluster: readonly string[],
   options: Partial<RemoteOptions> = {},
 ): Promise<Store> {
+  checkAddresses(cluster);
+  checkRemoteOptions(options);
+  await loadTelemetry();
+  const client = await connectClient(cluster, options);
+  return new Store({ backend: client, rows: client, status: () => statuses(client) });
+}
+
+export function checkAddresses(cluster: readonly string[]): void {
   if (
     !Array.isArray(cluster) ||
     cluster.length === 0 ||
@@ -37,10 +45,6 @@ export async function connect(
       hint,
     });
   }
-  checkRemoteOptions(options);
-  await loadTelemetry();
-  const client = await connectClient(cluster, options);
-  return new Store({ backend: client, rows: client, status: () => statuses(client) });
 }
 
 async function connectClient(
@@ -55,7 +59,7 @@ async function connectClient(
   }
 }
 
-function connectFailure(cause: ConnectError): GrammeError {
+export function connectFailure(cause: ConnectError): GrammeError {
   const { code, message } = cause;
   if (code === "INVALID_ADDRESS") {
     const hint = "Use an address such as 127.0.0.1:7411 or [::1]:7411";

@@ -24,9 +24,17 @@ import {
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../core/model/ring/catalogue.ts";
+import {
+  CONTACTS_MAX,
+  type KademliaReply,
+  type KademliaRequest,
+  type OverlayRecord,
+  RECORD_BYTES_MAX,
+} from "../core/kademlia/messages.ts";
+import type { OverlayId } from "../core/kademlia/overlay-id.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
-import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
+import { checkPartitionCount, PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
 import type { EmptyBucketProof } from "../core/model/ring/unsharded.ts";
@@ -112,6 +120,25 @@ export interface OperationReport {
   readonly code?: string | undefined;
 }
 
+export interface NodeAddress {
+  readonly node: NodeId;
+  readonly address: string;
+}
+
+interface KademliaReplied {
+  readonly kind: "replied";
+  readonly sender: NodeAddress;
+  /** The number of partitions, from which a client computes the position of a key. */
+  readonly partitions: number;
+  readonly reply:
+    | Exclude<KademliaReply, { readonly kind: "nodes" }>
+    | {
+        readonly kind: "nodes";
+        readonly contacts: readonly NodeAddress[];
+        readonly record?: OverlayRecord | undefined;
+      };
+}
+
 interface AdminApi {
   "work.status": (params: NoParams) => WorkReport;
   "events.list": (params: EventFilter & { readonly limit?: number | undefined }) => EventList;
@@ -186,6 +213,12 @@ interface AdminApi {
   /** Adds the report to the audit log, under the name of the caller's token. */
   "audit.report": (params: OperationReport) => NoParams;
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
+  /** A request of the Kademlia overlay, with its target in hex and its value in base64. */
+  "kademlia.rpc": (params: {
+    /** Set by a node, which the receiver may add to its routing table. */
+    readonly sender?: NodeAddress | undefined;
+    readonly request: KademliaRequest;
+  }) => KademliaReplied | { readonly kind: "no-overlay" } | LayoutRejection;
 }
 
 export type AdminMethod = keyof AdminApi;
@@ -413,6 +446,44 @@ const FINALIZE_RESULT = v.variant("kind", [
   LAYOUT_REJECTION,
 ]);
 
+const NODE_ADDRESS = v.object({
+  node: NODE_ID,
+  address: v.pipe(v.string(), v.nonEmpty(), v.maxBytes(ADDRESS_BYTES_MAX)),
+});
+const TARGET = v.custom<OverlayId>((id) => typeof id === "string" && /^[0-9a-f]{40}$/.test(id));
+const OVERLAY_RECORD = v.object({
+  value: v.pipe(v.string(), v.maxLength(4 * Math.ceil(RECORD_BYTES_MAX / 3)), v.base64()),
+  remainingMs: AMOUNT,
+});
+
+const KADEMLIA_REQUEST = v.variant("kind", [
+  v.strictObject({ kind: v.literal("ping") }),
+  v.strictObject({ kind: v.picklist(["find-node", "find-value"]), target: TARGET }),
+  v.strictObject({ kind: v.literal("store"), target: TARGET, record: OVERLAY_RECORD }),
+]);
+
+const KADEMLIA_RESULT = v.variant("kind", [
+  v.object({
+    kind: v.literal("replied"),
+    sender: NODE_ADDRESS,
+    partitions: v.pipe(
+      COUNT,
+      v.check((count) => checkPartitionCount(count) === undefined),
+    ),
+    reply: v.variant("kind", [
+      v.object({ kind: v.literal("pong") }),
+      v.object({
+        kind: v.literal("nodes"),
+        contacts: list(NODE_ADDRESS, CONTACTS_MAX),
+        record: v.optional(OVERLAY_RECORD),
+      }),
+      v.object({ kind: v.literal("stored"), isStored: v.boolean() }),
+    ]),
+  }),
+  v.object({ kind: v.literal("no-overlay") }),
+  LAYOUT_REJECTION,
+]);
+
 const METHODS: {
   readonly [Method in AdminMethod]: {
     /** The grant that a token needs for all keys. */
@@ -561,12 +632,30 @@ const METHODS: {
     result: v.object({}),
   },
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
+  "kademlia.rpc": {
+    permission: "admin",
+    params: v.strictObject({ sender: v.optional(NODE_ADDRESS), request: KADEMLIA_REQUEST }),
+    result: KADEMLIA_RESULT,
+  },
 };
 
 export const ADMIN_METHODS = Object.keys(METHODS) as readonly AdminMethod[];
 
-/** Returns undefined if any token may make the call. Clearing a bucket needs no `admin` grant. */
+/**
+ * Returns undefined if any token may make the call. Clearing a bucket needs no `admin` grant, and
+ * neither does a Kademlia request that does not ask the node to dial its sender.
+ */
 export function adminPermission(method: AdminMethod, params: object): Permission | undefined {
+  if (method === "kademlia.rpc") {
+    const { sender, request } = params as AdminParams<typeof method>;
+    const grants = {
+      ping: undefined,
+      "find-node": undefined,
+      "find-value": "read",
+      store: "write",
+    } as const;
+    if (sender === undefined) return grants[request.kind];
+  }
   const action = method === "audit.report" ? (params as OperationReport).action : undefined;
   return action === "clear" || action === "drop" ? undefined : METHODS[method].permission;
 }

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "gramme";
-import { bytes, Context, GrammeError, json, openOverlay, resolver } from "gramme";
+import { bytes, Context, GrammeError, json, resolver } from "gramme";
 import type { Store } from "gramme";
 import { richJson } from "gramme/rich-json";
 import { connect } from "gramme/client";
@@ -162,18 +162,6 @@ test("open a member that serves HTTP", async () => {
     await assert.rejects(exposed, { code: "INVALID_ARGUMENT" });
   }
   await assert.rejects(fetch(url));
-});
-
-test("open an overlay", async () => {
-  // The documented port may be in use, so that snippet is only compiled.
-  const documented = async (): Promise<void> => {
-    await using overlay = await openOverlay({ listen: "127.0.0.1:7500" });
-    await overlay.put("greeting", "hello", { w: 1 });
-  };
-  assert.equal(typeof documented, "function");
-  await using overlay = await openOverlay({ listen: "127.0.0.1:0" });
-  await overlay.put("greeting", "hello", { w: 1 });
-  assert.equal(await overlay.get("greeting", { r: 1 }), "hello");
 });
 
 interface User {

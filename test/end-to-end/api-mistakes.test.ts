@@ -1,7 +1,7 @@
 /** Mistakes of a caller must fail with a typed error, and must not change or lose data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytes, connect, json, open, openOverlay, resolver } from "gramme";
+import { bytes, connect, connectKademlia, json, open, resolver } from "gramme";
 import * as v from "valibot";
 
 test("mistakes: a missing argument fails with INVALID_ARGUMENT", async () => {
@@ -9,7 +9,7 @@ test("mistakes: a missing argument fails with INVALID_ARGUMENT", async () => {
   const missing = undefined as never;
   const calls = [
     () => open(missing),
-    () => openOverlay(missing),
+    () => connectKademlia(missing),
     () => connect(missing),
     () => connect([missing]),
     () => connect(["127.0.0.1:1"], null as never),

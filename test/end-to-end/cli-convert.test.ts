@@ -6,15 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { LOG_PARTITION } from "#src/core/consensus/commit-log/log-store.ts";
-import { OVERLAY_ID_BYTES, type OverlayId } from "#src/core/kademlia/overlay-id.ts";
-import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import type { BuiltInEngineKind } from "#src/core/storage/engine.ts";
 import { connect, open, text } from "#src/index.ts";
 import type { Conversion } from "#src/server/disk/convert-store.ts";
 import { NodeStorage } from "#src/server/disk/node-storage.ts";
-import { OverlayStorage } from "#src/server/disk/overlay-storage.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { LocalCluster, until } from "../support/local-cluster.ts";
@@ -205,19 +201,4 @@ test("convert: converts every worker of a node", async (t) => {
   node = await RunningProcess.start([...args, "--engine", "lmdb"]);
   await using store = await connect([address], { requestTimeoutMs: 10_000 });
   for (const key of KEYS) assert.deepEqual(await store.get(key), key);
-});
-
-test("convert: an overlay node keeps its id and its records", async () => {
-  const settings = { ...STORAGE_DEFAULTS, dir: join(root, "overlay") };
-  const events = { completed: (): void => {}, failed: assert.fail };
-  const keyId = "k".repeat(OVERLAY_ID_BYTES) as OverlayId;
-  const before = await OverlayStorage.open(settings, "test");
-  before.start(events);
-  before.save({ keyId, bytes: encodeRecord(EMPTY_RECORD), remainingMs: 3_600_000 }, 1);
-  await before.close();
-  await convert(settings.dir, "lmdb");
-  const next = await OverlayStorage.open({ ...settings, engine: "lmdb" }, "test");
-  const records = next.start(events);
-  await next.close();
-  assert.deepEqual([next.node, records.map((record) => record.keyId)], [before.node, [keyId]]);
 });

@@ -103,7 +103,7 @@ test("workers: settings that cannot work with several workers are rejected", asy
   for (const [flags, problem] of [
     ["--redis 127.0.0.1:7401", /--listen and --redis both need port 7401/],
     ["--listen 127.0.0.1:0", /--listen needs 2 consecutive ports/],
-    ["--overlay 127.0.0.1:7500", /cannot be combined with --overlay/],
+    ["--kademlia", /cannot be combined with --kademlia/],
   ] as const) {
     const { code, stderr } = await gramme(["start", "--workers", "2", ...flags.split(" ")]);
     assert.equal(code, 2);

@@ -10,21 +10,12 @@ import { OVERLAY_RULES } from "#src/sim/subsystems/kademlia/overlay-checker.ts";
 import { runOverlayScenario } from "#src/sim/subsystems/kademlia/overlay-scenario.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 20);
-/** The rarest bug appears in one run out of three. */
 const BUG_SEEDS_MAX = 20;
 
-test(`${SEEDS} randomized overlays violate no rule`, (t) => {
-  let acked = 0;
-  let exempt = 0;
+test(`${SEEDS} randomized overlays violate no rule`, () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const scenario = runOverlayScenario(seed);
-    assert.deepEqual(scenario.findings, [], `seed ${seed}`);
-    acked += scenario.acked;
-    exempt += scenario.exempt;
+    assert.deepEqual(runOverlayScenario(seed), [], `seed ${seed}`);
   }
-  t.diagnostic(
-    `${acked} writes acknowledged, ${exempt} exempt because too many replicas were lost`,
-  );
 });
 
 for (const [name, bug] of OVERLAY_BUGS) {
@@ -44,7 +35,7 @@ function firstFound({ apply, rule }: OverlayBug): number | undefined {
   const undo = apply();
   try {
     for (let seed = 1; seed <= BUG_SEEDS_MAX; seed++) {
-      if (runOverlayScenario(seed).findings.some((finding) => finding.rule === rule)) return seed;
+      if (runOverlayScenario(seed).some((finding) => finding.rule === rule)) return seed;
     }
     return undefined;
   } finally {

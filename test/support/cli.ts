@@ -249,7 +249,7 @@ function start(
 ): ChildProcess {
   // Otherwise the nodes of all tests would share the default data directories in the checkout.
   const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help|help-all)$/.test(arg));
-  const isStart = args[args[0] === "overlay" ? 1 : 0] === "start";
+  const isStart = args[0] === "start";
   const needsMemory = isStart && !hasStorage && !env["GRAMME_DATA_DIR"] && !cwd;
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR|npm_)/.test(name),

@@ -9,7 +9,7 @@ export const SETTING_FLAG_GROUPS: readonly FlagGroup[] = [
   },
   {
     heading: "Membership",
-    common: "--peers --seeds --join",
+    common: "--peers --seeds --join --kademlia",
     rare:
       "--auto-join --bootstrap-expect --skip-membership-check " +
       "--statefulset --service-account-dir",

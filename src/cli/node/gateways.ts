@@ -1,5 +1,5 @@
 /**
- * Opens and closes the HTTP, gRPC and Redis gateways for `gramme start` and `gramme overlay start`,
+ * Opens and closes the HTTP, gRPC and Redis gateways for `gramme start`,
  * and assigns their ports for `gramme dev`.
  *
  * The HTTP and gRPC gateways open before the node starts, so that health probes can distinguish a
@@ -24,8 +24,6 @@ import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-s
 import { parseAddress } from "../../net/tcp/address.ts";
 import { listenErrorCause } from "../../net/tcp/listen-error.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
-import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
 import type { ListenerSettings, ProcessSettings } from "../../server/config/process-settings.ts";
 import type { TlsSettings } from "../../server/config/tls-settings.ts";
@@ -47,7 +45,6 @@ type AllGateways = GatewayAccess & Pick<ProcessSettings, "http" | "grpc" | "redi
 
 /** Replaces the metrics of this process as a cluster node. */
 interface MetricsSource {
-  readonly overlayMetrics?: OverlayMetrics | undefined;
   readonly groupMetrics?: (() => Promise<string>) | undefined;
 }
 
@@ -209,13 +206,6 @@ export class Gateways {
     const { host, readiness } = node;
     this.#isReady = () =>
       readiness.reasons.length === 0 && host.layout().node(host.id) !== undefined;
-  }
-
-  /** Like `serve`, for an overlay node. */
-  serveOverlay(overlay: OverlayHost): void {
-    this.#http?.serveOverlay(overlay);
-    this.#grpc?.serveOverlay(overlay);
-    this.#isReady = () => overlay.reasons.length === 0;
   }
 
   /**

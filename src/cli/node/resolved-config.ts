@@ -6,7 +6,6 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { requireLoopback } from "../../gateway/backend/gateway-settings.ts";
-import { OVERLAY_SETTINGS } from "../../overlay/process-settings.ts";
 import { rejectInsecureListen } from "../../server/config/exposure.ts";
 import {
   type NodeSettings,
@@ -62,29 +61,29 @@ export interface ResolvedConfig {
 
 type Override = readonly [name: string, text: string];
 
-const NODE_SECTIONS = "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE";
-const SECTION_VARIABLE = new RegExp(`^GRAMME_(${NODE_SECTIONS}|OVERLAY_(KADEMLIA|STORAGE))_`);
+const NODE_SECTIONS = "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE|OVERLAY";
+const SECTION_VARIABLE = new RegExp(`^GRAMME_(${NODE_SECTIONS})_`);
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
 const SINGLE_NODE_ID = "n0";
-/** With one of these, a default id could take the place of an existing member. */
 const MEMBERSHIP_SETTINGS = ["peers", "seeds", "join", "bootstrapExpect"];
 
-/** Adds the flags of `gramme start`, or of another command that starts a node. */
-export function addStartFlags(
-  command: Command,
-  settings: readonly Setting[] = SETTINGS,
-  configVariable = "GRAMME_CONFIG",
-): Command {
+/** Adds the flags of `gramme start`. */
+export function addStartFlags(command: Command): Command {
   const description = "YAML configuration file; flags and environment variables override it";
-  command.addOption(new Option("--config <path>", description).env(configVariable));
+  command.addOption(new Option("--config <path>", description).env("GRAMME_CONFIG"));
   command.option("--memory", "store all data in memory, and lose it when the node stops");
-  return addSettingFlags(command, settings);
+  return addSettingFlags(command, SETTINGS);
 }
 
 /** Resolves the flags of `addStartFlags`. The node is durable unless it has `--memory`. */
 export async function readStartConfig(command: Command): Promise<ResolvedConfig> {
-  const { configured, isMemory } = await readStartSettings(command, SETTINGS);
+  const configured = new Map(await readSettings(command));
+  const isMemory = command.getOptionValue("memory") === true;
+  if (isMemory) {
+    rejectFlags(command, ["--data-dir"], "has no effect with --memory");
+    configured.delete("dataDir");
+  }
   const file = command.getOptionValue("config") as string | undefined;
   if (
     Number(configured.get("workers")?.value) > 1 &&
@@ -94,25 +93,20 @@ export async function readStartConfig(command: Command): Promise<ResolvedConfig>
     const problem = `--config ${file}: every worker reads it, so it must be a regular file`;
     throw new CommandError(EXIT.usage, problem);
   }
-  const isSingle = !MEMBERSHIP_SETTINGS.some((name) => configured.has(name));
-  const id = configured.get("id")?.value ?? (isSingle ? SINGLE_NODE_ID : undefined);
+  const id = configured.get("id")?.value ?? defaultIdOf(configured);
   if (typeof id !== "string") return checkSettings(configured);
   if (isMemory || configured.has("dataDir")) return checkSettings(configured, { id });
   return checkSettings(configured, { id, dataDir: join(".gramme", `node-${id}`) });
 }
 
-/** Like `readSettings`, but also applies `--memory`, which overrides a configured directory. */
-export async function readStartSettings(
-  command: Command,
-  settings: readonly Setting[],
-): Promise<{ readonly configured: ConfiguredSettings; readonly isMemory: boolean }> {
-  const configured = new Map(await readSettings(command, settings));
-  const isMemory = command.getOptionValue("memory") === true;
-  if (isMemory) {
-    rejectFlags(command, ["--data-dir"], "has no effect with --memory");
-    configured.delete("dataDir");
+/** With another default, a node could take the place of an existing member. */
+function defaultIdOf(configured: ConfiguredSettings): string | undefined {
+  if (configured.get("kademlia")?.value !== true) {
+    return MEMBERSHIP_SETTINGS.some((name) => configured.has(name)) ? undefined : SINGLE_NODE_ID;
   }
-  return { configured, isMemory };
+  const given = configured.get("advertise") ?? configured.get("listen");
+  const address = (given?.value ?? findSetting("listen")!.default) as string;
+  return address.endsWith(":0") ? undefined : address.replace(/^\[/, "").replace(/[^\w.]+/g, "-");
 }
 
 export function addSettingFlags(command: Command, settings: readonly Setting[]): Command {
@@ -121,7 +115,7 @@ export function addSettingFlags(command: Command, settings: readonly Setting[]):
   }
   command.option(
     "--set <name=value>",
-    `set any setting by its key, for example ${exampleOverride(settings)}; can be repeated`,
+    "set any setting by its key, for example request.timeoutMs=500; can be repeated",
     (text, previous?: readonly Override[]) => [...(previous ?? []), parseOverride(text, settings)],
   );
   groupFlags(command, SETTING_FLAG_GROUPS);
@@ -254,16 +248,10 @@ function createOption(setting: Setting, flag: string): Option {
   });
 }
 
-function exampleOverride(settings: readonly Setting[]): string {
-  return settings === OVERLAY_SETTINGS ? "kademlia.recordsMax=500" : "request.timeoutMs=500";
-}
-
 function parseOverride(text: string, settings: readonly Setting[]): Override {
   const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   if (name === undefined || value === undefined) {
-    throw new InvalidArgumentError(
-      `Write it as name=value, for example ${exampleOverride(settings)}.`,
-    );
+    throw new InvalidArgumentError("Write it as name=value, for example request.timeoutMs=500.");
   }
   if (settings.some((setting) => setting.name === name)) return [name, value];
   throw new InvalidArgumentError(`There is no setting ${name}; ${suggestSetting(name, settings)}`);
@@ -310,15 +298,11 @@ function withSource(source: string, { message, hint }: SettingsError): CommandEr
 }
 
 function rejectUnknownVariables(): void {
-  const known = new Set([...SETTINGS, ...OVERLAY_SETTINGS].map(({ variable }) => variable));
+  const known = new Set(SETTINGS.map(({ variable }) => variable));
   for (const name of Object.keys(process.env)) {
     if (!SECTION_VARIABLE.test(name) || known.has(name)) continue;
     const field = name.replace(SECTION_VARIABLE, "");
-    const hint = suggestSetting(
-      field,
-      name.includes("_OVERLAY_") ? OVERLAY_SETTINGS : SETTINGS,
-      (setting) => setting.variable ?? setting.name,
-    );
+    const hint = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
     throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, hint);
   }
 }

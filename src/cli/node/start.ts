@@ -23,7 +23,6 @@ import type { Command } from "commander";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
 import { isOtherNode, workerId } from "../../core/model/ring/node-id.ts";
 import { workerAddress } from "../../core/model/ring/node-layout.ts";
-import { AnnouncedMember } from "../../overlay/announced-member.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
 import type { ProcessSettings } from "../../server/config/process-settings.ts";
 import { drainHints } from "../../server/lifecycle/drain-hints.ts";
@@ -63,7 +62,6 @@ export function defineStart(command: Command): void {
     ["gramme start --id n0 … --peers n0=db0:7400,n1=db1:7400", "create a cluster"],
     ["gramme start --id n2 … --join db0", "join an existing cluster"],
     ["gramme start … --peers e0=db0:7400@eu/a,…,u0=db3:7400@us/a,…", "regions and zones"],
-    ["gramme start … --overlay db0:7500", "publish the layout to a Kademlia overlay"],
     ["gramme start … --http 127.0.0.1:7480", "serve data, probes and metrics"],
   ]);
   command.action(async () => {
@@ -177,7 +175,7 @@ async function createScaler(
 }
 
 async function run(
-  { node: settings, process: { overlay, statefulset } }: ResolvedConfig,
+  { node: settings, process: { statefulset } }: ResolvedConfig,
   gateways: Gateways,
   { stop, log, scaler, group, reloader }: RunDeps,
 ): Promise<void> {
@@ -216,7 +214,6 @@ async function run(
   group?.shareReadiness(() => node.readiness.ownReasons);
   if ((group?.index ?? 0) === 0) void reportReadiness(node, log, startup.signal);
   node.host.onFatal((error) => exitAfterFailure(log, error));
-  const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
   // A pod that was removed stays idle until its scaler, which worker 0 has, ends it.
   await Promise.race([stop, statefulset === undefined ? removed : (scaler?.needsRestart ?? stop)]);
   startup.abort();
@@ -224,7 +221,7 @@ async function run(
   await group?.drain();
   const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
   if (undelivered > 0) log.onEvent({ kind: "hints-undelivered", hints: undelivered });
-  await (announced?.close() ?? node.stop());
+  await node.stop();
   reportStopped();
   const layout = node.host.layout();
   if (layout.node(node.host.id) === undefined && layout.nodeNamed(settings.id) !== undefined) {

@@ -1,5 +1,4 @@
 /** The environment variables that any command reads, and suggestions for misspelled ones. */
-import { OVERLAY_SETTINGS } from "../../overlay/process-settings.ts";
 import { SETTINGS } from "../../server/config/process-settings.ts";
 
 /** The variables that are not settings. */
@@ -12,8 +11,6 @@ const COMMAND_VARIABLES = [
   "HTTP_PORT",
   "NODE",
   "NODES",
-  "OVERLAY_CONFIG",
-  "OVERLAY_NODE",
   "REDIS_PORT",
   "SECRET",
   "TIMEOUT",
@@ -22,7 +19,7 @@ const COMMAND_VARIABLES = [
 ].map((name) => `GRAMME_${name}`);
 
 const KNOWN: readonly string[] = [
-  ...[...SETTINGS, ...OVERLAY_SETTINGS].flatMap(({ variable }) => variable ?? []),
+  ...SETTINGS.flatMap(({ variable }) => variable ?? []),
   ...COMMAND_VARIABLES,
 ];
 const TYPOS_MAX = 2;

@@ -77,7 +77,6 @@ import {
 import type { Siblings, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
-import { hasPlainValuesOnly } from "./context-update.ts";
 import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
 import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
@@ -187,11 +186,11 @@ const DROP_OPTIONS: ReadonlySet<string> = new Set<keyof DropOptions>(["signal", 
 /** The state shared by all buckets of a store. */
 export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
-  /** Undefined in an overlay or a simulation, which cannot list its keys. */
+  /** Undefined in a Kademlia client or a simulation, which cannot list keys. */
   readonly pages: ScanPages | undefined;
-  /** Absent in an overlay or a simulation, which has no journals. */
+  /** Absent in a Kademlia client or a simulation, which cannot read journals. */
   readonly journals?: Pick<ChangesSource<unknown>, "rows" | "feeds"> | undefined;
-  /** Absent in an overlay or a simulation, which cannot change bucket settings. */
+  /** Absent in a Kademlia client or a simulation, which cannot change bucket settings. */
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */
   readonly admin?: AdminBackend | undefined;
@@ -282,7 +281,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const scope = this.#scope;
     if (scope.isClosed) throw closed();
     if (scope.catalogue === undefined) {
-      const problem = "a Kademlia overlay store or a simulated store cannot change bucket settings";
+      const problem = "a Kademlia client or a simulated store cannot change bucket settings";
       const hint = "Use a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
@@ -413,10 +412,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    */
   async getVersioned(key: K, options?: GetOptions & ForMode<M>): Promise<Versioned<V>> {
     const { values, version, fencingToken } = await this.getSiblings(key, options);
-    if (version === undefined) {
-      const hint = "Use getSiblings and its context";
-      throw new GrammeError("INVALID_ARGUMENT", "a Kademlia overlay has no versions", { hint });
-    }
     return {
       value: this.#fold(values, toFullKey(this.name, key)),
       version,
@@ -535,10 +530,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
     }
     const bucket = { scope: this.#scope, mode: this.mode };
-    if (hasPlainValuesOnly(bucket)) {
-      const problem = "a Kademlia overlay has no transactions";
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use update for a single key" });
-    }
     const rules = { name: this.name, codec: this.#codec, resolver: this.#merge, merge };
     const budget = new TimeBudget(timeoutMs, clockOf(this.#scope));
     return runTransaction({
@@ -1104,7 +1095,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
     const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
     const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
-    if (this.#scope.backend.isOverlay === true) return { values, context, receipt };
     const fencingToken = fencingTokenOf(done);
     const read = { values, context, version: versionIn(done)!, receipt };
     return fencingToken === undefined ? read : { ...read, fencingToken };
@@ -1143,6 +1133,6 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 
 function scanUnsupported(): GrammeError {
   const hint = "Use a store from open() or connect() for scans, indexes and change feeds";
-  const problem = "a Kademlia overlay store or a simulated store cannot list or watch keys";
+  const problem = "a Kademlia client or a simulated store cannot list or watch keys";
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

@@ -1,6 +1,6 @@
 /**
- * The base class of `Store` and `OverlayStore`. It opens buckets, tracks their modes and closes the
- * backend.
+ * The base class of `Store` and `KademliaStore`. It opens buckets, tracks their modes and closes
+ * the backend.
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
@@ -40,7 +40,7 @@ const MODES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The operations common to cluster stores and overlay stores. A store is itself the bucket
+ * The operations common to `Store` and `KademliaStore`. A store is itself the bucket
  * `default`, which has JSON values of type `unknown`, and it opens all other buckets.
  *
  * @example

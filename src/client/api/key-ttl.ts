@@ -3,12 +3,10 @@ import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
-import { hasPlainValuesOnly, readPlainValue } from "./context-update.ts";
 import { expiryStep, answerOf } from "./collections/collection-handle.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 
 export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
-  if (hasPlainValuesOnly(ref)) return (await readPlainValue(ref, options)).kind === "found";
   return (await readExpiry(ref, options)) !== undefined;
 }
 

@@ -13,8 +13,8 @@ export interface Siblings<V> {
   readonly values: readonly V[];
   /** Pass this to `put` or `delete` to replace these values. */
   readonly context: Context;
-  /** The version of the key, for `ifVersion`. An overlay has none. */
-  readonly version?: string;
+  /** The version of the key, for `ifVersion`. */
+  readonly version: string;
   /** See {@link Versioned.fencingToken}. */
   readonly fencingToken?: number;
   /** How the replicas responded to the read. */
@@ -27,7 +27,7 @@ export interface PutResult {
   readonly context: Context;
   /** How the replicas responded to the write. */
   readonly receipt: Receipt;
-  /** The version that the key has while this is its only value. An overlay has none. */
+  /** The version that the key has while this is its only value. */
   readonly version?: string;
   /**
    * A number that is higher than that of every earlier write of the key, even after a delete or an

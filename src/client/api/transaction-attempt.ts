@@ -25,8 +25,7 @@ import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { sendBatch } from "./atomic-batch.ts";
-import { hasPlainValuesOnly, readPlainValue, writeWithContext } from "./context-update.ts";
-import type { BucketRef } from "./key-request.ts";
+import { type BucketRef, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
 
 /** The step of a put or a delete. */
@@ -37,8 +36,6 @@ export interface KeyRead {
   /** The encoded siblings, newest first. */
   readonly values: readonly Uint8Array[];
   readonly version: KeyVersion;
-  /** Only a get has one. */
-  readonly context?: Uint8Array;
 }
 
 /** The current values of the keys whose checks have failed, as far as the response has them. */
@@ -182,17 +179,8 @@ export class TransactionAttempt {
   }
 
   /** Sends the checks and the writes. Returns undefined if the writes have taken effect. */
-  async commit(): Promise<Conflict | undefined> {
-    const { bucket } = this;
-    if (!hasPlainValuesOnly(bucket)) {
-      return this.#send([...this.#writes.values()].flatMap(({ items }) => items));
-    }
-    // Only `update` gets here, which reads and writes one key.
-    const [key, { last }] = [...this.#writes][0]!;
-    const { context } = await this.#reads.get(key)!;
-    const options = this.#budget.withRemaining(this.#options);
-    await writeWithContext({ ...bucket, key }, context!, last!, options);
-    return undefined;
+  commit(): Promise<Conflict | undefined> {
+    return this.#send([...this.#writes.values()].flatMap(({ items }) => items));
   }
 
   /**
@@ -235,12 +223,13 @@ export class TransactionAttempt {
   }
 
   async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
-    const done = await readPlainValue({ ...this.bucket, key }, options);
+    const get = { operation: "get", value: EMPTY_BYTES } as const;
+    const done = await sendRequest({ ...this.bucket, key }, get, options, (outcome) => outcome);
     if (done.kind !== "found") {
-      return { values: [], version: ABSENT_VERSION, context: done.context };
+      return { values: [], version: ABSENT_VERSION };
     }
     const values = done.siblings.map(({ value }) => value);
-    return { values, version: done.version ?? ABSENT_VERSION, context: done.context };
+    return { values, version: done.version ?? ABSENT_VERSION };
   }
 
   async #request<T>(own: GetOptions, send: (options: ReadWriteOptions) => Promise<T>): Promise<T> {

@@ -82,9 +82,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     node?: NodeDialEnv,
   ): Promise<RemoteClient> {
     const seeds = addresses.map(parseSeed);
-    const security = options.tls ? await clientSecurity(options.tls) : node?.security;
-    const auth = node?.auth ?? { isNode: false, token: options.token };
-    const socketEnv = { tick: new Tick(), pool: new WriterPool(), security, auth };
+    const socketEnv = await clientSocketEnv(options, node);
     const client = new RemoteClient(
       seeds,
       { ...DEFAULT_REMOTE_OPTIONS, ...options },
@@ -443,6 +441,16 @@ function onRequestTimeout(pending: PendingRequest, connection: Connection): void
   const now = performance.now();
   connection.latencyTracker.onTimeout(now, now - pending.sentAt);
   connection.suspect(pending.receivedBytesBefore);
+}
+
+/** A client inside a node uses the credentials of that node. */
+export async function clientSocketEnv(
+  { tls, token }: Partial<RemoteOptions>,
+  node?: Pick<SocketEnv, "security" | "auth">,
+): Promise<SocketEnv> {
+  const security = tls ? await clientSecurity(tls) : node?.security;
+  const auth = node?.auth ?? { isNode: false, token };
+  return { tick: new Tick(), pool: new WriterPool(), security, auth };
 }
 
 function parseSeed(text: string): Address {

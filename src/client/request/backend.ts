@@ -1,6 +1,6 @@
 /**
  * The interface between the public API and the component that executes requests: an embedded node,
- * a remote client or an overlay.
+ * a remote client or a Kademlia client.
  *
  * It uses callbacks, so that callers that need no promise do not pay for one. The public API
  * creates one promise per call. A backend reports connection failures as outcomes and never throws
@@ -17,11 +17,9 @@ import type { ClientClock } from "./clock.ts";
 export type OutcomeCallback = (outcome: CallOutcome) => void;
 
 export interface RequestBackend {
-  /** Set for a Kademlia overlay, which supports neither queries nor mutations. */
-  readonly isOverlay?: true;
   /** Set by a backend that runs in virtual time. */
   readonly clock?: ClientClock;
-  /** Returns the latest known layout. An overlay has none. */
+  /** Returns the latest known layout. A Kademlia client has none. */
   layout?(): Layout | undefined;
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
@@ -42,7 +40,7 @@ export interface RequestBackend {
   close(): Promise<void>;
 }
 
-/** A backend for a cluster, which unlike an overlay has a layout. */
+/** A backend that always has a layout. */
 export interface Backend extends RequestBackend {
   layout(): Layout;
 }

@@ -25,7 +25,7 @@ export function parseVersion(text: string): KeyVersion {
   return { high: Number.parseInt(text.slice(0, 8), 16), low: Number.parseInt(text.slice(8), 16) };
 }
 
-/** Returns the version that a get has read or a put has written. An overlay has none. */
+/** Returns the version that a get has read or a put has written. */
 export function versionIn(done: SuccessOutcome): string | undefined {
   if (done.kind === "not-found") return formatVersion(ABSENT_VERSION);
   const version = "version" in done ? done.version : undefined;

@@ -1,7 +1,5 @@
 /**
- * SHA-256 (FIPS 180-4, sections 5 and 6), for positions that an attacker must not be able to
- * choose. The Kademlia overlay routes by distance between hashes, and an invertible hash would let
- * an attacker place a node next to any key.
+ * SHA-256 (FIPS 180-4, sections 5 and 6), for the 160-bit ids of the Kademlia overlay.
  *
  * It is meant for short strings and not for bulk data. The platform's implementation is faster, but
  * the core cannot use platform APIs.

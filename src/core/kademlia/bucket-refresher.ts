@@ -1,7 +1,7 @@
 /**
  * Bootstraps the routing table and keeps its buckets filled.
  *
- *     no contacts       query the seeds and the stored addresses, retrying after 1, 2, 4 … 64 s
+ *     no contacts       query the seeds, retrying after 1, 2, 4 … 64 s
  *     first contact     look up the local id, so this node and its neighbors learn of each other
  *     after that        look up a random id in each bucket farther away than the neighbors
  *     periodically      repeat both; the neighbor lookup is repeated sooner at first, because
@@ -17,7 +17,7 @@ import type { Instant } from "../base/instant.ts";
 import type { RpcHandler, RpcTable } from "./rpc-table.ts";
 import { randomIdInBucket, sharedBits } from "./distance.ts";
 import { Lookup } from "./lookup.ts";
-import type { Contact, KademliaReply } from "./messages.ts";
+import type { Contact } from "./messages.ts";
 import type { OverlayId } from "./overlay-id.ts";
 import type { KademliaEnv } from "./env.ts";
 
@@ -31,9 +31,6 @@ const JITTER = 0.25;
 export class BucketRefresher implements DeadlineTarget, RpcHandler {
   readonly #env: KademliaEnv;
   readonly #rpcs: RpcTable;
-  readonly #seeds: readonly string[];
-  /** The seeds and the stored addresses. */
-  readonly #bootstrapAddresses: ReadonlySet<string>;
   readonly #deadline: Deadline = new Deadline(this);
   /** The next refresh time of each bucket. A bucket without an entry is due now. */
   readonly #dueAt: Instant[] = [];
@@ -42,27 +39,10 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   /** The number of buckets to refresh: those that cover ids beyond the nearest neighbors. */
   #farBuckets = 0;
   #retryMs = RETRY_MS_MIN;
-  #isStopped = false;
 
-  constructor(
-    env: KademliaEnv,
-    rpcs: RpcTable,
-    seeds: readonly string[],
-    storedAddresses: readonly string[] = [],
-  ) {
+  constructor(env: KademliaEnv, rpcs: RpcTable) {
     this.#env = env;
     this.#rpcs = rpcs;
-    this.#seeds = seeds;
-    this.#bootstrapAddresses = new Set([...seeds, ...storedAddresses]);
-  }
-
-  start(now: Instant): void {
-    this.onDeadline(now);
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#env.deadlines.cancel(this.#deadline);
   }
 
   /**
@@ -80,9 +60,9 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   }
 
   onDeadline(now: Instant): void {
-    const { config, deadlines, table, self, random } = this.#env;
+    const { config, deadlines, table, self, random, seeds } = this.#env;
     if (table.isEmpty) {
-      for (const address of this.#bootstrapAddresses) this.#querySeed(now, address);
+      for (const address of seeds()) this.#querySeed(now, address);
       deadlines.set(this.#deadline, now + this.#retryMs);
       this.#retryMs = Math.min(this.#retryMs * 2, RETRY_MS_MAX);
       return;
@@ -92,7 +72,8 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
       this.#neighborsDueAt =
         now + this.#withJitter(config.neighborIntervalMs / this.#neighborDivisor);
       this.#neighborDivisor = Math.max(this.#neighborDivisor / 2, 1);
-      if (this.#seeds.length > 0) this.#querySeed(now, random.pick(this.#seeds));
+      const addresses = seeds();
+      if (addresses.length > 0) this.#querySeed(now, random.pick(addresses));
       return this.#lookup(now, self.id, config.bucketSize, (closest) => this.#onNeighbors(closest));
     }
     for (let index = 0; index < this.#farBuckets; index++) {
@@ -106,8 +87,8 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   }
 
   /** A seed responded and is now a contact, under the node id that it reported. */
-  onReply(now: Instant, _from: unknown, _reply: KademliaReply): void {
-    if (this.#farBuckets > 0 || this.#isStopped) return;
+  onReply(now: Instant): void {
+    if (this.#farBuckets > 0) return;
     this.#env.deadlines.set(this.#deadline, now);
   }
 
@@ -125,11 +106,9 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
     resultCount: number,
     onClosest: (closest: readonly Contact[]) => void,
   ): void {
-    const request = { kind: "find-node", target } as const;
-    const params = { request, resultCount, paths: 1 };
-    new Lookup(this.#env, this.#rpcs, params, (at, { responders }) => {
-      onClosest(responders.slice(0, resultCount).map(({ contact }) => contact));
-      if (!this.#isStopped) this.#env.deadlines.set(this.#deadline, at);
+    new Lookup(this.#env, this.#rpcs, { kind: "find-node", target }, resultCount, (at, found) => {
+      onClosest(found.closest);
+      this.#env.deadlines.set(this.#deadline, at);
     }).start(now);
   }
 

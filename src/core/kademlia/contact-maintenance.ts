@@ -17,7 +17,7 @@ import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { type RoutingEntry, isStale } from "./k-bucket.ts";
 import { type RpcHandler, RpcTable } from "./rpc-table.ts";
-import { type Contact, LEAVE_NOTICE, PING } from "./messages.ts";
+import { type Contact, PING } from "./messages.ts";
 import type { OverlayId } from "./overlay-id.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
@@ -29,16 +29,16 @@ const FAILURES_MAX = 5;
 const IDLE_INTERVALS = 30;
 
 export class ContactManager implements RpcHandler, DeadlineTarget {
-  /** Called for each new contact. */
-  onContactAdded: (now: Instant, contact: Contact) => void = () => {};
   readonly rpcs: RpcTable;
   readonly #env: KademliaEnv;
+  readonly #onAdded: (now: Instant, contact: Contact) => void;
   readonly #deadline: Deadline = new Deadline(this);
   readonly #pendingPings: Set<OverlayId> = new Set();
   #lastReplyAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(env: KademliaEnv) {
+  constructor(env: KademliaEnv, onAdded: (now: Instant, contact: Contact) => void) {
     this.#env = env;
+    this.#onAdded = onAdded;
     this.rpcs = new RpcTable(env, this);
   }
 
@@ -47,35 +47,19 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     deadlines.set(this.#deadline, now + random.fraction() * config.pingIntervalMs);
   }
 
-  /** Notifies the neighbors, so that they stop returning this node in their replies. */
-  leave(): void {
-    const { deadlines, table, config, self, effects } = this.#env;
-    deadlines.cancel(this.#deadline);
-    for (const neighbor of table.closest(self.id, config.bucketSize)) {
-      effects.send(neighbor, { id: 0, sender: self, body: LEAVE_NOTICE });
-    }
-  }
-
-  onLeave(id: OverlayId): void {
-    this.#env.table.bucketOf(id).remove(id);
-  }
-
   onReply(now: Instant, from: Contact): void {
-    const { table, effects, self } = this.#env;
+    const { table, self } = this.#env;
     this.#lastReplyAt = now;
     this.#pendingPings.delete(from.id);
-    if (from.address === "" || from.id === self.id || !table.admit(now, from)) return;
-    effects.emit({ kind: "contact-added", node: from.node });
-    this.onContactAdded(now, from);
+    if (from.id !== self.id && table.admit(now, from)) this.#onAdded(now, from);
   }
 
   /** Handles the sender of an incoming request. */
   onRequest(now: Instant, from: Contact): void {
-    if (from.address === "") return;
     const bucket = this.#env.table.bucketOf(from.id);
     const known = bucket.get(from.id);
     if (known === undefined) {
-      if (bucket.hasCapacityFor(from)) return this.#ping(now, from);
+      if (bucket.hasRoom) return this.#ping(now, from);
       bucket.addReplacement(from);
       this.#pingOldest(now, bucket.entries, IDLE_INTERVALS);
     } else if (known.contact.address !== from.address || known.failures > 0) {
@@ -88,7 +72,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
 
   onTimeout(now: Instant, to: OverlayDestination): void {
     if (to.node === undefined) return;
-    const { table, effects } = this.#env;
+    const { table } = this.#env;
     const { id } = to;
     this.#pendingPings.delete(id);
     const known = table.get(id);
@@ -97,7 +81,6 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     known.failures++;
     if (!isStale(known)) return this.#ping(now, known.contact, true);
     if (wasStale) return this.#evict(known);
-    effects.emit({ kind: "contact-stale", node: to.node });
     const next = table.bucketOf(id).takeReplacement();
     if (next !== undefined) this.#ping(now, next);
   }

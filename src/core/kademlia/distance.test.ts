@@ -8,7 +8,6 @@ import {
   OVERLAY_ID_BYTES,
   overlayIdOfBytes,
   randomOverlayId,
-  formatOverlayId,
 } from "./overlay-id.ts";
 import { compareDistance, randomIdInBucket, sharedBits } from "./distance.ts";
 
@@ -25,7 +24,11 @@ function id(number: number): OverlayId {
 const SPACE: readonly OverlayId[] = Array.from({ length: 1 << BITS }, (_, number) => id(number));
 
 function distance(left: OverlayId, right: OverlayId): bigint {
-  return BigInt(`0x${formatOverlayId(left)}`) ^ BigInt(`0x${formatOverlayId(right)}`);
+  return numberOf(left) ^ numberOf(right);
+}
+
+function numberOf(bytes: OverlayId): bigint {
+  return BigInt(`0x${Buffer.from(bytes, "latin1").toString("hex")}`);
 }
 
 test("XOR distance: comparison matches the numeric distance for every triple of ids", () => {

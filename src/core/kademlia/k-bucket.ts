@@ -4,11 +4,11 @@
  *
  *     n12 ● seen 2 s ago          ● n40, n7            replacements: seen while the bucket
  *     n3  ● seen 9 min ago                             was full; the newest is tried first
- *     n99 ○ stale         ◀────────────────────────── the next responder takes this slot
+ *     n99 ○ stale         ◀────────────────────────── the next responder takes its place
  *
  * Live contacts are never displaced. Nodes with a long uptime are likely to stay up, and a flood of
- * new nodes cannot flush them out. A slot becomes available only after two consecutive timeouts,
- * the second being a confirming ping. The stale contact then stays until its slot is needed, so
+ * new nodes cannot flush them out. A place becomes free only after two consecutive timeouts,
+ * the second being a confirming ping. The stale contact then stays until its place is needed, so
  * that a partitioned node does not lose all its contacts.
  */
 import type { Instant } from "../base/instant.ts";
@@ -34,13 +34,11 @@ export function isStale({ failures }: RoutingEntry): boolean {
 
 export class KBucket {
   readonly #sizeMax: number;
-  readonly #subnetMax: number;
   readonly #entries: RoutingEntry[] = [];
   #replacements: Contact[] = [];
 
-  constructor(sizeMax: number, subnetMax: number) {
+  constructor(sizeMax: number) {
     this.#sizeMax = sizeMax;
-    this.#subnetMax = subnetMax;
   }
 
   get entries(): readonly RoutingEntry[] {
@@ -63,21 +61,19 @@ export class KBucket {
       Object.assign(known, { contact, lastSeenAt: now, lastTriedAt: now, failures: 0 });
       return false;
     }
-    const slot = this.#slotFor(contact);
-    if (slot === undefined) return false;
-    if (slot === this.#sizeMax) {
+    const index = this.#freeIndex();
+    if (index < 0) {
       this.addReplacement(contact);
       return false;
     }
-    this.#entries[slot] = { contact, lastSeenAt: now, lastTriedAt: now, failures: 0 };
+    this.#entries[index] = { contact, lastSeenAt: now, lastTriedAt: now, failures: 0 };
     this.#replacements = this.#replacements.filter(({ id }) => id !== contact.id);
     return true;
   }
 
-  /** Returns whether this new node would be added if it responded. */
-  hasCapacityFor(contact: Contact): boolean {
-    const slot = this.#slotFor(contact);
-    return slot !== undefined && slot < this.#sizeMax;
+  /** Whether a new node would be added if it responded. */
+  get hasRoom(): boolean {
+    return this.#freeIndex() >= 0;
   }
 
   /** Removes and returns the most recently seen replacement. */
@@ -90,7 +86,7 @@ export class KBucket {
     if (index >= 0) this.#entries.splice(index, 1);
   }
 
-  /** Remembers a node for when a slot becomes available. It is pinged before it is added. */
+  /** Remembers a node for when a place becomes free. It is pinged before it is added. */
   addReplacement(contact: Contact): void {
     this.#replacements = this.#replacements
       .filter(({ id }) => id !== contact.id)
@@ -98,45 +94,9 @@ export class KBucket {
     this.#replacements.push(contact);
   }
 
-  /**
-   * Returns the slot index, the bucket size if it is full, or undefined if the subnet limit is
-   * reached.
-   */
-  #slotFor(contact: Contact): number | undefined {
-    if (this.#subnetMax < this.#sizeMax && this.#isSubnetFull(contact)) return undefined;
+  /** Returns the index for a new contact, or -1 if the bucket is full of live ones. */
+  #freeIndex(): number {
     if (this.#entries.length < this.#sizeMax) return this.#entries.length;
-    const staleIndex = this.#entries.findIndex(isStale);
-    return staleIndex >= 0 ? staleIndex : this.#sizeMax;
+    return this.#entries.findIndex(isStale);
   }
-
-  #isSubnetFull({ address }: Contact): boolean {
-    const subnet = subnetOf(address);
-    let sameSubnet = 0;
-    for (const entry of this.#entries) {
-      if (isStale(entry)) continue;
-      if (subnetOf(entry.contact.address) === subnet) sameSubnet++;
-    }
-    return sameSubnet >= this.#subnetMax;
-  }
-}
-
-const IPV4 = /^(\d+\.\d+\.\d+)\.\d+(?::\d+)?$/;
-const PORT = /:\d+$/;
-const IPV6_GROUPS = 3;
-
-/**
- * Returns the subnet of an address. Node ids are cheap to create and addresses are not, so a
- * bucket can limit its contacts per subnet.
- *
- *     10.1.2.3:7400              10.1.2           IPv4: /24
- *     [2001:db8:7:1::5]:7400     2001:db8:7       IPv6: /48
- *     db1.example.org:7400       db1.example.org
- */
-export function subnetOf(address: string): string {
-  const ipv4 = IPV4.exec(address)?.[1];
-  if (ipv4 !== undefined) return ipv4;
-  if (!address.startsWith("[")) return address.replace(PORT, "");
-  // "::" replaces one or more zero groups, so only the groups before it identify the network.
-  const [before = ""] = address.slice(1).split("::");
-  return before.split(":").slice(0, IPV6_GROUPS).join(":");
 }

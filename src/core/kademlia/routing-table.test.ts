@@ -2,20 +2,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
 import { nodeId } from "../model/ring/node-id.ts";
-import { KBucket, isStale, subnetOf } from "./k-bucket.ts";
+import { KBucket, isStale } from "./k-bucket.ts";
 import { compareDistance } from "./distance.ts";
 import type { Contact } from "./messages.ts";
-import { CLUSTER_OVERLAY } from "./overlay-config.ts";
 import { overlayIdOfNode, randomOverlayId } from "./overlay-id.ts";
 import { RoutingTable } from "./routing-table.ts";
 
-function contact(number: number, subnet: number = number): Contact {
+function contact(number: number): Contact {
   const node = nodeId(`n${number}`);
-  return { id: overlayIdOfNode(node), node, address: `10.0.${subnet}.${number & 255}:7400` };
+  return { id: overlayIdOfNode(node), node, address: `db${number}:7400` };
 }
 
 test("k-bucket: new nodes never displace live contacts", () => {
-  const bucket = new KBucket(3, 3);
+  const bucket = new KBucket(3);
   for (let number = 0; number < 3; number++) assert.ok(bucket.admit(number, contact(number)));
   for (let number = 3; number < 50; number++) assert.ok(!bucket.admit(number, contact(number)));
   const names = bucket.entries.map((entry) => entry.contact.node);
@@ -24,12 +23,12 @@ test("k-bucket: new nodes never displace live contacts", () => {
   assert.equal(bucket.takeReplacement()?.node, "n49");
 });
 
-test("k-bucket: a stale contact stays until a new node needs its slot", () => {
-  const bucket = new KBucket(3, 3);
+test("k-bucket: a stale contact stays until a new node needs its place", () => {
+  const bucket = new KBucket(3);
   for (let number = 0; number < 3; number++) bucket.admit(0, contact(number));
   const stale = bucket.entries[1]!;
   stale.failures = 1;
-  assert.ok(!bucket.admit(1, contact(3)), "one timeout must not free the slot");
+  assert.ok(!bucket.admit(1, contact(3)), "one timeout must not free the place");
   stale.failures = 2;
   assert.ok(isStale(stale) && bucket.get(stale.contact.id) !== undefined);
   assert.ok(bucket.admit(2, contact(3)));
@@ -37,28 +36,10 @@ test("k-bucket: a stale contact stays until a new node needs its slot", () => {
   assert.equal(bucket.entries.length, 3);
 });
 
-test("k-bucket: limits the contacts per subnet", () => {
-  const bucket = new KBucket(8, 2);
-  for (let number = 0; number < 20; number++) bucket.admit(0, contact(number, 1));
-  assert.equal(bucket.entries.length, 2);
-  assert.equal(bucket.replacements.length, 0);
-  assert.ok(bucket.admit(0, contact(20, 2)));
-});
-
-test("subnetOf: returns the /24, the /48 or the host name", () => {
-  const cases: readonly (readonly [address: string, subnet: string])[] = [
-    ["10.1.2.3:7400", "10.1.2"],
-    ["[2001:db8:7:1::5]:7400", "2001:db8:7"],
-    ["[2001:db8::5]:7400", "2001:db8"],
-    ["db1.example.org:7400", "db1.example.org"],
-  ];
-  for (const [address, subnet] of cases) assert.equal(subnetOf(address), subnet);
-});
-
 test("routing table: closest matches a full sort of all contacts", () => {
   const random = new Random(3);
   const self = contact(0);
-  const table = new RoutingTable(self.id, { ...CLUSTER_OVERLAY, bucketSize: 8 });
+  const table = new RoutingTable(self.id, 8);
   for (let number = 1; number < 500; number++) table.admit(0, contact(number));
   const known = Array.from(table.entries(), (entry) => entry.contact);
   assert.ok(known.length < 80, `${known.length} contacts of 500`);
@@ -72,7 +53,7 @@ test("routing table: closest matches a full sort of all contacts", () => {
 });
 
 test("routing table: closest omits stale contacts", () => {
-  const table = new RoutingTable(contact(0).id, CLUSTER_OVERLAY);
+  const table = new RoutingTable(contact(0).id, 20);
   const [one, other] = [contact(1), contact(2)];
   table.admit(0, one);
   table.admit(0, other);

@@ -17,17 +17,16 @@ import type { Instant } from "../base/instant.ts";
 import { type RoutingEntry, KBucket, isStale } from "./k-bucket.ts";
 import { compareDistance, sharedBits } from "./distance.ts";
 import type { Contact } from "./messages.ts";
-import type { OverlayConfig } from "./overlay-config.ts";
 import { type OverlayId, OVERLAY_ID_BITS } from "./overlay-id.ts";
 
 export class RoutingTable {
   readonly #self: OverlayId;
-  readonly #config: OverlayConfig;
+  readonly #bucketSize: number;
   readonly #buckets: KBucket[] = [];
 
-  constructor(self: OverlayId, config: OverlayConfig) {
+  constructor(self: OverlayId, bucketSize: number) {
     this.#self = self;
-    this.#config = config;
+    this.#bucketSize = bucketSize;
   }
 
   /** The number of contacts that are not stale. */
@@ -57,10 +56,7 @@ export class RoutingTable {
   /** Returns the bucket for any id other than the local one. */
   bucketOf(id: OverlayId): KBucket {
     const index = Math.min(sharedBits(this.#self, id), OVERLAY_ID_BITS - 1);
-    const { bucketSize, subnetContactsMax } = this.#config;
-    while (this.#buckets.length <= index) {
-      this.#buckets.push(new KBucket(bucketSize, subnetContactsMax));
-    }
+    while (this.#buckets.length <= index) this.#buckets.push(new KBucket(this.#bucketSize));
     return this.#buckets[index]!;
   }
 

@@ -9,13 +9,7 @@
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import { IdTable } from "../base/id-table.ts";
 import type { Instant } from "../base/instant.ts";
-import type {
-  Contact,
-  KademliaMessage,
-  KademliaRequest,
-  KademliaReply,
-  RpcType,
-} from "./messages.ts";
+import type { Contact, KademliaRequest, KademliaReply } from "./messages.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 export interface RpcHandler {
@@ -23,32 +17,20 @@ export interface RpcHandler {
   onTimeout(now: Instant, to: OverlayDestination): void;
 }
 
-/** Request ids must fit in four bytes on the wire. */
-const RPC_ID_END = 0xffff_ffff;
-
 export class RpcTable {
   readonly #env: KademliaEnv;
   /** Notified of every reply and timeout before the request's own handler. */
   readonly #observer: RpcHandler;
-  readonly #pending: IdTable<PendingRpc>;
+  readonly #pending: IdTable<PendingRpc> = new IdTable();
   readonly #rtt: RttEstimator;
 
   constructor(env: KademliaEnv, observer: RpcHandler) {
     this.#env = env;
     this.#observer = observer;
     this.#rtt = new RttEstimator(env.config.rpcTimeoutMs);
-    // Start at a random id, so that a reply to a request from an earlier boot matches nothing.
-    this.#pending = new IdTable(env.random.integer(RPC_ID_END - 1), RPC_ID_END);
   }
 
-  get size(): number {
-    return this.#pending.size;
-  }
-
-  /**
-   * Sends a request. A retry gets a longer timeout, because a second timeout marks the contact
-   * stale. A retried store gets the longest, because its reply also waits for a disk.
-   */
+  /** Sends a request. A retry gets a longer timeout, because its failure marks a contact stale. */
   send(
     now: Instant,
     to: OverlayDestination,
@@ -56,38 +38,56 @@ export class RpcTable {
     handler: RpcHandler,
     isRetry = false,
   ): void {
-    const { config, deadlines, effects, self } = this.#env;
-    const { timeoutMs } = this.#rtt;
-    const retryTimeoutMs =
-      request.kind === "store" ? config.rpcTimeoutMs : this.#rtt.retryTimeoutMs;
     const id = this.#pending.nextId();
-    const rpc = new PendingRpc(this, id, request.kind, to, handler, now);
+    const rpc = new PendingRpc(this, id, to, handler, now);
+    const timeoutMs = isRetry ? this.#rtt.retryTimeoutMs : this.#rtt.timeoutMs;
     this.#pending.set(id, rpc);
-    deadlines.set(rpc.deadline, now + (isRetry ? retryTimeoutMs : timeoutMs));
-    effects.send(to, { id, sender: self, body: request });
+    this.#env.deadlines.set(rpc.deadline, now + timeoutMs);
+    this.#env.send(to, id, request);
   }
 
-  onReply(now: Instant, { id, sender }: KademliaMessage, reply: KademliaReply): void {
+  /** Sends an idempotent request to each node, at most twice, and waits for all of them. */
+  sendToAll(
+    now: Instant,
+    targets: readonly OverlayDestination[],
+    request: KademliaRequest,
+    done: (now: Instant, replies: readonly KademliaReply[]) => void,
+  ): void {
+    const replies: KademliaReply[] = [];
+    const retried = new Set<OverlayDestination>();
+    let pending = targets.length;
+    const handler: RpcHandler = {
+      onReply: (at, _from, reply) => {
+        replies.push(reply);
+        if (--pending === 0) done(at, replies);
+      },
+      onTimeout: (at, to) => {
+        if (!retried.has(to)) {
+          retried.add(to);
+          this.send(at, to, request, handler, true);
+        } else if (--pending === 0) done(at, replies);
+      },
+    };
+    for (const to of targets) this.send(now, to, request, handler);
+    if (targets.length === 0) done(now, replies);
+  }
+
+  onReply(now: Instant, id: number, sender: Contact, reply: KademliaReply): void {
     const rpc = this.#pending.get(id);
     if (rpc === undefined) return;
     if (rpc.to.node !== undefined && rpc.to.node !== sender.node) return;
     this.#pending.take(id);
     this.#env.deadlines.cancel(rpc.deadline);
-    const elapsedMs = now - rpc.sentAt;
-    this.#rtt.onSample(elapsedMs);
-    this.#env.effects.emit({ kind: "rpc-completed", type: rpc.type, elapsedMs });
+    this.#rtt.onSample(now - rpc.sentAt);
     this.#observer.onReply(now, sender, reply);
     rpc.handler.onReply(now, sender, reply);
   }
 
-  /** Fails all pending requests to an address immediately. */
-  onUnreachable(now: Instant, address: string): void {
-    for (const id of this.#pending.ids()) {
-      const rpc = this.#pending.get(id);
-      if (rpc?.to.address !== address) continue;
-      this.#env.deadlines.cancel(rpc.deadline);
-      this.#fail(now, rpc);
-    }
+  onUnreachable(now: Instant, id: number): void {
+    const rpc = this.#pending.get(id);
+    if (rpc === undefined) return;
+    this.#env.deadlines.cancel(rpc.deadline);
+    this.#fail(now, rpc);
   }
 
   onTimeout(now: Instant, rpc: PendingRpc): void {
@@ -97,7 +97,6 @@ export class RpcTable {
 
   #fail(now: Instant, rpc: PendingRpc): void {
     this.#pending.take(rpc.id);
-    this.#env.effects.emit({ kind: "rpc-failed", type: rpc.type });
     this.#observer.onTimeout(now, rpc.to);
     rpc.handler.onTimeout(now, rpc.to);
   }
@@ -105,7 +104,6 @@ export class RpcTable {
 
 class PendingRpc implements DeadlineTarget {
   readonly id: number;
-  readonly type: RpcType;
   readonly to: OverlayDestination;
   readonly handler: RpcHandler;
   readonly sentAt: Instant;
@@ -115,14 +113,12 @@ class PendingRpc implements DeadlineTarget {
   constructor(
     rpcs: RpcTable,
     id: number,
-    type: RpcType,
     to: OverlayDestination,
     handler: RpcHandler,
     sentAt: Instant,
   ) {
     this.#rpcs = rpcs;
     this.id = id;
-    this.type = type;
     this.to = to;
     this.handler = handler;
     this.sentAt = sentAt;

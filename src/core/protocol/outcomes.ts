@@ -48,7 +48,7 @@ export const SIBLINGS_MAX = 65_535;
 export interface FoundOutcome {
   readonly kind: "found";
   readonly siblings: readonly Sibling[];
-  /** Absent if the request ignores its context, and in an overlay. */
+  /** Absent if the request ignores its context. */
   readonly version?: KeyVersion;
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;

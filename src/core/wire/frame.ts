@@ -64,7 +64,6 @@ export const FRAME_KIND = {
   diskHealth: 43,
   rebalanceEnvelope: 44,
   condition: 45,
-  overlayMessage: 46,
   sizeLimitEnvelope: 47,
 
   layoutRequest: 48,

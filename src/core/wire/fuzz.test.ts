@@ -22,7 +22,6 @@ import { decodeAuth, encodeAuth } from "./auth-codec.ts";
 import { decodeBulkResponse, decodeBulkRequest, encodeBulk } from "./bulk-codec.ts";
 import { FRAME_KIND, FrameReader } from "./frame.ts";
 import { decodeHandshake, encodeHandshake } from "./handshake.ts";
-import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { INPUTS, MARGIN, Mutator } from "./mutator.test.ts";
 import { readFixtures } from "./payload-codec.test.ts";
@@ -143,11 +142,6 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
-  overlayMessage: (writer, bytes, start, end) => {
-    const message = decodeKademlia(bytes, start, end);
-    if (message !== undefined) encodeKademlia(writer, message);
-    return message !== undefined;
-  },
   sizeLimitEnvelope: messageReencoder(FRAME_KIND.sizeLimitEnvelope),
   diskHealth: messageReencoder(FRAME_KIND.diskHealth),
   layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),

@@ -13,8 +13,6 @@ import {
   LAYOUT_REQUEST,
   layoutResponse,
 } from "../cluster/rebalance/messages.ts";
-import { PING } from "../kademlia/messages.ts";
-import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { withKeyspaceEvents, withPause } from "../model/ring/change-steps.ts";
 import { tupleKeyOf } from "../model/ring/tuple.ts";
 import { keyOf } from "../model/ring/key.ts";
@@ -51,7 +49,6 @@ import {
   encodeHandshake,
   PROTOCOL_MAX,
 } from "./handshake.ts";
-import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { readFixtures } from "./payload-codec.test.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
@@ -802,22 +799,6 @@ test("golden bytes: rejections", () => {
   }
 });
 
-test("golden bytes: overlay message", () => {
-  const sender = {
-    id: overlayIdOfNode(nodeId("n1")),
-    node: nodeId("n1"),
-    address: "10.0.0.1:7400",
-  };
-  const message = { id: 0xdead_beef, sender, body: PING };
-  assert.equal(
-    hexOf((writer) => encodeKademlia(writer, message)),
-    fixtures.get("overlay-talk-ping"),
-  );
-  const { kind, bytes, start, end } = frameOf("overlay-talk-ping");
-  assert.equal(kind, FRAME_KIND.overlayMessage);
-  assert.deepEqual(decodeKademlia(bytes, start, end), message);
-});
-
 test("golden bytes: status", () => {
   assert.equal(hexOf(encodeStatusRequest), fixtures.get("status-ask"));
   assert.equal(
@@ -838,7 +819,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 63]]);
+  const kindsByVersion = new Map([[1, 62]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

@@ -1,6 +1,5 @@
 /**
- * Gives the HTTP and gRPC gateways access to the local node, which is either a cluster member or a
- * node of the Kademlia overlay (an overlay node).
+ * Gives the HTTP and gRPC gateways access to the local node.
  *
  * A gateway listens before the node has started, so that a probe can distinguish a waiting node
  * from a dead one. Until then, calls that need the node fail with UNAVAILABLE and the reason.
@@ -18,7 +17,6 @@ import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { type BucketListing, listBuckets, nearestReplica } from "../../client/api/key-counts.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { ClusterMonitor } from "./cluster-monitor.ts";
@@ -55,21 +53,13 @@ const POOLED_BYTES_CODEC: Codec<Uint8Array> = {
       : Buffer.from(stored.buffer, stored.byteOffset, stored.length),
 };
 
-/** The buffer budget of a gateway whose node is starting, or is an overlay node. */
+/** The buffer budget of a gateway whose node is starting. */
 const OWN_BUFFER_BYTES = 128 * 1024 * 1024;
-
-const NEEDS_MEMBER = "this call requires a cluster member, but this is a Kademlia overlay node";
-
-/** A cluster call reached an overlay node, or an overlay call reached a cluster member. */
-export class WrongNodeKindError extends Error {
-  override readonly name = "WrongNodeKindError";
-}
 
 export class GatewayBackend {
   readonly readiness: Readiness = new Readiness();
   buffers: BufferBudget = new BufferBudget(OWN_BUFFER_BYTES);
   #node: ServedNode | undefined = undefined;
-  #overlay: OverlayHost | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
   #monitor: ClusterMonitor | undefined = undefined;
   #buckets: Promise<BucketListing> | undefined = undefined;
@@ -94,15 +84,8 @@ export class GatewayBackend {
     this.readiness.serve(host, node.readiness);
   }
 
-  serveOverlay(overlay: OverlayHost): void {
-    this.#overlay = overlay;
-    const ownersOf: StoreScope["ownersOf"] = (key) => overlay.closestTo(key);
-    this.#scope = createScope({ backend: overlay, ownersOf, pages: undefined });
-    this.readiness.serveOverlay(overlay);
-  }
-
   get node(): ServedNode {
-    return this.#node ?? this.#throwUnavailable(NEEDS_MEMBER);
+    return this.#node ?? this.#throwUnavailable();
   }
 
   get monitor(): ClusterMonitor {
@@ -110,23 +93,9 @@ export class GatewayBackend {
     return this.#monitor;
   }
 
-  get overlay(): OverlayHost {
-    return (
-      this.#overlay ??
-      this.#throwUnavailable(
-        "this call requires a Kademlia overlay node, but this is a cluster member",
-      )
-    );
-  }
-
-  /** The cluster node, or undefined until it is running. */
+  /** The node, or undefined until it is running. */
   get running(): ServedNode | undefined {
     return this.#node;
-  }
-
-  /** The overlay node, or undefined on a cluster member or until the node is running. */
-  get runningOverlay(): OverlayHost | undefined {
-    return this.#overlay;
   }
 
   /**
@@ -139,7 +108,7 @@ export class GatewayBackend {
   }
 
   scope(guard: ScopeGuard): StoreScope {
-    return guard(this.#scope ?? this.#throwUnavailable("this node has no store"));
+    return guard(this.#scope ?? this.#throwUnavailable());
   }
 
   /** Returns the client of a request, with the name of its token. */
@@ -149,12 +118,12 @@ export class GatewayBackend {
 
   /** Reads the rows of any member. It bypasses grants, so the caller must check them. */
   get rows(): RowBackend {
-    return this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
+    return this.#rows ?? this.#throwUnavailable();
   }
 
   /** Concurrent calls share one listing. It bypasses grants, so the caller must check them. */
   buckets(): Promise<BucketListing> {
-    const members = this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
+    const members = this.#rows ?? this.#throwUnavailable();
     this.#buckets ??= listBuckets(members, nearestReplica(this.node.host)).finally(() => {
       this.#buckets = undefined;
     });
@@ -166,8 +135,7 @@ export class GatewayBackend {
     await Promise.all([this.#rows?.close(), this.#monitor?.close()]);
   }
 
-  #throwUnavailable(reason: string): never {
-    if (this.#scope !== undefined) throw new WrongNodeKindError(reason);
+  #throwUnavailable(): never {
     const problem = this.readiness.reasons.join("; ");
     throw new GrammeError("UNAVAILABLE", problem, {
       retryable: true,

@@ -7,7 +7,6 @@
  * Losing peers does not make a node unready again. If all nodes lose contact with each other, each
  * should still serve the requests that it can. A full disk or memory does, while it lasts.
  */
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
@@ -20,7 +19,6 @@ interface StartupReadiness {
 export class Readiness {
   #startup: StartupReadiness | undefined = undefined;
   #host: Host | undefined = undefined;
-  #overlay: OverlayHost | undefined = undefined;
   /** Undefined once the node is running. */
   #waitReason: string | undefined = "the node is starting";
   readonly #leaving: AbortController = new AbortController();
@@ -35,12 +33,6 @@ export class Readiness {
   serve(host: Host, startup?: StartupReadiness): void {
     this.#startup = startup;
     this.#host = host;
-    this.#waitReason = undefined;
-  }
-
-  /** Like `serve`, for an overlay node. */
-  serveOverlay(overlay: OverlayHost): void {
-    this.#overlay = overlay;
     this.#waitReason = undefined;
   }
 
@@ -60,8 +52,7 @@ export class Readiness {
   get reasons(): readonly string[] {
     if (this.leaving.aborted) return ["the node is shutting down"];
     if (this.#waitReason !== undefined) return [this.#waitReason];
-    const host = this.#host;
-    if (host === undefined) return this.#overlay!.reasons;
+    const host = this.#host!;
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
     if (!isMember) return [`${host.id} is not a member of the cluster`];
@@ -72,6 +63,6 @@ export class Readiness {
 
   /** Liveness: false only after the node has stopped. */
   get isAlive(): boolean {
-    return this.#host?.state !== "stopped" && this.#overlay?.isStopped !== true;
+    return this.#host?.state !== "stopped";
   }
 }

@@ -1,6 +1,6 @@
 /**
  * The `gramme.v1.Admin` service: the status and admin calls that the CLI makes over the native
- * protocol. An overlay node serves GetHealth, GetStats and GetCluster.
+ * protocol.
  */
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
@@ -9,7 +9,6 @@ import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { withoutKeys } from "../../core/node/status.ts";
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
   applyLayout,
   callAdmin,
@@ -26,16 +25,15 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
   return {
     getHealth: () => {
       const { reasons } = backend.readiness;
-      const { id, version, uptimeMs } = (backend.runningOverlay ?? backend.node).status();
+      const { id, version, uptimeMs } = backend.node.status();
       const node = nodeOf(id);
       const isReady = reasons.length === 0;
       return { isReady, reasons: [...reasons], node, version, uptimeMs: roundToBigInt(uptimeMs) };
     },
     getStats: async (_request, call) => {
-      const status = backend.runningOverlay?.status() ?? (await backend.monitor.ownStatus());
-      const { bytes, openRequests } = status;
-      const { keys, hints } = "keys" in status ? status : { keys: status.records, hints: 0 };
-      const visible = "keys" in status && !isAdminCall(call) ? withoutKeys(status) : status;
+      const status = await backend.monitor.ownStatus();
+      const { keys, bytes, hints, openRequests } = status;
+      const visible = isAdminCall(call) ? status : withoutKeys(status);
       return {
         keys: roundToBigInt(keys),
         bytes: roundToBigInt(bytes),
@@ -52,10 +50,7 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
         cluster: JSON.parse(JSON.stringify(view)) as JsonObject,
       };
     },
-    getCluster: () => {
-      const overlay = backend.runningOverlay;
-      return overlay === undefined ? toClusterResponse(backend.node) : toOverlayResponse(overlay);
-    },
+    getCluster: () => toClusterResponse(backend.node),
     planLayout: ({ desired }) => planLayout(backend.node, desired, []),
     applyLayout: ({ desired, epoch }, call) =>
       applyLayout(adminCallerOf(backend, call), desired, epoch),
@@ -99,19 +94,6 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
     members,
     ...toLayoutChange(layout, view),
   };
-}
-
-/** An overlay has no layout, so its members are this node and its contacts. */
-function toOverlayResponse(
-  overlay: OverlayHost,
-): MessageInitShape<typeof GetClusterResponseSchema> {
-  const nodes = [{ ...overlay.contact, isStale: false }, ...overlay.contacts()];
-  const members = nodes.map(({ node: id, address, isStale }) => {
-    const problem = isStale ? "it has not responded to its last requests" : "";
-    return { id, address, isConnected: !isStale, problem };
-  });
-  const { replicas } = overlay.config;
-  return { clusterId: overlay.status().name, replicas, strategy: "kademlia", members };
 }
 
 function toLayoutChange(layout: Layout, { change }: LayoutView): object {

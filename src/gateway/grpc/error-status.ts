@@ -10,7 +10,6 @@ import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 import { UnauthenticatedError } from "../auth/authenticator.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
-import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { type Failure, FailureSchema } from "./generated/gramme/v1/call_pb.ts";
 
 const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
@@ -55,9 +54,6 @@ export function toConnectError(error: unknown, onBug: (error: unknown) => void):
   if (error instanceof ConnectError) return error;
   if (error instanceof UnauthenticatedError) {
     return new ConnectError(error.message, Code.Unauthenticated);
-  }
-  if (error instanceof WrongNodeKindError) {
-    return new ConnectError(error.message, Code.Unimplemented);
   }
   if (!GrammeError.is(error)) {
     onBug(error);

@@ -12,7 +12,6 @@ import { after, before, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { OutcomeCallback } from "../../client/request/backend.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { startOverlay } from "../../overlay/start-overlay.ts";
 import {
   startStandaloneNode,
   type StandaloneNode,
@@ -27,7 +26,6 @@ import {
   Sets,
   SortedSets,
 } from "./generated/gramme/v1/collections_pb.ts";
-import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica, RowState } from "./generated/gramme/v1/replica_pb.ts";
 import {
@@ -460,51 +458,10 @@ test("grpc: reflection v1 and v1alpha return the schemas", async () => {
   }
 });
 
-test("grpc: an overlay node serves Kademlia and KV, and rejects cluster calls", async () => {
-  const near = await startOverlay({ listen: "127.0.0.1:0", kademlia: { replicas: 2 } });
-  const { address } = near.status();
-  const far = await startOverlay({
-    seeds: [address],
-    listen: "127.0.0.1:0",
-    kademlia: { replicas: 2 },
-  });
-  const overlayGateway = await GrpcGateway.listen(LOOPBACK);
-  try {
-    overlayGateway.serveOverlay(far);
-    const transport = createGrpcTransport({ baseUrl: `http://${overlayGateway.address}` });
-    const overlay = createClient(Kademlia, transport);
-    const key = text("greeting");
-    const { responder, closest } = await overlay.findNode({ key });
-    assert.equal(responder?.node, far.status().id);
-    assert.deepEqual(
-      closest.map((contact) => contact.address),
-      [address],
-    );
-    await overlay.store({ key, value: text("hello") });
-    assert.deepEqual((await overlay.findValue({ key })).values, [text("hello")]);
-    assert.deepEqual((await createClient(KV, transport).get({ key })).values, [text("hello")]);
-    assert.equal((await overlay.ping({})).responder?.address, far.status().address);
-    const overlayAdmin = createClient(Admin, transport);
-    const health = await overlayAdmin.getHealth({});
-    assert.deepEqual([health.isReady, health.node], [true, far.status().id]);
-    const stats = await overlayAdmin.getStats({});
-    assert.deepEqual([stats.keys, stats.status?.["contacts"]], [1n, 1]);
-    const { members } = await overlayAdmin.getCluster({});
-    assert.deepEqual(
-      members.map(({ id }) => id),
-      [far.status().id, near.status().id],
-    );
-    assert.equal((await toFailure(overlayAdmin.describeCluster({})))[0], Code.Unimplemented);
-  } finally {
-    await overlayGateway.close();
-    await Promise.all([near.close(), far.close()]);
-  }
-});
-
 test("grpc: shutdown completes calls in flight and rejects new connections", async () => {
-  const overlayGateway = await GrpcGateway.listen(LOOPBACK);
-  overlayGateway.serve(node);
-  const baseUrl = `http://${overlayGateway.address}`;
+  const ownGateway = await GrpcGateway.listen(LOOPBACK);
+  ownGateway.serve(node);
+  const baseUrl = `http://${ownGateway.address}`;
   const settles: OutcomeCallback[] = [];
   const submit = mock.method(
     node.host,
@@ -522,7 +479,7 @@ test("grpc: shutdown completes calls in flight and rejects new connections", asy
   assert.deepEqual((await watching.next()).value?.status, Status.SERVING);
   await until(() => settles.length === 2);
   submit.mock.restore();
-  const closed = overlayGateway.close();
+  const closed = ownGateway.close();
   assert.deepEqual((await watching.next()).value?.status, Status.NOT_SERVING);
   assert.equal((await watching.next()).done, true);
   await assert.rejects(fetch(baseUrl));

@@ -16,7 +16,6 @@ import {
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import { GrpcCallHandler } from "./call-handler.ts";
@@ -84,11 +83,6 @@ export class GrpcGateway {
   /** Starts sending calls to a running node. */
   serve(node: ServedNode): void {
     this.#backend.serve(node);
-  }
-
-  /** Like `serve`, for an overlay node. */
-  serveOverlay(overlay: OverlayHost): void {
-    this.#backend.serveOverlay(overlay);
   }
 
   /** Fails the health check, but continues to serve. */

@@ -70,7 +70,7 @@ export class KvService {
       context,
       receipt,
       fencingToken = 0,
-      version = "",
+      version,
     } = await from.getSiblings(keyFrom(key, tuple), toCallOptions(options, scope));
     return {
       values: [...values],

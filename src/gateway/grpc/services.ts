@@ -1,9 +1,7 @@
-/** Registers all gRPC services, and implements the small Health and Kademlia services. */
+/** Registers all gRPC services, and implements the small Health service. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DescService, MessageInitShape } from "@bufbuild/protobuf";
 import { type ServiceImpl, Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
-import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
-import { toFullKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { admin } from "./admin-service.ts";
 import { collections, counters, lists, maps, sets, sortedSets } from "./collection-services.ts";
@@ -18,7 +16,6 @@ import {
 } from "./generated/gramme/v1/collections_pb.ts";
 import { Indexes } from "./generated/gramme/v1/indexes_pb.ts";
 import { indexes } from "./index-service.ts";
-import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
 import {
@@ -33,7 +30,6 @@ import { catalogue } from "./catalogue-service.ts";
 import { Catalogue } from "./generated/gramme/v1/catalogue_pb.ts";
 import { Reflection } from "./reflection-service.ts";
 import { replica } from "./replica-service.ts";
-import { bucketFor, contextOption, toCallOptions } from "./request-options.ts";
 
 const COLLECTIONS = [Counters, Sets, Maps, SortedSets, Lists, Collections];
 export const SERVICES: readonly DescService[] = [
@@ -43,7 +39,6 @@ export const SERVICES: readonly DescService[] = [
   Catalogue,
   Replica,
   Admin,
-  Kademlia,
   Health,
   ServerReflection,
 ];
@@ -69,7 +64,6 @@ export function registerServices(
     .service(Catalogue, catalogue(backend))
     .service(Replica, replica(backend))
     .service(Admin, admin(backend))
-    .service(Kademlia, kademlia(backend))
     .service(Health, health(backend, names))
     .service(ServerReflection, { serverReflectionInfo: (request) => reflection.respond(request) })
     .service(v1alpha.ServerReflection, {
@@ -107,36 +101,6 @@ function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImp
         if (readiness.leaving.aborted) return;
         await sleep(POLL_INTERVAL_MS, undefined, { signal: stopSignal }).catch(() => {});
       }
-    },
-  };
-}
-
-/** The Kademlia service of an overlay node. FindValue and Store behave like KV Get and Put. */
-
-function kademlia(backend: GatewayBackend): ServiceImpl<typeof Kademlia> {
-  return {
-    ping: () => ({ responder: backend.overlay.contact }),
-    findNode: ({ bucket, key }) => {
-      const { overlay } = backend;
-      const closest = overlay.contactsNear(toFullKey(bucket || BUCKET_DEFAULT, key));
-      return {
-        responder: overlay.contact,
-        closest: closest.map((contact) => ({ node: contact.node, address: contact.address })),
-      };
-    },
-    findValue: async ({ bucket, key, options }, scope) => {
-      const from = bucketFor(backend, { bucket, options }, scope);
-      const { values, context, receipt } = await from.getSiblings(
-        key,
-        toCallOptions(options, scope),
-      );
-      return { values: [...values], context: context.bytes, receipt };
-    },
-    store: async ({ bucket, key, value, context: seen, options }, scope) => {
-      const into = bucketFor(backend, { bucket, options }, scope);
-      const callOptions = { ...toCallOptions(options, scope), ...contextOption(seen) };
-      const { context, receipt } = await into.put(key, value, callOptions);
-      return { context: context.bytes, receipt };
     },
   };
 }

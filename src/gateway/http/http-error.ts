@@ -9,7 +9,6 @@
  * The codes are those of `GrammeError`, plus a few that are specific to HTTP.
  */
 import { UnauthenticatedError } from "../auth/authenticator.ts";
-import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
 import { type HttpResponse, jsonResponse } from "./response.ts";
 
@@ -89,10 +88,6 @@ const RETRY_AFTER_S = 1;
 /** Returns undefined for an unexpected exception, whose details must not reach the client. */
 export function errorResponse(error: unknown): HttpResponse | undefined {
   if (error instanceof UnauthenticatedError) return errorResponse(unauthenticatedError(error));
-  if (error instanceof WrongNodeKindError) {
-    const hint = "Send the request to a node of a cluster";
-    return errorResponse(new HttpError("NOT_IMPLEMENTED", error.message, hint));
-  }
   if (!(error instanceof HttpError || GrammeError.is(error))) return undefined;
   const status = STATUS_OF[error.code];
   const headers: Record<string, string> = error instanceof HttpError ? { ...error.headers } : {};

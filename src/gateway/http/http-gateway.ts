@@ -14,8 +14,6 @@ import { pipeline, Readable } from "node:stream";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
-import type { OverlayHost } from "../../overlay/overlay-host.ts";
-import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { validate } from "../../server/config/setting.ts";
 import { ORIGINS } from "../../server/config/value-schemas.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
@@ -46,8 +44,6 @@ import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
 
 interface HttpOptions extends GatewayOptions<HttpLimits> {
-  /** For an overlay node: the metrics to export in place of those of a cluster node. */
-  readonly overlayMetrics?: OverlayMetrics | undefined;
   /** For a node with several workers: returns the metrics of all of them. */
   readonly groupMetrics?: (() => Promise<string>) | undefined;
 }
@@ -57,7 +53,7 @@ interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug" | "groupMet
   readonly config: GatewayConfig;
   readonly cors: Cors;
   readonly limits: HttpLimits;
-  readonly metrics: NodeMetrics | OverlayMetrics;
+  readonly metrics: NodeMetrics;
 }
 
 /** How often Node.js checks connections for header and request timeouts. */
@@ -77,7 +73,7 @@ export class HttpGateway {
   readonly #cors: Cors;
   readonly #isLocal: boolean;
   readonly #onBug: (error: unknown) => void;
-  readonly #metrics: NodeMetrics | OverlayMetrics;
+  readonly #metrics: NodeMetrics;
   readonly #scrape: () => string | Promise<string>;
   readonly #httpMetrics: HttpMetrics;
   readonly #backend: GatewayBackend = new GatewayBackend();
@@ -135,7 +131,7 @@ export class HttpGateway {
     server.setTimeout(limits.idleMs);
     const { onBug = () => {}, groupMetrics } = options;
     const found = { ...config, address: await listenAt(server, config.address) };
-    const metrics = options.overlayMetrics ?? new NodeMetrics();
+    const metrics = new NodeMetrics();
     return new HttpGateway({ server, config: found, cors, limits, metrics, onBug, groupMetrics });
   }
 
@@ -144,31 +140,30 @@ export class HttpGateway {
    * calls into the node.
    */
   onEvent(event: NodeEvent): void {
-    if (this.#metrics instanceof NodeMetrics) this.#metrics.onEvent(event);
+    this.#metrics.onEvent(event);
     this.#backend.readiness.onEvent(event);
   }
 
   /** Returns the metrics of this process in the Prometheus text format. */
   metrics(): string {
-    if (!(this.#metrics instanceof NodeMetrics)) {
-      return this.#metrics.text(this.#backend.runningOverlay?.status());
-    }
     const node = this.#backend.running;
     if (node === undefined) return this.#metrics.text(undefined);
     const hints = node.host.hints({ kind: "list" });
     const layout = node.host.layout();
     const [status, health] = [node.status(), node.host.health.assess()];
-    return this.#metrics.text({ status, layout, health, hints, traffic: node.traffic });
+    return this.#metrics.text({
+      status,
+      layout,
+      health,
+      hints,
+      traffic: node.traffic,
+      overlay: node.host.overlay?.stats(),
+    });
   }
 
   /** Starts sending requests to a running node. */
   serve(node: ServedNode): void {
     this.#backend.serve(node);
-  }
-
-  /** Like `serve`, for an overlay node. */
-  serveOverlay(overlay: OverlayHost): void {
-    this.#backend.serveOverlay(overlay);
   }
 
   /** Fails the readiness probe and stops keeping connections alive, but continues to serve. */

@@ -14,7 +14,6 @@ import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
-import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { MEMBERS_MAX, PREVIEW_BYTES, pageContents, recordContents } from "./key-contents.ts";
 import type { BucketsDocument, CopyDocument, InspectedKey } from "./key-documents.ts";
 import { compareCopies } from "../../client/scan/compare-copies.ts";
@@ -125,9 +124,6 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   const { mode } = ctx.bucket(bucketParam(request), stated);
   const checked = checkOptions("get", options);
   const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
-  if (ref.scope.backend.isOverlay) {
-    throw new WrongNodeKindError("a Kademlia overlay node cannot inspect keys");
-  }
   const query = { operation: "query", value: RECORD_QUERY } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
   const context = new Context(read.context).toString();

@@ -36,7 +36,7 @@ export const NODE_ROUTES: readonly Route[] = [
     responses: {
       200: jsonBody(
         "The status; docs/reference/cli.md describes its fields",
-        anyOf(component("NodeStatus"), component("OverlayStatus")),
+        component("NodeStatus"),
       ),
     },
     handle: async (_request, ctx) => jsonResponse(await ctx.status()),

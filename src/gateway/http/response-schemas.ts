@@ -170,13 +170,6 @@ const LOAD = {
   ...all(NUMBER, "residentBytes", "bytes", "hints"),
   ...all(nullable(NUMBER), "p50Ms", "p95Ms", "p99Ms"),
 };
-const PROCESS = {
-  ...all(STRING, "id", "address", "version"),
-  ...all(INTEGER, "pid", "bytes", "openRequests"),
-  uptimeMs: NUMBER,
-  notReady: STRINGS,
-  storage: nullable(DIAGNOSTICS),
-};
 const HINTS = {
   ...all(INTEGER, "keys", "bytes"),
   target: STRING,
@@ -196,7 +189,11 @@ const NODES: Fields = {
     consumers: list(object({ name: STRING, lagMs: NUMBER })),
   }),
   NodeStatus: object({
-    ...PROCESS,
+    ...all(STRING, "id", "address", "version"),
+    ...all(INTEGER, "pid", "bytes", "openRequests"),
+    uptimeMs: NUMBER,
+    notReady: STRINGS,
+    storage: nullable(DIAGNOSTICS),
     clusterId: STRING,
     state: oneOf("waiting", "running", "stopping", "stopped"),
     ...all(INTEGER, "formatVersion", "formatMax", "generation", "layoutEpoch"),
@@ -210,12 +207,6 @@ const NODES: Fields = {
     ...all(DIAGNOSTICS, "condition", "refill", "memory", "repair", "load", "tombstones"),
     ...all(list(DIAGNOSTICS), "peers", "regionLag", "buckets", "unsharded"),
     ...all(nullable(DIAGNOSTICS), "lastTransfer", "log"),
-  }),
-  OverlayStatus: object({
-    ...PROCESS,
-    name: STRING,
-    ...all(INTEGER, "contacts", "records"),
-    ...all(record(INTEGER), "rpcsSent", "rpcsReceived"),
   }),
   NodeStats: object({
     version: STRING,

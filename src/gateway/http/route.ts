@@ -10,7 +10,6 @@ import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
-import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
@@ -150,9 +149,7 @@ export class RouteContext {
     return this.#backend.bucket(name, mode, this.#guard);
   }
 
-  async status(): Promise<NodeStatus | OverlayStatus> {
-    const overlay = this.#backend.runningOverlay;
-    if (overlay !== undefined) return overlay.status();
+  async status(): Promise<NodeStatus> {
     const isAdmin = this.grants().grants.includes("admin");
     const status = await this.monitor.ownStatus();
     return isAdmin ? status : withoutKeys(status);

@@ -1,5 +1,5 @@
 /**
- * Opens outbound connections to nodes, for clients, peers and the overlay.
+ * Opens outbound connections to nodes, for clients and peers.
  *
  *     idle ──dial──▶ TCP, TLS and handshake ──▶ onHandshakeComplete
  *      ▲                      │ rejected, closed or timed out

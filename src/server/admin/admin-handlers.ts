@@ -134,6 +134,8 @@ function createHandlers(host: Host): AdminHandlers {
       return {};
     },
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
+    "kademlia.rpc": (params) =>
+      host.overlay?.respond(params, host.layout().partitionCount) ?? { kind: "no-overlay" },
   };
 }
 
@@ -178,6 +180,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "clients.command": () => NO_CLIENTS,
     "audit.report": () => ({}),
     "upgrade.finalize": layout,
+    "kademlia.rpc": layout,
   };
 }
 

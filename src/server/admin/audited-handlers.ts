@@ -27,6 +27,7 @@ const UNRECORDED: ReadonlySet<AdminMethod> = new Set([
   "layout.await",
   "bucket.probe",
   "subscribers.report",
+  "kademlia.rpc",
   // This method emits its own event.
   "audit.report",
 ] as const);

@@ -7,6 +7,7 @@
  * settings reject each other.
  */
 import * as v from "valibot";
+import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import { type Layout, LAYOUT_NODES_MAX, REPLICAS_MAX } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
@@ -50,6 +51,7 @@ import {
   type ReplicationOptions,
   toNodeConfig,
 } from "./replication-settings.ts";
+import { OVERLAY, type OverlaySettings, toOverlayConfig } from "./overlay-settings.ts";
 import { formatSeed, parseSeed, PORT_DEFAULT, type Seed } from "./seed.ts";
 import { checkLimits, LIMITS, type ServerLimits } from "./server-limits.ts";
 import { RELOADABLE, required, section, setting, validate, type ValuesOf } from "./setting.ts";
@@ -124,6 +126,8 @@ export interface NodeSettings
    * every write before acknowledging it.
    */
   readonly storage?: StorageOptions;
+  /** Kademlia parameters. Requires `kademlia`. Default: see `OverlaySettings`. */
+  readonly overlay?: Partial<OverlaySettings>;
 }
 
 /** The validated settings with all defaults filled in. Only a port of 0 remains to be resolved. */
@@ -156,6 +160,8 @@ export interface ResolvedSettings {
   /** The only setting of the storage section that also applies without a data directory. */
   readonly trustRestoredData: boolean;
   readonly tls: TlsSettings | undefined;
+  /** Undefined without the setting `kademlia`. */
+  readonly overlay: OverlayConfig | undefined;
 }
 
 export const CLUSTER_ID_DEFAULT = "gramme";
@@ -180,7 +186,7 @@ const SEEDS = listOf(
 export const LOCAL_ENTRIES = {
   id: required(NODE_ID, "Name of this node, unique in its cluster", {
     flag: "--id <name>",
-    defaultText: "n0 for a single node, otherwise required",
+    defaultText: "n0 for a single node, HOST-PORT with kademlia, otherwise required",
     howToChange: "not possible; another name is another node",
   }),
   listen: setting(
@@ -211,6 +217,12 @@ export const LOCAL_ENTRIES = {
     undefined,
     "Hosts or DNS SRV records (srv:NAME) used to discover the addresses of members",
     { flag: "--seeds <host:port,...>" },
+  ),
+  kademlia: setting(
+    BOOLEAN,
+    false,
+    "Find the other nodes by Kademlia lookups from the seeds, join them, and own the closest keys",
+    { flag: "--kademlia", isClusterWide: true },
   ),
   join: setting(SEEDS, undefined, "Members of an existing cluster to join", {
     flag: "--join <host:port,...>",
@@ -355,6 +367,7 @@ export const SHARED = section(SHARED_TOP_ENTRIES);
 const NODE = section({
   ...LOCAL_ENTRIES,
   ...SHARED_ENTRIES,
+  overlay: v.optional(OVERLAY, {}),
   // Only the command line has a default address. A program that embeds a node must choose one.
   listen: ADDRESS,
   secret: v.optional(text("a string of at least 32 characters", /^.{32}/s)),
@@ -362,7 +375,8 @@ const NODE = section({
 });
 
 /** Throws a SettingsError for the first invalid setting. */
-export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSettings {
+export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSettings {
+  const input = withKademlia(given);
   const values = validate(NODE, withoutCustomEngine(input));
   const { peers = [], clusterId, secret, partitions, placement, virtualNodes, limits } = values;
   const id = values.id as NodeId;
@@ -373,10 +387,14 @@ export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSetti
   const seeds = normalizeSeeds([...(values.seeds ?? []), ...join]);
   const advertise = advertisedAddress({ ...values, peers, seeds });
   const members = validateMembers({ ...ownMember(input, peers, advertise), workers }, peers, seeds);
-  const replicas = resolveReplicas(values.replicas, initialMembers.length || members.length);
+  // A Kademlia cluster starts with one node, and adds replicas as nodes join.
+  const expectedMembers = values.kademlia ? Infinity : initialMembers.length || members.length;
+  const replicas = resolveReplicas(values.replicas, expectedMembers);
   const config = toNodeConfig(values);
   const regionReplicas = resolveRegionReplicas(values.regionReplicas);
-  if (join.length === 0) {
+  if (values.kademlia) {
+    if (join.length === 0) checkConsistencyLevels(config, replicas);
+  } else if (join.length === 0) {
     checkInitialRegions(members, { replicas, regionReplicas });
     checkConsistencyLevels(config, ownerCount(members, { replicas, regionReplicas }));
   } else if (isBootstrap) {
@@ -384,7 +402,7 @@ export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSetti
   }
   checkLimits(limits, config);
   const { tokens, tls } = values;
-  const hasPeers = members.length > 1 || seeds.length > 0 || workers > 1;
+  const hasPeers = values.kademlia || members.length > 1 || seeds.length > 0 || workers > 1;
   if (hasPeers) requirePeerAuthentication({ tokens, secret, tls });
   if (input.virtualNodes !== undefined && placement === "balanced") {
     const problem = "applies only to the placements ring and xor";
@@ -420,7 +438,38 @@ export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSetti
     storage: resolveStorage(values.dataDir, values.storage, input.storage),
     trustRestoredData: values.storage.trustRestoredData,
     tls,
+    overlay: values.kademlia ? toOverlayConfig(values.overlay) : undefined,
   };
+}
+
+/** Adds the settings that `kademlia` stands for. The first node has no seeds. */
+function withKademlia(input: NodeSettings): NodeSettings {
+  if (input?.kademlia !== true) {
+    const [field] = Object.keys(input?.overlay ?? {});
+    if (field === undefined) return input;
+    throw new SettingsError(
+      `overlay.${field}`,
+      undefined,
+      "requires kademlia",
+      "set kademlia, or remove it",
+    );
+  }
+  const membership = ["peers", "join", "autoJoin", "bootstrapExpect"] as const;
+  rejectProvided(input, membership, "cannot be combined with kademlia, which joins through seeds");
+  const placement = ["placement", "virtualNodes", "region", "regionReplicas"] as const;
+  rejectProvided(
+    input,
+    placement,
+    "cannot be combined with kademlia, which places keys by distance",
+  );
+  const { seeds = [] } = input;
+  if (seeds.length === 0) return { ...input, placement: "xor", virtualNodes: 1 };
+  rejectProvided(
+    input,
+    CLUSTER_DEFINED_FIELDS,
+    "applies only to the first node, which has no seeds",
+  );
+  return { ...input, join: seeds, autoJoin: true };
 }
 
 /** Computes the layout of epoch 1. Every node gets the same result from the same set of members. */

@@ -6,8 +6,8 @@ import * as v from "valibot";
 import { LOG_LEVELS, SLOW_MS_DEFAULT } from "./log-level.ts";
 import { WORKERS } from "./member-settings.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
+import { OVERLAY } from "./overlay-settings.ts";
 import {
-  configCommandOf,
   listSettings,
   RELOADABLE,
   section,
@@ -25,7 +25,6 @@ import {
   MINUTE,
   oneOf,
   ORIGINS,
-  REMOTE_ADDRESS,
   type SettingSchema,
   text,
 } from "./value-schemas.ts";
@@ -119,12 +118,6 @@ export const PROCESS = section({
     },
   ),
   secretFile: SECRET_FILE,
-  overlay: setting(
-    listOf(REMOTE_ADDRESS, "db1:7500, db2:7500"),
-    undefined,
-    "Overlay nodes to which this node publishes the cluster layout",
-    { flag: "--overlay <host:port,...>" },
-  ),
   tokens: setting(
     text("a path like /etc/gramme/tokens"),
     undefined,
@@ -161,6 +154,7 @@ export const PROCESS_SETTINGS: readonly Setting[] = listSettings(PROCESS);
 /** Every setting of `gramme start` and of the configuration file. */
 export const SETTINGS: readonly Setting[] = [
   ...listSettings(section({ ...LOCAL_ENTRIES, ...SHARED_ENTRIES })),
+  ...listSettings(OVERLAY, "overlay"),
   ...PROCESS_SETTINGS,
 ];
 
@@ -178,7 +172,7 @@ export function validateSetting(declared: Setting, input: unknown): unknown {
     return validate(schema, input, name);
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    const hint = `run ${configCommandOf(declared)} explain ${name} for details`;
+    const hint = `run gramme config explain ${name} for details`;
     throw Object.assign(error, { hint });
   }
 }

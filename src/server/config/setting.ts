@@ -42,8 +42,6 @@ export interface Setting extends ValueMetadata, SettingDetails {
   readonly schema: SettingSchema<unknown>;
   readonly default: unknown;
   readonly variable: string | undefined;
-  /** The command group of a setting that `gramme start` does not read. See `forCommand`. */
-  readonly command?: string;
 }
 
 export type SettingEntries<Values> = {
@@ -124,22 +122,6 @@ export function listSettings(schema: SettingSchema<unknown>, sectionName = ""): 
 }
 
 /**
- * Assigns settings to a command group such as `overlay`. Their variables get its name as a prefix,
- * so that both kinds of node can run in one environment.
- */
-export function forCommand(command: string, settings: readonly Setting[]): readonly Setting[] {
-  return settings.map((each) => {
-    const variable = each.variable?.replace("_", `_${command.toUpperCase()}_`);
-    return { ...each, command, variable };
-  });
-}
-
-/** Returns the command that validates and explains a setting. */
-export function configCommandOf({ command }: Pick<Setting, "command"> = {}): string {
-  return command === undefined ? "gramme config" : `gramme ${command} config`;
-}
-
-/**
  * Returns the value with its defaults filled in. Throws a SettingsError for the first problem.
  * `known` has the settings to suggest for an unknown key, by default those of the schema.
  */
@@ -194,7 +176,7 @@ export function suggestSetting(
       isSimilarToFullName(each),
   );
   if (similar.length === 0) {
-    return `run ${configCommandOf(settings[0])} explain to list all settings`;
+    return "run gramme config explain to list all settings";
   }
   return `did you mean ${similar.slice(0, 3).map(format).join(" or ")}?`;
 }

@@ -49,7 +49,6 @@ test("settings file: rejects an invalid value and states the allowed values", as
   await rejected("id: 7", 1, /^id: must be a name.*\(got 7\)/);
   await rejected("autoJoin: yes", 1, /true or false \(got "yes"\)/);
   await rejected("seeds: db1", 1, /^seeds: must be a list/);
-  await rejected("overlay: [db1:0]", 1, /^overlay\[0\]: cannot connect to port 0/);
   await rejected("id:", 1, /^id: must be a name.*\(got null\)/);
   await rejected("request: 7", 1, /^request must be a mapping/);
   await rejected("- id", 1, /^the file must be a mapping/);

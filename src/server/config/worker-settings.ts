@@ -32,8 +32,8 @@ export function checkWorkers(process: ProcessSettings, node: ResolvedSettings): 
   const reject = (problem: string, hint: string): never => {
     throw new SettingsError("workers", workers, problem, hint);
   };
-  if (process.overlay !== undefined) {
-    reject("cannot be combined with --overlay", "remove one of them");
+  if (node.overlay !== undefined) {
+    reject("cannot be combined with --kademlia", "remove one of them");
   }
   if (node.maxMemory < workers * MAX_MEMORY_MIN) {
     reject("each worker needs 16 MiB of the memory budget", "raise --max-memory");

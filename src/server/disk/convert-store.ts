@@ -254,7 +254,7 @@ function checkSpace(path: string, { keys, bytes }: EngineStats): void {
   throw new DirectoryError(path, problem, "free some disk space, or enlarge the volume");
 }
 
-/** An overlay node has no identity, and a cluster node replaces an unreadable one at its start. */
+/** A node replaces an unreadable identity at its start. */
 async function updateIdentity(
   { path, identityFile }: DataDirectory,
   changes: Partial<NodeIdentity>,

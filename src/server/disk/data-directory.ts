@@ -17,9 +17,6 @@ import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 import { readFormatVersion } from "./format-marker.ts";
 
-/** Exists only in the directory of an overlay node. See `overlay-storage.ts`. */
-export const OVERLAY_NODE_FILE = "overlay-node";
-
 export interface DataDirectory {
   /** The absolute path. */
   readonly path: string;

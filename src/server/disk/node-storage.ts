@@ -45,12 +45,7 @@ import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { discardConversion } from "./conversion-directory.ts";
-import {
-  type DataDirectory,
-  openDataDirectory,
-  awaitDiskWrite,
-  OVERLAY_NODE_FILE,
-} from "./data-directory.ts";
+import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { writeFormatVersion } from "./format-marker.ts";
 import {
@@ -173,10 +168,6 @@ export class NodeStorage {
   ): Promise<NodeStorage> {
     const directory = await openDataDirectory(settings.dir);
     try {
-      if (existsSync(join(directory.path, OVERLAY_NODE_FILE))) {
-        const hint = "use another directory, or gramme overlay start";
-        throw new DirectoryError(directory.path, "it belongs to a Kademlia overlay node", hint);
-      }
       claimForWorkers(directory.path, named.workers ?? 1);
       const { stored } = directory.identityFile;
       const storedId = stored.kind === "found" ? stored.identity.nodeId : "";

@@ -63,8 +63,13 @@ export async function joinCluster(context: StartupContext, stored: StoredMember)
   const seeds = joinSeeds(context, stored);
   const startedAt = performance.now();
   let lastReason = "";
+  let neighbors: readonly string[] = [];
   for (;;) {
-    const result = await pollSeeds(context, seeds, bootstrap, performance.now() - startedAt);
+    const waitedMs = performance.now() - startedAt;
+    const result = await pollSeeds(context, [...seeds, ...neighbors], bootstrap, waitedMs);
+    if (settings.overlay !== undefined && result.layout !== undefined && neighbors.length === 0) {
+      neighbors = await (await import("./kademlia.ts")).findNeighbors(context);
+    }
     signal.throwIfAborted();
     const { layout } = result;
     const isOutdated = layout !== undefined && predates(layout, stored);

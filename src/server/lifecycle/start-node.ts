@@ -303,6 +303,7 @@ async function serve(
   worker: WorkerPlace | undefined,
 ): Promise<RunningNode> {
   const { settings, socketEnv, listener, resolver, address } = context;
+  const kademlia = settings.overlay && (await import("./kademlia.ts"));
   const readiness: NodeReadiness = new NodeReadiness({
     host,
     config: settings.config,
@@ -352,6 +353,7 @@ async function serve(
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
   host.start();
   if (joined !== undefined) await adoptLayout(host, joined);
+  host.overlay = kademlia?.startOverlay(context, host.id, () => transport.layout());
   transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
   return {

@@ -139,8 +139,6 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     const found = findings === "" ? "" : ` It found in the data directory: ${findings}.`;
     return (isUsual ? info : warn)(`${self} ${BOOTS[reason]}.${found}`);
   },
-  "overlay-data-checked": ({ findings }, { self }) =>
-    warn(`${self} found in the data directory: ${findings}.`),
   "storage-read-failed": ({ problem }, { self }) =>
     error(`${self} cannot read from its storage engine: ${problem}.`),
   "restore-check-waiting": ({ reason }, { self }) => warn(`${self} is waiting: ${reason}.`),
@@ -157,6 +155,8 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
 
   // Membership
   "join-waiting": ({ reason }, { self }) => info(`${self} is waiting: ${reason}.`),
+  "neighbors-found": ({ neighbors }, { self }) =>
+    info(`${self} found its closest nodes by a Kademlia lookup: ${formatNames(neighbors)}.`),
   "seed-probed": perNode(({ seed, found, problem }, { self }) => {
     if (problem !== "") return info(`${self} cannot use the seed ${seed}: ${problem}.`);
     return info(`${self} found ${formatNames(found) || "no new node"} at the seed ${seed}.`);

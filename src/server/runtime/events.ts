@@ -52,6 +52,12 @@ export type RestoreCheckEvent =
 export type ClusterEvent =
   /** The node is waiting to join or bootstrap. Emitted whenever the reason changes. */
   | { readonly kind: "join-waiting"; readonly reason: string }
+  /** A joining node has found the nodes closest to its overlay id. */
+  | {
+      readonly kind: "neighbors-found";
+      readonly neighbors: readonly NodeId[];
+      readonly queries: number;
+    }
   /** The node has joined again, and has quarantined the rows of the removed member. */
   | { readonly kind: "removed-data-set-aside"; readonly member: string; readonly path: string }
   /** The node has joined again, and has deleted the rows that the removed member handed over. */
@@ -103,7 +109,7 @@ export type TransportEvent =
   | { readonly kind: "sends-dropped"; readonly peer: NodeId; readonly outboundBytes: number }
   | { readonly kind: "client-closed"; readonly remote: string; readonly reason: string };
 
-/** The events of `gramme start` and `gramme overlay start`. An embedded node has none of them. */
+/** The events of `gramme start`. An embedded node has none of them. */
 export type ProcessEvent =
   | { readonly kind: "default-directory-used"; readonly path: string }
   /** Other machines can send tokens to these addresses without TLS. */
@@ -111,12 +117,11 @@ export type ProcessEvent =
   | { readonly kind: "gateway-listening"; readonly gateway: string; readonly address: string }
   /** Emitted when the reason has changed. `refilled` counts the partitions and rows so far. */
   | { readonly kind: "not-ready"; readonly reason: string; readonly refilled?: number }
-  /** `peers` is a clause about the other nodes. Only an overlay node has an `overlayId`. */
+  /** `peers` is a clause about the other nodes. */
   | {
       readonly kind: "ready";
       readonly address: string;
       readonly peers: string;
-      readonly overlayId?: string;
     }
   /** The node has taken a step toward the replica count of its StatefulSet, or cannot. */
   | {
@@ -124,8 +129,6 @@ export type ProcessEvent =
       readonly level: "info" | "warn";
       readonly message: string;
     }
-  /** An overlay node has found something on disk that a clean shutdown does not leave. */
-  | { readonly kind: "overlay-data-checked"; readonly findings: string }
   | { readonly kind: "stopping" }
   | { readonly kind: "hints-undelivered"; readonly hints: number }
   | { readonly kind: "stopped" }

@@ -97,6 +97,7 @@ import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
 import type { NodeLog } from "./node-log.ts";
 import { ReadingHistory, takeReading } from "./reading-history.ts";
 import { SlowRequests } from "./slow-requests.ts";
+import type { OverlayService } from "./overlay-service.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -235,6 +236,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
   /** Runs `CLIENT` commands on the standalone Redis listener, if there is one. */
   redisClients: AdminHandlers["clients.command"] | undefined = undefined;
+  /** Set if the node has the setting `kademlia`. The host closes it. */
+  overlay: OverlayService | undefined = undefined;
   /** Grows with each admin command, so that cached reports can be discarded. */
   adminCommandCount = 0;
   /** The approximate total size of the stored rows that all requests so far have loaded. */
@@ -1147,6 +1150,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stopped = { reason };
     this.#alarm.stop();
     this.history.stop();
+    this.overlay?.close();
     for (const id of this.#open.ids()) {
       const open = this.#take(id)!;
       const isRead = isReadOnly(open.request.operation);

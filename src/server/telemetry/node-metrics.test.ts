@@ -15,7 +15,6 @@ import { HttpMetrics } from "../../gateway/http/http-gateway.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { TrafficStats } from "../runtime/traffic-stats.ts";
 import type { MetricDescriptor } from "./metric-family.ts";
-import { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "./node-metrics.ts";
 import type { MetricsSnapshot } from "./status-metrics.ts";
 import type { ClusterHealth } from "../../core/node/cluster-health.ts";
@@ -193,7 +192,9 @@ function report(n: number): MetricsSnapshot {
     unavailablePartitions: isUp ? [] : [0],
     problems: isUp ? [] : [{ code: "node-down", share: 1 }],
   } as unknown as ClusterHealth;
-  return { status, layout, health, hints, traffic };
+  const counts = { sent: n, failed: n, received: n, elapsedMs: n };
+  const rpcs = { ping: counts, "find-node": counts, "find-value": counts, store: counts };
+  return { status, layout, health, hints, traffic, overlay: { contacts: n, records: n, rpcs } };
 }
 
 /** Returns the sample lines of one metric. */
@@ -236,9 +237,7 @@ test("metrics: docs/reference/metrics.md lists exactly the registered metrics", 
   const metrics = new NodeMetrics();
   metrics.stop();
   new HttpMetrics(metrics.registry);
-  const overlay = new OverlayMetrics();
-  overlay.stop();
-  const all = [...metrics.registry.descriptors, ...overlay.registry.descriptors];
+  const all = metrics.registry.descriptors;
   const rows = all.map(({ name, type, labels, help }) => {
     return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
   });

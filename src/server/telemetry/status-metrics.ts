@@ -9,6 +9,7 @@ import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { PROBLEM_CODES } from "../../core/node/problems.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
+import type { OverlayStats } from "../runtime/overlay-service.ts";
 import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
 import type { SampledMetric } from "./metric-family.ts";
 import type { MetricRegistry } from "./registry.ts";
@@ -22,6 +23,8 @@ export interface MetricsSnapshot {
   readonly hints: HintReport;
   /** Undefined for a standalone node. */
   readonly traffic: TrafficStats | undefined;
+  /** Set for a node with the setting `kademlia`. */
+  readonly overlay?: OverlayStats | undefined;
 }
 
 type Collector = (report: MetricsSnapshot) => void;
@@ -47,6 +50,7 @@ export class StatusMetrics {
       ),
       ...peers(registry),
       ...messages(registry),
+      kademlia(registry),
     ];
   }
 
@@ -529,4 +533,29 @@ function tombstoneGc(registry: MetricRegistry): readonly Collector[] {
     single(lag, (status) => status.tombstones.lagMs / 1_000),
     single(blockers, (status) => status.tombstones.waitingFor.length),
   ];
+}
+
+function kademlia(registry: MetricRegistry): Collector {
+  const contacts = registry.gauge(
+    "gramme_overlay_contacts",
+    "Nodes in the routing table that respond",
+  );
+  const records = registry.gauge("gramme_overlay_records", "Overlay records stored on the node");
+  const total = (name: string, help: string): SampledMetric =>
+    registry.sampledCounter(`gramme_overlay_${name}_total`, help, "type");
+  const sent = total("rpcs_sent", "Kademlia requests sent: ping, find-node, find-value or store");
+  const failed = total("rpcs_failed", "Kademlia requests sent that got no reply");
+  const seconds = total("rpc_seconds", "Time that the sent Kademlia requests have taken");
+  const received = total("rpcs_received", "Kademlia requests received");
+  return ({ overlay }) => {
+    if (overlay === undefined) return;
+    contacts.set(overlay.contacts);
+    records.set(overlay.records);
+    for (const [type, counts] of Object.entries(overlay.rpcs)) {
+      sent.set(counts.sent, type);
+      failed.set(counts.failed, type);
+      seconds.set(counts.elapsedMs / 1_000, type);
+      received.set(counts.received, type);
+    }
+  };
 }

@@ -19,6 +19,7 @@ import {
   encodeStatusRequest,
   STATUS_BYTES_MAX,
 } from "../../core/wire/admin.ts";
+import { decodeAuth } from "../../core/wire/auth-codec.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { FRAME_KIND, FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, checkFormat, clientHandshake } from "../../core/wire/handshake.ts";
@@ -47,7 +48,7 @@ export interface NodeQuery<Response> {
   ) => Response | undefined;
 }
 
-/** The response, or the reason that there is none. `code` is set for a handshake rejection. */
+/** The response, or the reason that there is none. `code` is set for a rejection. */
 export type QueryResult<Response> =
   | { readonly response: Response }
   | { readonly problem: string; readonly code?: string };
@@ -161,6 +162,8 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
     if (rejection !== undefined) {
       this.onFailed(this.#frames, { kind: "refused", by: "them", rejection });
     }
+    const denial = decodeAuth(kind, bytes, start, end);
+    if (denial?.kind === "forbidden") this.#finish({ problem: denial.message, code: "FORBIDDEN" });
     const response = this.#query.decode(kind, bytes, start, end);
     this.#finish(
       response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response },

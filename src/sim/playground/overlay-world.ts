@@ -1,11 +1,13 @@
 /** A simulated Kademlia overlay under the user's control. */
 import { hash32OfString } from "../../core/base/hash.ts";
 import { sharedBits } from "../../core/kademlia/distance.ts";
-import type { KademliaMessage } from "../../core/kademlia/messages.ts";
-import { type OverlayId, overlayIdOfKey } from "../../core/kademlia/overlay-id.ts";
-import { keyIn } from "../cluster/clients.ts";
+import { type OverlayId, overlayIdOfRecord } from "../../core/kademlia/overlay-id.ts";
 import { Trace } from "../cluster/trace.ts";
-import { OverlayCluster, type OverlayProcess } from "../subsystems/kademlia/overlay-cluster.ts";
+import {
+  OverlayCluster,
+  type OverlayMessage,
+  type OverlayProcess,
+} from "../subsystems/kademlia/overlay-cluster.ts";
 import { type PlaygroundAction, PlaygroundError } from "./actions.ts";
 import { Activity, PLAYGROUND_NETWORK } from "./activity.ts";
 import { counted } from "./narration.ts";
@@ -14,7 +16,7 @@ import type { World } from "./world.ts";
 
 const NODE_COUNT = 40;
 /** With the default k of 20, every node would know almost all others and need only one hop. */
-const CONFIG = { bucketSize: 2, subnetContactsMax: 2, replicas: 2, lookupConcurrency: 1 };
+const CONFIG = { bucketSize: 2, lookupConcurrency: 1 };
 
 export class OverlayWorld implements World {
   readonly nodes: readonly string[];
@@ -63,7 +65,7 @@ export class OverlayWorld implements World {
   #startLookup(process: OverlayProcess, key: string): void {
     const node = nameOf(process);
     if (!process.isUp) throw new PlaygroundError(`${node} is down. Restart it first.`);
-    const target = overlayIdOfKey(keyIn("siblings", key));
+    const target = overlayIdOfRecord(key);
     const state: LookupSnapshot = {
       node,
       key,
@@ -73,21 +75,19 @@ export class OverlayWorld implements World {
     };
     const lookup = { target, state };
     this.#lookup = lookup;
-    this.#cluster.request(
-      process,
-      (overlay, now, request) => overlay.lookup(now, request, target),
-      (outcome) => {
-        const located = outcome.kind === "located" ? outcome : { closest: [], hops: 0 };
-        const closest = located.closest.map(({ id }) =>
+    this.#cluster.run(process, (overlay, now) => {
+      overlay.lookup(now, { kind: "find-node", target }, CONFIG.bucketSize, (_, found) => {
+        const closest = found.closest.map(({ id }) =>
           nameOf(this.#cluster.processes.find(({ contact }) => contact.id === id)!),
         );
-        lookup.state = { ...lookup.state, result: { closest, hops: located.hops } };
+        const hops = found.queried.find(({ contact }) => contact === found.closest[0])?.hop ?? 0;
+        lookup.state = { ...lookup.state, result: { closest, hops } };
         this.activity.write("request", `${node} has found ${closest.join(" and ") || "no node"}.`);
-      },
-    );
+      });
+    });
   }
 
-  #onSend(sender: OverlayProcess, receiver: OverlayProcess, message: KademliaMessage): void {
+  #onSend(sender: OverlayProcess, receiver: OverlayProcess, message: OverlayMessage): void {
     const [from, to] = [nameOf(sender), nameOf(receiver)];
     const { body } = message;
     const { kind } = body;

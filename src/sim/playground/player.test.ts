@@ -35,7 +35,7 @@ const EVIDENCE: Record<string, readonly [kinds: string, outcomes: RegExp]> = {
     "write digest-match",
     /n5 and n6.*gets "milk".*own cart.*fails.*siblings on n1, .* and n6/,
   ],
-  kademlia: ["find-node nodes", /found n22 and n40 .* querying \d of 40.*found n40 and n18/],
+  kademlia: ["find-node nodes", /found n32 and n30 .* querying \d of 40.*found n30 and n38/],
 };
 
 for (const { id, title } of SCENARIOS.slice(1)) {

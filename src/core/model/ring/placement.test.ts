@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { test, type TestContext } from "node:test";
 import fc from "fast-check";
-import { hash32OfString } from "../../base/hash.ts";
 import { balanceOf } from "./balance.ts";
 import { balancedPlacement } from "./balanced-placement.ts";
 import { fairShares } from "./fair-shares.ts";
@@ -125,7 +125,10 @@ test("placement, xor: the owners are the nodes with the nearest tokens", () => {
   for (let partition = 0; partition < 16; partition++) {
     const place = partition * 2 ** 28;
     const distances = layout.nodes.map(({ id }) => {
-      return { id, distance: (hash32OfString(`${id}#0`, 0x746f6b65) ^ place) >>> 0 };
+      return {
+        id,
+        distance: (createHash("sha256").update(`node/${id}`).digest().readUInt32BE() ^ place) >>> 0,
+      };
     });
     distances.sort((one, other) => one.distance - other.distance);
     const nearest = distances.slice(0, 3).map(({ id }) => id);

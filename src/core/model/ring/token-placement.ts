@@ -12,6 +12,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
+import { sha256 } from "../../base/sha256.ts";
 import type { LayoutNode } from "./layout.ts";
 import type { PlacementStrategy, PlacementRequest } from "./placement.ts";
 import { TOKENS_PER_NODE_DEFAULT } from "./strategies.ts";
@@ -27,6 +28,9 @@ const NODES = 0x400;
 
 /** Yields the tokens in order of distance from a position, nearest first. `tokens` is sorted. */
 export type TokenWalk = (tokens: Float64Array, position: number) => Iterable<number>;
+
+/** Returns the position of one of a node's tokens. */
+type TokenPosition = (node: string, token: number) => number;
 
 /** Returns the index of the first token at or after the position, or `high` if there is none. */
 function firstTokenFrom(
@@ -48,21 +52,29 @@ function firstTokenFrom(
  * tokens (virtual nodes) each. A non-default count becomes part of the strategy name and thus of
  * the layout, so that later changes use the same count.
  */
-function tokenPlacement(kind: string, walk: TokenWalk, tokensPerNode: number): PlacementStrategy {
+function tokenPlacement(
+  kind: string,
+  walk: TokenWalk,
+  positionOf: TokenPosition,
+  tokensPerNode: number,
+): PlacementStrategy {
   assert(
     Number.isInteger(tokensPerNode) && tokensPerNode > 0,
     "a node must have at least one token",
   );
   const name = tokensPerNode === TOKENS_PER_NODE_DEFAULT ? kind : `${kind}-${tokensPerNode}`;
-  return { name, place: (request) => place(request, walk, tokensPerNode) };
+  return {
+    name,
+    place: (request) =>
+      place(request, walk, generateTokens(request.nodes, positionOf, tokensPerNode)),
+  };
 }
 
-function place(request: PlacementRequest, walk: TokenWalk, tokensPerNode: number): Uint16Array {
+function place(request: PlacementRequest, walk: TokenWalk, tokens: Float64Array): Uint16Array {
   const { nodes, partitionCount, replicas } = request;
   assert(nodes.length <= NODES, "the node index must fit in a token");
   const width = Math.min(replicas, nodes.length);
   const zones = zonesOf(nodes, replicas);
-  const tokens = generateTokens(nodes, tokensPerNode);
   const table = new Uint16Array(partitionCount * width);
   const zoneOwnerCounts = new Uint16Array(zones.count);
   /** The last partition that chose each node, for a constant-time duplicate check. */
@@ -88,17 +100,25 @@ function place(request: PlacementRequest, walk: TokenWalk, tokensPerNode: number
  * below the maximum weight. Unlike the mean, it rarely changes when a node joins or leaves, so the
  * other nodes keep their tokens.
  */
-function generateTokens(nodes: readonly LayoutNode[], tokensPerNode: number): Float64Array {
+function generateTokens(
+  nodes: readonly LayoutNode[],
+  positionOf: TokenPosition,
+  tokensPerNode: number,
+): Float64Array {
   const heaviest = nodes.reduce((weight, node) => Math.max(weight, node.weight), 1);
   const unit = 1 << (31 - Math.clz32(heaviest));
   const tokens: number[] = [];
   for (const [index, { id, weight }] of nodes.entries()) {
     const count = Math.max(1, Math.round((tokensPerNode * weight) / unit));
     for (let token = 0; token < count; token++) {
-      tokens.push(hash32OfString(`${id}#${token}`, TOKEN_SEED) * NODES + index);
+      tokens.push(positionOf(id, token) * NODES + index);
     }
   }
   return Float64Array.from(tokens).sort();
+}
+
+function hashedPosition(node: string, token: number): number {
+  return hash32OfString(`${node}#${token}`, TOKEN_SEED);
 }
 
 /**
@@ -110,7 +130,7 @@ function generateTokens(nodes: readonly LayoutNode[], tokensPerNode: number): Fl
  */
 
 export function ringPlacement(tokensPerNode: number = TOKENS_PER_NODE_DEFAULT): PlacementStrategy {
-  return tokenPlacement("ring", clockwise, tokensPerNode);
+  return tokenPlacement("ring", clockwise, hashedPosition, tokensPerNode);
 }
 
 function* clockwise(tokens: Float64Array, position: number): Generator<number> {
@@ -125,12 +145,24 @@ function* clockwise(tokens: Float64Array, position: number): Generator<number> {
  *          0 ── b ───── a ── c ──|── a ── b ────── c ── 2^32       tokens
  *                   ^ partition 5: its own half first, then the other
  *
- * With this metric, a node that knows only part of the cluster can find owners by querying closer
- * nodes, as `core/kademlia` does.
+ * The first token of a node is the start of its overlay id. With one token per node, the owners are
+ * therefore the nodes that a Kademlia lookup of the partition's position finds.
  */
 
 export function xorPlacement(tokensPerNode: number = TOKENS_PER_NODE_DEFAULT): PlacementStrategy {
-  return tokenPlacement("xor", nearestFirst, tokensPerNode);
+  return tokenPlacement("xor", nearestFirst, xorPosition, tokensPerNode);
+}
+
+/** The overlay id of a node starts with these bytes. */
+export function hashOfNode(node: string): Uint8Array {
+  return sha256(`node/${node}`);
+}
+
+function xorPosition(node: string, token: number): number {
+  if (token > 0) return hashedPosition(node, token);
+  return hashOfNode(node)
+    .subarray(0, 4)
+    .reduce((position, byte) => position * 256 + byte, 0);
 }
 
 /** Halves the range repeatedly and visits the nearer half first. */

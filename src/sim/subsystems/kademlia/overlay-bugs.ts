@@ -8,7 +8,6 @@ import { RecordStore } from "../../../core/kademlia/record-store.ts";
 import { BucketRefresher } from "../../../core/kademlia/bucket-refresher.ts";
 import { Republisher } from "../../../core/kademlia/republisher.ts";
 import { RoutingTable } from "../../../core/kademlia/routing-table.ts";
-import { StoreFanout } from "../../../core/kademlia/store-fanout.ts";
 import type { Undo } from "../../mutations/patch.ts";
 import { patchMethod, undoAll } from "../../mutations/patch.ts";
 import type { OverlayRule } from "./overlay-checker.ts";
@@ -22,44 +21,10 @@ export interface OverlayBug {
 
 export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, OverlayBug>([
   [
-    "ack-on-send",
-    {
-      description: "a write is acknowledged as soon as it is sent",
-      rule: "K1",
-      apply: () =>
-        patchMethod(
-          StoreFanout.prototype,
-          "start",
-          (original) =>
-            function (this: StoreFanout, now, targets) {
-              original.call(this, now, targets);
-              this.acks = targets.length;
-            },
-        ),
-    },
-  ],
-  [
-    "ack-before-sync",
-    {
-      description: "a record is acknowledged before it is on the disk",
-      rule: "K1",
-      apply: () =>
-        patchMethod(
-          RecordStore.prototype,
-          "join",
-          (original) =>
-            function (this: RecordStore, now, keyId, record, remainingMs, onDone) {
-              original.call(this, now, keyId, record, remainingMs);
-              onDone?.("ok");
-            },
-        ),
-    },
-  ],
-  [
     "never-republished",
     {
       description: "records are never republished",
-      rule: "K2",
+      rule: "K1",
       apply: () =>
         undoAll([
           patchMethod(Republisher.prototype, "onDeadline", () => () => {}),
@@ -71,23 +36,22 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "rpc-timeout-ignored",
     {
       description: "a request to an unresponsive node never times out",
-      rule: "K3",
+      rule: "K2",
       apply: () => patchMethod(RpcTable.prototype, "onTimeout", () => () => {}),
     },
   ],
   [
-    "last-sent-wins",
+    "first-value-kept",
     {
-      description: "a record overwrites the stored one instead of being joined with it",
-      rule: "K4",
+      description: "a node keeps the first value of a record instead of the newest one",
+      rule: "K1",
       apply: () =>
         patchMethod(
           RecordStore.prototype,
-          "join",
+          "put",
           (original) =>
-            function (this: RecordStore, now, keyId, record, remainingMs, onDone) {
-              this.remove(keyId);
-              original.call(this, now, keyId, record, remainingMs, onDone);
+            function (this: RecordStore, now, key, record) {
+              return original.call(this, now, key, this.get(now, key) ?? record);
             },
         ),
     },
@@ -96,7 +60,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "oversized-replies",
     {
       description: "a response contains more than k contacts",
-      rule: "K5",
+      rule: "K3",
       apply: () =>
         patchMethod(
           RoutingTable.prototype,
@@ -112,7 +76,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "unverified-contacts-added",
     {
       description: "the sender of a request becomes a contact without address verification",
-      rule: "K6",
+      rule: "K4",
       apply: () =>
         patchMethod(
           ContactManager.prototype,
@@ -128,7 +92,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "no-self-lookup",
     {
       description: "nodes neither look up their own id nor verify unknown senders",
-      rule: "K7",
+      rule: "K5",
       apply: () =>
         undoAll([
           patchMethod(BucketRefresher.prototype, "onReply", () => () => {}),

@@ -1,34 +1,33 @@
 /**
  * Simulates a Kademlia overlay of up to about 10,000 nodes with churn, in virtual time.
  *
- * Processes reach each other by address. A message for a specific node is lost if a different node
- * now has that address. Clients have no address; they are reachable by name while they are up, as
- * if over the connection that they opened.
+ * Processes reach each other by address. A request for a specific node is lost if a different node
+ * now has that address. A reply returns to the boot that has sent the request.
  *
  * A bucket here is a k-bucket of the routing table, not a set of keys.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
 import { compareDistance } from "../../../core/kademlia/distance.ts";
-import type { KademliaEvent } from "../../../core/kademlia/events.ts";
-import {
-  type Contact,
-  type KademliaMessage,
-  kademliaMessageBytes,
-} from "../../../core/kademlia/messages.ts";
-import { type OverlayConfig, CLUSTER_OVERLAY } from "../../../core/kademlia/overlay-config.ts";
+import type { OverlayDestination } from "../../../core/kademlia/env.ts";
+import type { Contact, KademliaReply, KademliaRequest } from "../../../core/kademlia/messages.ts";
+import { DEFAULT_OVERLAY, type OverlayConfig } from "../../../core/kademlia/overlay-config.ts";
 import {
   overlayIdOfNode,
   type OverlayId,
   OVERLAY_ID_BITS,
 } from "../../../core/kademlia/overlay-id.ts";
-import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
 import { Overlay } from "../../../core/kademlia/overlay.ts";
-import type { OverlayDestination } from "../../../core/kademlia/env.ts";
-import type { RecordDisk } from "../../../core/kademlia/record-store.ts";
 import { nodeId } from "../../../core/model/ring/node-id.ts";
 import { EventLoop, WakeTimer } from "../event-loop.ts";
 import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
+
+export interface OverlayMessage<Body = KademliaRequest | KademliaReply> {
+  /** The request id, which the reply echoes. */
+  readonly id: number;
+  readonly sender: Contact;
+  readonly body: Body;
+}
 
 export interface OverlayClusterOptions {
   readonly seed: number | string;
@@ -39,10 +38,8 @@ export interface OverlayClusterOptions {
   readonly network?: Partial<MemberNetworkOptions>;
   /** If true, a message to a dead process reports it as unreachable, like a refused connection. */
   readonly refusesConnections?: boolean;
-  /** If set, nodes have disks, and each write takes this long on average. */
-  readonly diskMsMean?: number | undefined;
-  /** Transforms each outgoing message, for example to forge it or pass it through a codec. */
-  readonly intercept?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
+  /** Transforms each outgoing message, for example to forge it. It must keep its kind. */
+  readonly intercept?: (from: OverlayProcess, message: OverlayMessage) => OverlayMessage;
 }
 
 /** A wide-area network with a mean one-way latency of 30 ms. */
@@ -52,49 +49,39 @@ const WAN_NETWORK: MemberNetworkOptions = {
   lossRate: 0,
   duplicateRate: 0,
 };
+const WAN_TIMEOUTS = { rpcTimeoutMs: 500, lookupTimeoutMs: 10_000 };
 const SEEDS = 3;
 
 export class OverlayCluster extends EventLoop {
   readonly config: OverlayConfig;
   readonly network: MemberNetwork;
   readonly processes: readonly OverlayProcess[];
-  readonly traffic: { messages: number; bytes: number } = { messages: 0, bytes: 0 };
   readonly random: Random;
-  onEvent: (by: OverlayProcess, event: KademliaEvent) => void = () => {};
   /** `to` is undefined if no process has the destination address. */
-  onMessage: (by: OverlayProcess, message: KademliaMessage, to?: OverlayProcess) => void = () => {};
-  onDeliver: (to: OverlayProcess, message: KademliaMessage) => void = () => {};
-  /** Requests without a response yet. */
-  readonly #pending: Map<number, (outcome: OverlayOutcome) => void> = new Map();
+  onMessage: (by: OverlayProcess, message: OverlayMessage, to?: OverlayProcess) => void = () => {};
+  onDeliver: (to: OverlayProcess, message: OverlayMessage) => void = () => {};
   readonly #options: OverlayClusterOptions;
   readonly #byAddress: Map<string, OverlayProcess> = new Map();
-  readonly #byNode: Map<string, OverlayProcess> = new Map();
-  #requests = 0;
 
   constructor(options: OverlayClusterOptions) {
     super();
     this.#options = options;
-    this.config = { ...CLUSTER_OVERLAY, ...options.config };
+    this.config = { ...DEFAULT_OVERLAY, ...WAN_TIMEOUTS, ...options.config };
     this.random = new Random(options.seed);
     this.network = new MemberNetwork(this.random.fork("network"));
     this.network.options = { ...WAN_NETWORK, ...options.network };
     const { count, clients = 0 } = options;
     this.processes = Array.from(
       { length: count + clients },
-      (_, index) =>
-        new OverlayProcess(this, index, index >= count, options.diskMsMean !== undefined),
+      (_, index) => new OverlayProcess(this, index, index >= count),
     );
     for (const process of this.processes) this.#byAddress.set(process.contact.address, process);
-  }
-
-  get pendingRequests(): number {
-    return this.#pending.size;
   }
 
   /** Starts all processes at once, with the routing tables of a long-running overlay. */
   startWarm(): void {
     for (const process of this.processes) {
-      this.#bootProcess(process, [], false);
+      this.#boot(process, [], false);
       process.upSince = Number.NEGATIVE_INFINITY;
     }
     const contacts = this.processes.filter(({ isClient }) => !isClient);
@@ -103,26 +90,27 @@ export class OverlayCluster extends EventLoop {
       this.random.fork("tables"),
     );
     for (const process of this.processes) {
-      const known = tables.of(process.contact.id, this.config.bucketSize);
-      this.run(process, (overlay, now) => overlay.start(now, known));
+      for (const known of tables.of(process.contact.id, this.config.bucketSize)) {
+        process.overlay.table.admit(this.now, known);
+      }
+      this.#start(process);
     }
   }
 
   /** Boots a process that knows only a few seed addresses, preferably of nodes that are up. */
   join(process: OverlayProcess): void {
-    this.#bootProcess(process, this.#pickSeeds(), false);
-    this.run(process, (overlay, now) => overlay.start(now));
+    this.#boot(process, this.#pickSeeds(), false);
+    this.#start(process);
   }
 
-  /** Like `join`, but the process keeps its node id and its disk. */
+  /** Like `join`, but the process keeps its node id. */
   restart(process: OverlayProcess): void {
-    this.#bootProcess(process, this.#pickSeeds(), true);
-    this.run(process, (overlay, now) => {
-      for (const [keyId, { bytes, expiresAt }] of process.disk ?? []) {
-        overlay.records.restore(now, { keyId, bytes, remainingMs: expiresAt - now });
-      }
-      overlay.start(now);
-    });
+    this.#boot(process, this.#pickSeeds(), true);
+    this.#start(process);
+  }
+
+  #start(process: OverlayProcess): void {
+    if (!process.isClient) this.run(process, (overlay, now) => overlay.start(now));
   }
 
   #pickSeeds(): readonly string[] {
@@ -139,25 +127,6 @@ export class OverlayCluster extends EventLoop {
 
   crash(process: OverlayProcess): void {
     process.isUp = false;
-    this.#byNode.delete(process.contact.node);
-  }
-
-  leave(process: OverlayProcess): void {
-    this.run(process, (overlay, now) => overlay.leave(now));
-    this.crash(process);
-  }
-
-  /**
-   * Submits a request to a process. `onOutcome` is called once, unless the process crashes first.
-   */
-  request(
-    process: OverlayProcess,
-    call: (overlay: Overlay, now: Instant, request: number) => void,
-    onOutcome: (outcome: OverlayOutcome) => void,
-  ): void {
-    const request = ++this.#requests;
-    this.#pending.set(request, onOutcome);
-    this.run(process, (overlay, now) => call(overlay, now, request));
   }
 
   run(process: OverlayProcess, input: (overlay: Overlay, now: Instant) => void): void {
@@ -181,95 +150,53 @@ export class OverlayCluster extends EventLoop {
     return found;
   }
 
-  #bootProcess(process: OverlayProcess, seeds: readonly string[], isRestart: boolean): void {
-    process.boot(this.now, isRestart, (contact) => {
-      const label = isRestart ? `${contact.node} boot ${process.bootCount}` : contact.node;
-      const random = this.random.fork(label);
-      return new Overlay({
-        node: contact.node,
-        address: contact.address,
-        seeds,
-        disk: this.#diskOf(process, random),
-        config: this.config,
-        random,
-        identity: { high: random.next() | 0, low: random.next() | 0 },
-        epochs: countFromOne(),
-        effects: {
-          send: (to, message) => this.#send(process, to, message),
-          reply: (request, outcome) => this.#onReply(request, outcome),
-          emit: (event) => this.onEvent(process, event),
-        },
+  #boot(process: OverlayProcess, seeds: readonly string[], isRestart: boolean): void {
+    process.boot(this.now, isRestart, (self) => {
+      const random = this.random.fork(`${self.node} boot ${process.bootCount}`);
+      const send = (to: OverlayDestination, id: number, body: KademliaRequest): void => {
+        this.#request(process, to, { id, sender: self, body });
+      };
+      return new Overlay({ self, seeds: () => seeds, config: this.config, random, send });
+    });
+  }
+
+  #request(
+    from: OverlayProcess,
+    to: OverlayDestination,
+    request: OverlayMessage<KademliaRequest>,
+  ): void {
+    const target = this.#byAddress.get(to.address);
+    const { bootCount } = from;
+    const isSameBoot = (): boolean => from.isUp && from.bootCount === bootCount;
+    this.#send(from, target, request, (message) => {
+      const { id, sender, body } = message;
+      if (!target!.isUp || (to.node !== undefined && to.node !== target!.contact.node)) {
+        if (this.#options.refusesConnections !== true || !isSameBoot()) return;
+        return this.run(from, (overlay, now) => overlay.onUnreachable(now, id));
+      }
+      this.onDeliver(target!, message);
+      this.run(target!, (overlay, now) => {
+        const reply = overlay.respond(now, from.isClient ? undefined : sender, body);
+        this.#send(target!, from, { id, sender: target!.contact, body: reply }, (response) => {
+          if (!isSameBoot()) return;
+          this.onDeliver(from, response);
+          this.run(from, (caller, at) => caller.onReply(at, id, response.sender, response.body));
+        });
       });
     });
-    this.#byNode.set(process.contact.node, process);
   }
 
-  /** Writes take effect in order and after a delay. A crash loses those that are still pending. */
-  #diskOf(process: OverlayProcess, random: Random): RecordDisk | undefined {
-    const { disk, bootCount } = process;
-    if (disk === undefined) return undefined;
-    const queue: (() => void)[] = [];
-    const enqueue = (write: () => void): void => {
-      queue.push(write);
-      this.after(random.exponential(this.#options.diskMsMean!), () => {
-        if (process.isUp && process.bootCount === bootCount) queue.shift()!();
-      });
-    };
-    return {
-      save: ({ keyId, bytes, remainingMs }, token) => {
-        const expiresAt = this.now + remainingMs;
-        enqueue(() => {
-          const result = process.isDiskFull ? "full" : "durable";
-          if (result === "durable") disk.set(keyId, { bytes, expiresAt });
-          this.run(process, (overlay, now) => overlay.completed(now, token, result));
-        });
-      },
-      remove: (keyId) => enqueue(() => disk.delete(keyId)),
-    };
-  }
-
-  #onReply(request: number, outcome: OverlayOutcome): void {
-    const onOutcome = this.#pending.get(request);
-    this.#pending.delete(request);
-    onOutcome!(outcome);
-  }
-
-  #send(from: OverlayProcess, to: OverlayDestination, original: KademliaMessage): void {
-    const message = this.#options.intercept?.(from, original) ?? original;
-    this.traffic.messages++;
-    this.traffic.bytes += kademliaMessageBytes(message);
-    const target = this.#resolve(to);
-    this.onMessage(from, message, target);
-    if (target === undefined || !this.network.passes(from.index, target.index)) return;
-    const { contact, bootCount } = from;
-    for (const delayMs of this.network.delaysMs()) {
-      this.after(delayMs, () => {
-        if (target.isUp) return this.#deliver(contact, target, to, message);
-        if (this.#options.refusesConnections !== true || from.bootCount !== bootCount) return;
-        this.run(from, (overlay, now) => overlay.onUnreachable(now, to.address));
-      });
-    }
-  }
-
-  #deliver(
-    from: Contact,
-    target: OverlayProcess,
-    to: OverlayDestination,
-    message: KademliaMessage,
+  #send<Message extends OverlayMessage>(
+    from: OverlayProcess,
+    to: OverlayProcess | undefined,
+    original: Message,
+    deliver: (message: Message) => void,
   ): void {
-    if (to.node !== undefined && to.node !== target.contact.node) return;
-    this.onDeliver(target, message);
-    this.run(target, (overlay, now) => overlay.receive(now, from.node, message));
+    const message = (this.#options.intercept?.(from, original) ?? original) as Message;
+    this.onMessage(from, message, to);
+    if (to === undefined || !this.network.passes(from.index, to.index)) return;
+    for (const delayMs of this.network.delaysMs()) this.after(delayMs, () => deliver(message));
   }
-
-  #resolve({ node, address }: OverlayDestination): OverlayProcess | undefined {
-    return address === "" ? this.#byNode.get(node ?? "") : this.#byAddress.get(address);
-  }
-}
-
-function countFromOne(): { take(): number } {
-  let last = 0;
-  return { take: () => ++last };
 }
 
 /**
@@ -336,16 +263,13 @@ function bitOf(id: OverlayId, bit: number): number {
 
 /**
  * A simulated process that runs only an overlay. Except after `restart`, each boot is a new node,
- * with the same address but a new name and no records.
+ * with the same address but a new name.
  */
 
 export class OverlayProcess {
   readonly index: number;
   readonly isClient: boolean;
   readonly timer: WakeTimer;
-  /** The durable records. Undefined for a process without a disk. */
-  readonly disk: Map<OverlayId, { bytes: Uint8Array; expiresAt: Instant }> | undefined;
-  isDiskFull = false;
   bootCount = 0;
   isUp = false;
   upSince: Instant = 0;
@@ -353,9 +277,8 @@ export class OverlayProcess {
   contact: Contact;
   #overlay: Overlay | undefined = undefined;
 
-  constructor(cluster: OverlayCluster, index: number, isClient: boolean, hasDisk: boolean) {
+  constructor(cluster: OverlayCluster, index: number, isClient: boolean) {
     this.index = index;
-    this.disk = hasDisk ? new Map() : undefined;
     this.isClient = isClient;
     this.timer = new WakeTimer(cluster, () =>
       cluster.run(this, (overlay, now) => overlay.advance(now)),
@@ -369,10 +292,7 @@ export class OverlayProcess {
 
   boot(now: Instant, isRestart: boolean, create: (contact: Contact) => Overlay): void {
     this.bootCount++;
-    if (!isRestart) {
-      this.contact = this.#contactOf(this.bootCount);
-      this.disk?.clear();
-    }
+    if (!isRestart) this.contact = this.#contactOf(this.bootCount);
     this.isUp = true;
     this.upSince = now;
     this.timer.cancel();

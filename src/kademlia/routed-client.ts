@@ -1,18 +1,18 @@
 /**
- * A cluster client that holds no layout. It finds a key's owners through their announcements in an
- * overlay.
+ * A cluster client that holds no layout. It sends a request to the closest nodes that a Kademlia
+ * lookup of the key's partition finds.
  *
- *     submit           ─▶ partition ─▶ announcement (cached or looked up) ─▶ first connected owner
- *     response         ─▶ settle; a newer epoch invalidates the cached announcement
- *     connection lost  ─▶ a read goes to another owner; a write has an unknown outcome
- *     no owner is up   ─▶ look up the announcement again, once
+ *     submit           ─▶ partition ─▶ closest nodes (cached or looked up) ─▶ first connected one
+ *     response         ─▶ settle; a new epoch of the partition removes it from the cache
+ *     connection lost  ─▶ a read goes to another node; a write has an unknown outcome
+ *     none is up       ─▶ look up the partition again, once
  *
- * Its memory is bounded regardless of cluster size: it keeps the overlay contacts and the most
- * recently used announcements and connections. A node reached through a stale announcement forwards
- * the request.
+ * A node that does not own the key forwards the request, so a wrong lookup costs only one hop.
  */
 import { unavailable } from "../core/retry/call-outcome.ts";
-import type { OwnerAnnouncement } from "../core/kademlia/owner-announcement.ts";
+import type { LookupResult } from "../core/kademlia/lookup.ts";
+import type { Contact } from "../core/kademlia/messages.ts";
+import { overlayIdOfPartition } from "../core/kademlia/overlay-id.ts";
 import type { Outcome } from "../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { Key } from "../core/model/ring/key.ts";
@@ -21,7 +21,7 @@ import type { HandshakeMessage } from "../core/wire/handshake.ts";
 import { clientHandshake } from "../core/wire/handshake.ts";
 import { Connection, type ConnectionDelegate } from "../client/remote/connection.ts";
 import type { RequestBackend, OutcomeCallback } from "../client/request/backend.ts";
-import { DEFAULT_REMOTE_OPTIONS, type RemoteOptions } from "../client/remote/remote-options.ts";
+import type { RemoteOptions } from "../client/remote/remote-options.ts";
 import {
   CLIENT_CLOSED,
   type PendingRequest,
@@ -29,63 +29,67 @@ import {
 } from "../client/remote/request-table.ts";
 import { parseAddress } from "../net/tcp/address.ts";
 import type { SocketEnv } from "../net/tcp/frame-socket.ts";
-import { Tick } from "../net/tcp/tick.ts";
-import { WriterPool } from "../net/tcp/writer-pool.ts";
-import type { OverlayHost } from "./overlay-host.ts";
+import type { OverlayHost } from "../server/transport/overlay-host.ts";
 
 interface RouteState {
   readonly partition: number;
   hasRetriedLookup: boolean;
 }
 
-/** The default request timeout, which covers a lookup and the node's own timeout. */
-const TIMEOUT_MS = 10_000;
-const CACHED_ANNOUNCEMENTS_MAX = 4_096;
+interface Route {
+  readonly closest: readonly Contact[];
+  /** The epoch of the partition in the first response on this route. */
+  epoch?: number;
+}
+
+/** The number of nodes that a lookup must find. */
+export const CLOSEST_NODES = 3;
 const CONNECTIONS_MAX = 256;
 
 export class RoutedClient implements RequestBackend, ConnectionDelegate {
-  readonly socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
-  readonly limits: RemoteOptions = { ...DEFAULT_REMOTE_OPTIONS, requestTimeoutMs: TIMEOUT_MS };
-  readonly #clusterId: string;
-  readonly #partitioner: Partitioner;
-  /**
-   * Used for partitions without an announcement. Any member forwards requests for keys it does not
-   * own.
-   */
-  readonly #fallback: OwnerAnnouncement;
+  readonly socketEnv: SocketEnv;
+  readonly limits: RemoteOptions;
+  readonly partitioner: Partitioner;
   readonly #overlay: OverlayHost;
-  /** Announcements by partition, least recently used first. */
-  readonly #announcements: Map<number, OwnerAnnouncement> = new Map();
-  readonly #lookups: Map<number, Promise<OwnerAnnouncement | undefined>> = new Map();
+  readonly #routes: Map<number, Route> = new Map();
+  readonly #lookups: Map<number, Promise<LookupResult>> = new Map();
   readonly #connections: Map<string, Connection> = new Map();
-  readonly #requests: RequestTable<RouteState> = new RequestTable(this.limits, this.socketEnv.tick);
+  readonly #requests: RequestTable<RouteState>;
   #closing: Promise<void> | undefined = undefined;
 
-  /** Resolves to undefined if the overlay has no announcement for the cluster. */
-  static async find(overlay: OverlayHost, clusterId: string): Promise<RoutedClient | undefined> {
-    const announcement = await overlay.ownersOf(clusterId, 0);
-    return announcement && new RoutedClient(overlay, clusterId, announcement);
-  }
-
-  private constructor(overlay: OverlayHost, clusterId: string, fallback: OwnerAnnouncement) {
+  /** A node must have responded to the overlay already. The client closes the overlay. */
+  constructor(overlay: OverlayHost, socketEnv: SocketEnv, limits: RemoteOptions) {
+    this.socketEnv = socketEnv;
+    this.limits = limits;
+    this.partitioner = new Partitioner(overlay.partitions);
     this.#overlay = overlay;
-    this.#clusterId = clusterId;
-    this.#partitioner = new Partitioner(fallback.partitions);
-    this.#fallback = fallback;
-    this.#announcements.set(0, fallback);
-    this.socketEnv.tick.first = this.#requests;
+    this.#requests = new RequestTable(limits, socketEnv.tick);
+    socketEnv.tick.first = this.#requests;
   }
 
-  /** Returns a key's owners from the cache, or an empty list. It never starts a lookup. */
+  /** Returns the closest nodes of a key from the cache, or an empty list. It starts no lookup. */
   ownersOf(key: Key): readonly string[] {
-    const announcement = this.#announcements.get(this.#partitioner.of(key));
-    return announcement?.owners.map(({ node }) => node) ?? [];
+    return this.#routes.get(this.partitioner.of(key))?.closest.map(({ node }) => node) ?? [];
+  }
+
+  /** Concurrent calls for the same partition share one lookup. */
+  findRoute(partition: number): Promise<LookupResult> {
+    let lookup = this.#lookups.get(partition);
+    if (lookup !== undefined) return lookup;
+    const target = overlayIdOfPartition(partition, this.partitioner.count);
+    lookup = this.#overlay.lookup({ kind: "find-node", target }, CLOSEST_NODES).then((result) => {
+      this.#lookups.delete(partition);
+      if (result.closest.length > 0) this.#routes.set(partition, { closest: result.closest });
+      return result;
+    });
+    this.#lookups.set(partition, lookup);
+    return lookup;
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const rejection = this.#requests.rejection(request);
     if (rejection !== undefined) return this.#requests.reject(settle, rejection);
-    const route = { partition: this.#partitioner.of(request.key), hasRetriedLookup: false };
+    const route = { partition: this.partitioner.of(request.key), hasRetriedLookup: false };
     const pending = this.#requests.add(request, settle, route, performance.now());
     void this.#route(pending);
     return pending.id;
@@ -103,7 +107,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   // ConnectionDelegate
 
   localHandshake(): HandshakeMessage {
-    return clientHandshake(this.#clusterId);
+    return clientHandshake(this.limits.clusterId);
   }
 
   onReady(): void {
@@ -117,7 +121,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     if (outcome.kind !== "failed") {
       this.#onEpoch(pending.route.partition, outcome.receipt.epoch);
     } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
-      this.#announcements.delete(pending.route.partition);
+      this.#routes.delete(pending.route.partition);
       if (pending.canResend) return void this.#route(pending);
     }
     this.#requests.complete(pending, outcome);
@@ -135,14 +139,14 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     for (const pending of this.#requests.takeWaiting()) void this.#route(pending);
   }
 
-  /** Sends the request to the first connected owner, and dials the owners listed before it. */
+  /** Sends the request to the first connected node, and dials the closer ones. */
   async #route(pending: PendingRequest<RouteState>): Promise<void> {
     const { partition } = pending.route;
     pending.connection = undefined;
-    const announcement = (await this.#announcementOf(partition)) ?? this.#fallback;
+    const { closest } = this.#routes.get(partition) ?? (await this.findRoute(partition));
     if (this.#requests.get(pending.id) !== pending) return;
     let isDialing = false;
-    for (const { address } of announcement.owners) {
+    for (const { address } of closest) {
       const connection = this.#connectionTo(address);
       if (connection?.isReady === true) return this.#send(pending, connection);
       connection?.connect();
@@ -152,41 +156,17 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       this.#requests.wait(pending);
     } else if (!pending.route.hasRetriedLookup) {
       pending.route.hasRetriedLookup = true;
-      this.#announcements.delete(partition);
+      this.#routes.delete(partition);
       await this.#route(pending);
     } else {
-      const detail = `no owner of partition ${partition} in ${this.#clusterId} is reachable`;
+      const detail = `the lookup of partition ${partition} found no reachable node`;
       this.#requests.fail(pending, unavailable(detail));
     }
   }
 
   #onEpoch(partition: number, epoch: number): void {
-    const announcement = this.#announcements.get(partition);
-    if (announcement !== undefined && announcement.epoch < epoch) {
-      this.#announcements.delete(partition);
-    }
-  }
-
-  /** Concurrent requests for the same partition share one lookup. */
-  async #announcementOf(partition: number): Promise<OwnerAnnouncement | undefined> {
-    const cached = this.#announcements.get(partition);
-    if (cached !== undefined) return this.#cache(partition, cached);
-    const inFlight = this.#lookups.get(partition);
-    if (inFlight !== undefined) return inFlight;
-    const lookup = this.#overlay.ownersOf(this.#clusterId, partition);
-    this.#lookups.set(partition, lookup);
-    const announcement = await lookup;
-    this.#lookups.delete(partition);
-    return announcement && this.#cache(partition, announcement);
-  }
-
-  #cache(partition: number, announcement: OwnerAnnouncement): OwnerAnnouncement {
-    this.#announcements.delete(partition);
-    this.#announcements.set(partition, announcement);
-    if (this.#announcements.size > CACHED_ANNOUNCEMENTS_MAX) {
-      this.#announcements.delete(this.#announcements.keys().next().value!);
-    }
-    return announcement;
+    const route = this.#routes.get(partition);
+    if (route !== undefined && (route.epoch ??= epoch) < epoch) this.#routes.delete(partition);
   }
 
   /**
@@ -222,6 +202,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
 
   async #close(): Promise<void> {
     await this.#requests.close();
+    this.#overlay.close();
     for (const connection of this.#connections.values()) connection.end(CLIENT_CLOSED);
   }
 }

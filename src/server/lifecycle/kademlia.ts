@@ -1,0 +1,64 @@
+/** The two startup steps of a node with the setting `kademlia`. Other nodes do not load them. */
+import { overlayIdOfNode } from "../../core/kademlia/overlay-id.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { SettingsError } from "../config/settings-error.ts";
+import { NO_OVERLAY, OverlayHost } from "../transport/overlay-host.ts";
+import type { StartupContext } from "./startup-context.ts";
+
+/** The number of nodes that a node asks for the layout, and at which it enters the overlay. */
+const ENTRY_NODES = 3;
+
+/**
+ * Looks up the id of a joining node, and returns the addresses of its closest nodes. The join then
+ * goes on even if the seed stops. The node acts as a client, because it cannot serve keys yet.
+ */
+export async function findNeighbors(context: StartupContext): Promise<readonly string[]> {
+  const { settings, socketEnv, clusterId, endpoints, signal } = context;
+  const seeds = (): readonly string[] => [...endpoints];
+  const overlay = new OverlayHost({
+    self: undefined,
+    seeds,
+    config: settings.overlay!,
+    socketEnv,
+    clusterId,
+  });
+  const close = (): void => overlay.close();
+  signal.addEventListener("abort", close);
+  const request = { kind: "find-node", target: overlayIdOfNode(settings.id) } as const;
+  const { closest, queried } = await overlay.lookup(request, ENTRY_NODES);
+  signal.removeEventListener("abort", close);
+  close();
+  if (closest.length > 0) {
+    const neighbors = closest.map(({ node }) => node);
+    context.onEvent({ kind: "neighbors-found", neighbors, queries: queried.length });
+  } else if (overlay.lastFailure?.code === NO_OVERLAY) {
+    const problem = `the node at ${overlay.lastFailure.address} was started without --kademlia`;
+    const hint = "start all nodes with --kademlia, or join that cluster with --join instead";
+    throw new SettingsError("seeds", settings.seeds, problem, hint);
+  }
+  return closest.map(({ address }) => address);
+}
+
+/** Makes a member a node of the overlay. `layout` has the current addresses of the members. */
+export function startOverlay(
+  context: StartupContext,
+  node: NodeId,
+  layout: () => Layout,
+): OverlayHost {
+  const { settings, socketEnv, clusterId, address } = context;
+  const seeds = (): readonly string[] =>
+    layout()
+      .nodes.filter((each) => each.id !== node && each.address !== "")
+      .map((each) => ({ address: each.address, order: Math.random() }))
+      .sort((one, other) => one.order - other.order)
+      .slice(0, ENTRY_NODES)
+      .map((each) => each.address);
+  return new OverlayHost({
+    self: { node, address },
+    seeds,
+    config: settings.overlay!,
+    socketEnv,
+    clusterId,
+  });
+}

@@ -1,0 +1,172 @@
+/** Tests Kademlia clusters of embedded nodes, and the client that finds keys by lookups. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { connectKademlia, type NodeSettings, open, type Store, text } from "gramme";
+import { Certificates } from "../support/certificates.ts";
+import { gramme, grammeJson } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
+import { at, freePorts } from "../support/ports.ts";
+
+const PATIENT = { requestTimeoutMs: 10_000 };
+const VALUE = Uint8Array.of(0, 255, 7);
+
+/** Starts nodes that each have the previous one as their seed, and waits for the last change. */
+async function startNodes(
+  t: TestContext,
+  count: number,
+  settingsOf: (id: string) => Partial<NodeSettings> = () => ({}),
+): Promise<{ readonly stores: readonly Store[]; readonly addresses: readonly string[] }> {
+  const addresses = (await freePorts(count)).map(at);
+  const stores: Store[] = [];
+  t.after(() => Promise.all(stores.map((store) => store.close())));
+  for (const [index, listen] of addresses.entries()) {
+    const id = `n${index}`;
+    const own = index === 0 ? { partitions: 16 } : { seeds: [addresses[index - 1]!] };
+    const request = { timeoutMs: 10_000 };
+    stores.push(
+      await open({ node: { id, listen, kademlia: true, request, ...own, ...settingsOf(id) } }),
+    );
+  }
+  await eventually(
+    "the last join",
+    async () => {
+      for (const { nodes, change } of stores.map((store) => store.layout())) {
+        assert.deepEqual([nodes.length, change], [count, null]);
+      }
+    },
+    60_000,
+  );
+  return { stores, addresses };
+}
+
+test("kademlia: a client finds the owners of any key from one address, in several hops", async (t) => {
+  const overlay = { k: 3, alpha: 2, refreshIntervalMs: 1_000, rpcTimeoutMs: 10_000 };
+  const { stores, addresses } = await startNodes(t, 7, () => ({ overlay }));
+  const keys = Array.from({ length: 40 }, (_, index) => `key ${index}`);
+  await eventually(
+    "complete routing tables",
+    async () => {
+      for (const key of keys) {
+        await using fresh = await connectKademlia([addresses[0]!], PATIENT);
+        const { closest, queries } = await fresh.lookup(key);
+        assert.deepEqual(closest, stores[0]!.ownersOf(key));
+        assert.ok(queries.some(({ hop }) => hop > 1));
+      }
+    },
+    60_000,
+  );
+
+  await using db = await connectKademlia([addresses[0]!], PATIENT);
+  await stores[0]!.bucket("locks").configure({ mode: "linearizable", sharded: false });
+  for (const key of keys) await db.put(key, key);
+  await db.bucket("locks", text, { mode: "linearizable" }).put("leader", "n1");
+  assert.equal(await db.update("total", (total) => Number(total ?? 0) + 1), 1);
+  await stores[0]!.close();
+  for (const key of keys) assert.equal(await db.get(key), key);
+  assert.equal(await db.bucket("locks", text, { mode: "linearizable" }).get("leader"), "n1");
+  assert.throws(() => db.scan(), { code: "INVALID_ARGUMENT" });
+});
+
+test("kademlia: a record replaces the earlier one, is limited, and expires", async (t) => {
+  const overlay = { recordTtlMs: 4_000, recordsMax: 1 };
+  const { addresses } = await startNodes(t, 2, () => ({ overlay }));
+  await using db = await connectKademlia([addresses[1]!]);
+  assert.equal(await db.findValue("key"), undefined);
+  await db.store("key", Uint8Array.of(1));
+  await assert.rejects(db.store("other", VALUE), { code: "OVERLOADED" });
+  await assert.rejects(db.store("key", new Uint8Array(8_193)), { code: "VALUE_TOO_LARGE" });
+  assert.equal(await db.store("key", VALUE), 2);
+  assert.deepEqual(await db.findValue("key"), VALUE);
+  await eventually("the expiry", async () => assert.equal(await db.findValue("key"), undefined));
+  await eventually("free room", () => db.store("other", VALUE));
+});
+
+test("kademlia: TLS and tokens cover the lookups and the records", async (t) => {
+  const certificates = new Certificates();
+  const tokens = join(certificates.dir, "tokens");
+  t.after(() => certificates.remove());
+  const create = async (name: string, grant: string): Promise<string> =>
+    (await gramme(["tokens", "create", name, "--allow", grant, "--file", tokens])).stdout.trim();
+  const [reader, writer] = [await create("reader", "read *"), await create("writer", "write *")];
+  const { addresses } = await startNodes(t, 2, (id) => ({
+    tokens,
+    tls: certificates.make("node", id),
+  }));
+  const tls = certificates.make("client", "app");
+  await assert.rejects(connectKademlia(addresses), { code: "OPEN_FAILED" });
+  await assert.rejects(connectKademlia(addresses, { tls }), { code: "FORBIDDEN" });
+  await using db = await connectKademlia([addresses[0]!], { tls, token: reader, ...PATIENT });
+  await eventually("both contacts", async () =>
+    assert.equal((await db.lookup("key")).closest.length, 2),
+  );
+  await assert.rejects(db.store("key", VALUE), { code: "FORBIDDEN" });
+  await using writing = await connectKademlia([addresses[0]!], { tls, token: writer });
+  assert.equal(await writing.store("key", VALUE), 2);
+  assert.deepEqual([await db.findValue("key"), await db.get("key")], [VALUE, undefined]);
+});
+
+test("kademlia: a node with another secret is in no routing table", async (t) => {
+  const { addresses } = await startNodes(t, 2, () => ({ secret: "s".repeat(32) }));
+  const abort = new AbortController();
+  const node = {
+    id: "x",
+    listen: "127.0.0.1:0",
+    kademlia: true,
+    seeds: addresses,
+    secret: "x".repeat(32),
+  };
+  let reason = "";
+  const opening = open({
+    node,
+    signal: abort.signal,
+    onEvent: (event) => {
+      if (event.kind !== "join-waiting") return;
+      reason = event.reason;
+      abort.abort();
+    },
+  });
+  await assert.rejects(opening);
+  assert.match(reason, /different cluster secrets/);
+  await using db = await connectKademlia(addresses);
+  assert.deepEqual((await db.lookup("key")).closest.toSorted(), ["n0", "n1"]);
+});
+
+test("kademlia: a node and a client refuse a cluster that does not run it", async () => {
+  const seeds = (await freePorts(1)).map(at);
+  await using _ = await open({ node: { id: "n0", listen: seeds[0]! } });
+  const node = { id: "n1", listen: "127.0.0.1:0", kademlia: true, seeds };
+  await assert.rejects(open({ node }), /started without --kademlia/);
+  await assert.rejects(connectKademlia(seeds), /started without --kademlia/);
+});
+
+test("kademlia: the CLI stores and finds a record, and the metrics count the requests", async (t) => {
+  const [listen, http] = (await freePorts(2)).map(at) as [string, string];
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  await using db = await open({
+    node: { id: "n0", listen, dataDir, kademlia: true },
+    http: { listen: http },
+  });
+  await db.bucket("orders").put(["ada", 1], 1);
+  const node = ["--node", listen];
+  assert.equal((await gramme(["kademlia", "find-value", "key", ...node])).code, 1);
+  assert.equal((await grammeJson(["kademlia", "store", "key", "hi", ...node]))["nodes"], 1);
+  assert.equal((await gramme(["kademlia", "find-value", "key", ...node])).stdout, "hi\n");
+  assert.equal((await grammeJson(["kademlia", "find-value", "key", ...node]))["base64"], "aGk=");
+  const lookup = await grammeJson([
+    "kademlia",
+    "lookup",
+    '["ada",1]',
+    "--tuple",
+    "-b",
+    "orders",
+    ...node,
+  ]);
+  assert.deepEqual([lookup["closest"], lookup["exists"]], [["n0"], true]);
+  const metrics = await (await fetch(`http://${http}/metrics`)).text();
+  assert.match(metrics, /^gramme_overlay_records 1$/m);
+  assert.match(metrics, /^gramme_overlay_rpcs_received_total\{type="store"\} 1$/m);
+});
