@@ -63,7 +63,9 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.limits = limits;
     this.partitioner = new Partitioner(overlay.partitions);
     this.#overlay = overlay;
-    this.#requests = new RequestTable(limits, socketEnv.tick);
+    this.#requests = new RequestTable(limits, socketEnv.tick, (pending, connection) => {
+      connection.suspect(pending.receivedBytesBefore);
+    });
     socketEnv.tick.first = this.#requests;
   }
 
@@ -120,6 +122,9 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     if (pending?.connection !== connection) return;
     if (outcome.kind !== "failed") {
       this.#onEpoch(pending.route.partition, outcome.receipt.epoch);
+    } else if (outcome.code === "UNAVAILABLE") {
+      connection.onLeaving();
+      return void this.#route(pending);
     } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
       this.#routes.delete(pending.route.partition);
       if (pending.canResend) return void this.#route(pending);
@@ -148,7 +153,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     let isDialing = false;
     for (const { address } of closest) {
       const connection = this.#connectionTo(address);
-      if (connection?.isReady === true) return this.#send(pending, connection);
+      if (connection?.isServing === true) return this.#send(pending, connection);
       connection?.connect();
       isDialing ||= connection !== undefined && connection.retryAt === undefined;
     }
@@ -197,6 +202,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
 
   #send(pending: PendingRequest<RouteState>, connection: Connection): void {
     const remainingMs = Math.max(1, Math.round(pending.respondBy - performance.now()));
+    pending.receivedBytesBefore = connection.receivedBytes;
     this.#requests.send(pending, connection, pending.request.timeoutMs === 0 ? 0 : remainingMs);
   }
 
