@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connectKademlia, type NodeSettings, open, type Store, text } from "gramme";
 import { Certificates } from "../support/certificates.ts";
-import { gramme, grammeJson } from "../support/cli.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -169,4 +169,37 @@ test("kademlia: the CLI stores and finds a record, and the metrics count the req
   const metrics = await (await fetch(`http://${http}/metrics`)).text();
   assert.match(metrics, /^gramme_overlay_records 1$/m);
   assert.match(metrics, /^gramme_overlay_rpcs_received_total\{type="store"\} 1$/m);
+});
+
+test("kademlia: a first node without its data stops, and rejoins with a seed", async (t) => {
+  const { stores, addresses } = await startNodes(t, 3);
+  await stores[0]!.put("key", "value", { w: "all" });
+  await stores[0]!.close();
+  const node = { id: "n0", listen: addresses[0]!, kademlia: true };
+  let failure: unknown;
+  const onFatal = (error: Error): void => void (failure = error);
+  const alone = await open({ node, onFatal }).catch(onFatal);
+  await eventually("the stop", async () => {
+    assert.match(String(failure), /has started a cluster by itself.*--seeds/);
+  });
+  await alone?.close();
+  await using db = await open({ node: { ...node, seeds: [addresses[1]!] } });
+  assert.equal(await eventually("the refill", () => db.get("key", { r: "all" })), "value");
+});
+
+test("kademlia: a client leaves a node that has stopped responding", async (t) => {
+  const { stores, addresses } = await startNodes(t, 2);
+  const [listen] = (await freePorts(1)).map(at);
+  const flags = ["--kademlia", "--id", "n2", "--listen", listen!, "--seeds", addresses[0]!];
+  const node = await RunningProcess.start(["start", ...flags]);
+  t.after(() => node.stop("SIGKILL"));
+  await eventually("the join", async () => assert.equal(stores[0]!.layout().change, null), 60_000);
+  const keys = Array.from({ length: 200 }, (_, index) => `${index}`);
+  const key = keys.find((each) => stores[0]!.ownersOf(each)[0] === "n2")!;
+  await using db = await connectKademlia([listen!]);
+  await eventually("a write through n2", async () => {
+    assert.equal((await db.put(key, "value")).receipt.coordinator, "n2");
+  });
+  node.kill("SIGSTOP");
+  assert.equal(await eventually("a read", () => db.get(key)), "value");
 });

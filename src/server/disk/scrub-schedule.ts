@@ -1,7 +1,7 @@
 /**
  * Runs the scrub of an engine at every start and then once a day, and saves its position in the
  * data directory. After a restart, the scrub goes on where it stopped, so that a node that restarts
- * often still verifies all of its rows.
+ * often still verifies its rows, up to the first damaged one that no replica has repaired.
  *
  * The file is not synced. If it is lost, the scrub starts from the beginning.
  */

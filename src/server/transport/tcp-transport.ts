@@ -17,7 +17,7 @@ import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -260,8 +260,12 @@ export class TcpTransport
   validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined {
     if (remote.nodeId === "") return this.#checkClientLimit(tokenName);
     const layout = this.#host.layout();
-    // Accept an unknown node that has a newer layout, because that layout may include it.
-    if (layout.node(remote.nodeId) === undefined && remote.layoutEpoch <= layout.epoch) {
+    // Accept an unknown node that has a newer layout, because that layout may include it. A
+    // process that is alone and has no seeds decides every layout itself, so none can be newer.
+    const isAlone = this.#deps.seeds.length === 0 && layout.nodes.every(({ id }) => id === this.id);
+    const isNewer = remote.layoutEpoch > layout.epoch;
+    if (layout.node(remote.nodeId) === undefined && (!isNewer || isAlone)) {
+      if (isNewer) void this.#stopIfMemberOf(remote.address);
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
       const message = `${remote.nodeId} is not among ${nodes}`;
       return { code: NOT_MEMBER, message };
@@ -483,6 +487,25 @@ export class TcpTransport
     this.#layoutPoll = undefined;
     this.#nextLayoutPollAt = performance.now() + LAYOUT_POLL_INTERVAL_MS;
     if (newer !== undefined) this.#host.receive(this.id, layoutResponse(newer));
+  }
+
+  /**
+   * The first node of a cluster that has grown starts a second cluster if it loses its data. The
+   * clients of the first cluster would then write to it, and those writes would be lost.
+   */
+  async #stopIfMemberOf(address: string): Promise<void> {
+    const endpoint = parseAddress(address);
+    if ("problem" in endpoint) return;
+    const result = await queryNode(LAYOUT_QUERY, endpoint, this.#pollOptions(this.#closing.signal));
+    if ("problem" in result || this.#host.state !== "running") return;
+    const { clusterId, nodes } = result.response;
+    const own = formatAddress(this.#deps.advertise);
+    if (!nodes.some((node) => node.id === this.id && node.address === own)) return;
+    this.#host.failed(
+      `${nodeName(this.id)} has started a cluster by itself, but it is a member of cluster ` +
+        `${clusterId} at ${address} and has lost its data; move its data directory away, and ` +
+        `start it with --join ${address}, or with --seeds ${address} if it has --kademlia`,
+    );
   }
 
   #checkLiveness(intervalMs: number): void {
