@@ -1,70 +1,82 @@
 /**
- * A chaos test cluster: five nodes and two clients, each in its own network namespace on one
- * bridge.
- *
- *     host 0 … 4    nodes, each on its own small disk
- *     host 5, 6     clients
+ * A test cluster: five members, any spare nodes and the clients, each in its own network namespace
+ * on one bridge. The nodes are the first hosts, and each has its own small disk.
  *
  * `close()` is synchronous and safe at any time. It also runs when this process exits for any
  * reason other than SIGKILL. The next run removes anything that a killed run left behind.
  */
-import { ChaosNode, DISK_MIB, nodeAddress } from "./chaos-node.ts";
-import type { LoadSettings } from "./load-main.ts";
-import { LoadProcess } from "./load-process.ts";
-import { removeStaleDisks, SmallDisks } from "./small-disks.ts";
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { nodeName } from "#src/core/model/ring/node-id.ts";
+import type { NodeStatus } from "#src/core/node/status.ts";
+import { CLI } from "../support/cli.ts";
+import { ChaosNode, childEnvironment, type NodeSettings } from "./chaos-node.ts";
+import { LoadProcess, type MayFail } from "./load-process.ts";
+import { cutPower, type DiskSettings, removeStaleDisks, SmallDisks } from "./small-disks.ts";
 import { removeStaleNetworks, TestNetwork } from "./test-network.ts";
 
+/** The number of members. */
 export const NODES = 5;
-export const CLIENTS = 2;
 
+export interface ClusterSettings extends NodeSettings {
+  /** The number of nodes that can replace a member. */
+  readonly spares: number;
+  readonly clients: number;
+  readonly disk: DiskSettings;
+}
+
+const CLI_WITHIN_MS = 300_000;
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const INTERRUPTED = 130;
 
 export class ChaosCluster {
   readonly network: TestNetwork;
   readonly nodes: readonly ChaosNode[];
-  readonly clients: LoadProcess[] = [];
+  readonly #clients: { destroy(): void }[] = [];
+  readonly #closing: AbortController = new AbortController();
   readonly #disks: SmallDisks;
   readonly #onExit: () => void = () => this.close();
   readonly #onSignal: () => void = () => process.exit(INTERRUPTED);
   #isClosed = false;
 
   /** Returns the reason why this machine cannot run a chaos cluster, or undefined if it can. */
-  static skipReason(): string | undefined {
+  static skipReason(disk: DiskSettings): string | undefined {
     const { platform } = process;
     if (platform !== "linux") return `network namespaces require Linux, not ${platform}`;
     if (process.getuid?.() !== 0) {
       return "creating network namespaces and mounting disks requires root";
     }
+    const disks = new SmallDisks();
     try {
-      new ChaosCluster().close();
+      TestNetwork.open(2).close();
+      const path = disks.mount("probe", disk);
+      if (disk.fileSystem === "ext4") cutPower([path]);
       return undefined;
     } catch (error) {
       return `cannot create namespaces, links or disks: ${(error as Error).message}`;
+    } finally {
+      disks.close();
     }
   }
 
   /** Removes the namespaces and disks left behind by dead runs, and returns their names. */
-  static removeStale(): readonly string[] {
-    return [...removeStaleNetworks(isDead), ...removeStaleDisks(isDead)];
+  static removeStale(hasEnded: (pid: number) => boolean = isDead): readonly string[] {
+    return [...removeStaleNetworks(hasEnded), ...removeStaleDisks(hasEnded)];
   }
 
-  constructor() {
-    const network = TestNetwork.open(NODES + CLIENTS);
+  constructor(settings: ClusterSettings) {
+    const nodeCount = NODES + settings.spares;
+    const network = TestNetwork.open(nodeCount + settings.clients);
     const disks = new SmallDisks();
     this.network = network;
     this.#disks = disks;
     process.once("exit", this.#onExit);
     for (const signal of SIGNALS) process.once(signal, this.#onSignal);
     try {
-      this.nodes = Array.from({ length: NODES }, (_, host) => {
-        const disk = disks.mount(`n${host}`, DISK_MIB);
-        return new ChaosNode({
-          host,
-          hostCount: NODES,
-          namespace: network.namespace(host),
-          disk,
-        });
+      this.nodes = Array.from({ length: nodeCount }, (_, host) => {
+        const disk = disks.mount(`n${host}`, settings.disk);
+        const namespace = network.namespace(host);
+        return new ChaosNode({ host, memberCount: NODES, namespace, disk }, settings);
       });
     } catch (error) {
       this.nodes = [];
@@ -73,20 +85,35 @@ export class ChaosCluster {
     }
   }
 
+  /** Starts the initial members that are not running. */
   startAll(): void {
-    for (const node of this.nodes) if (!node.isRunning) node.start();
+    for (const node of this.nodes.slice(0, NODES)) if (!node.isRunning) node.start();
   }
 
-  async addClient(settings: Omit<LoadSettings, "client" | "addresses">): Promise<LoadProcess> {
-    const number = this.clients.length;
-    const addresses = this.nodes.map(({ location }) => nodeAddress(location.host));
-    const client = await LoadProcess.start(this.network.namespace(NODES + number), {
-      ...settings,
-      client: `c${number}`,
-      addresses,
-    });
-    this.clients.push(client);
+  /** Starts a program on the next client host. */
+  async addClient<Command extends object, Response extends MayFail>(
+    main: URL,
+    settings: object,
+  ): Promise<LoadProcess<Command, Response>> {
+    const namespace = this.network.namespace(this.nodes.length + this.#clients.length);
+    const client = new LoadProcess<Command, Response>(namespace, main, settings);
+    this.#clients.push(client);
+    await client.started();
     return client;
+  }
+
+  /** Runs a CLI command on the first client host, and rejects if it fails. */
+  async gramme(args: readonly string[]): Promise<void> {
+    const namespace = this.network.namespace(this.nodes.length);
+    await promisify(execFile)("ip", ["netns", "exec", namespace, process.execPath, CLI, ...args], {
+      env: childEnvironment(),
+      signal: this.#closing.signal,
+      timeout: CLI_WITHIN_MS,
+      killSignal: "SIGKILL",
+    }).catch((error: Error) => {
+      const last = error.message.trimEnd().split("\n").slice(-3).join(" | ");
+      throw new Error(`gramme ${args.join(" ")} failed: ${last}`, { cause: error });
+    });
   }
 
   close(): void {
@@ -95,10 +122,24 @@ export class ChaosCluster {
     process.off("exit", this.#onExit);
     for (const signal of SIGNALS) process.off(signal, this.#onSignal);
     for (const node of this.nodes) node.destroy();
-    for (const client of this.clients) client.destroy();
+    for (const client of this.#clients) client.destroy();
+    this.#closing.abort();
     this.network.close();
     this.#disks.close();
   }
+}
+
+/** Describes each member that has no status, and each missing connection between members. */
+export function missingConnections(
+  members: readonly string[],
+  statuses: readonly NodeStatus[],
+): readonly string[] {
+  const down = members.filter((member) => !statuses.some(({ id }) => nodeName(id) === member));
+  const disconnected = statuses.flatMap(({ id, peers }) => {
+    const others = peers.filter(({ state }) => state !== "connected");
+    return others.map((peer) => `${id} is not connected to ${peer.id}`);
+  });
+  return [...down.map((id) => `${id} does not respond`), ...disconnected];
 }
 
 function isDead(pid: number): boolean {

@@ -2,58 +2,85 @@
  * One node of a chaos cluster: a `gramme start` process with its own namespace and disk.
  *
  *     host 2   namespace gramme-chaos-PID-s2, 10.213.0.12:7400
- *     disk     a small tmpfs: `data` is the data directory, `ballast` fills the disk
+ *     disk     a small file system: `data` is the data directory, `ballast` fills the disk
  *
  * The node has an IPC channel to this process, so it stops by itself if this process dies. Every
  * unexpected exit is recorded as a problem, with the end of the node's stderr.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
+import {
+  closeSync,
+  fstatSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  writeSync,
+} from "node:fs";
 import { join } from "node:path";
 import { CLI } from "../support/cli.ts";
 import { addressOf } from "./link-condition.ts";
+import type { ProcessFaults } from "./process-faults.ts";
+import { run } from "./test-network.ts";
 
-const SLOW_DISK = new URL("slow-disk.js", import.meta.url).href;
+const PROCESS_FAULTS = new URL("process-faults.js", import.meta.url).href;
 const EVENT_RECORDER = new URL("event-recorder.js", import.meta.url).href;
 const STORAGE_EXIT = 5;
 const PORT = 7_400;
 const KIB = 1024;
-export const DISK_MIB = 24;
-const UNEXPLAINED = /damaged|were lost|new identity|connection-rejected|state is unknown/;
-/**
- * Small sizes, so that segments are sealed and compacted constantly and a full disk is hit quickly.
- */
-const SIZES = [
-  ...["--set", `storage.segmentBytes=${64 * KIB}`],
-  ...["--set", `storage.reserveBytes=${64 * KIB}`],
-];
+/** The free space beyond this is allocated instead of written, which is much faster. */
+const WRITTEN_BYTES_MAX = 24 * 1024 * KIB;
+
+export interface NodeSettings {
+  /** The directory that receives the stderr output of each node. */
+  readonly folder: string;
+  /** Further flags of `gramme start`. */
+  readonly flags: (node: ChaosNode) => readonly string[];
+  /** Whether the node writes `eventLogFile`, which grows with every delete. */
+  readonly recordsEvents: boolean;
+  /**
+   * Whether a full disk also loses all space that the node frees. Its reserve can then run out, so
+   * it may exit with a storage error.
+   */
+  readonly losesFreedSpace: boolean;
+}
 
 export interface NodeLocation {
   readonly host: number;
-  readonly hostCount: number;
+  /** The number of initial members, which are the first hosts. */
+  readonly memberCount: number;
   readonly namespace: string;
   readonly disk: string;
 }
 
 export class ChaosNode {
   readonly location: NodeLocation;
-  /** The stderr output of all boots of this node. */
-  stderrText = "";
+  readonly settings: NodeSettings;
   /** Unexpected exits and spawn errors. */
   readonly problems: string[] = [];
-  /** While the disk is full, an exit with a storage error is expected. */
-  isFull = false;
+  /** The member through which the node joins. It is undefined for an initial member. */
+  joinsThrough: ChaosNode | undefined = undefined;
   /** Called whenever the process exits, for any reason. */
   onEnd: (() => void) | undefined = undefined;
   #child: ChildProcess | undefined = undefined;
   #isExpectedToEnd = false;
+  #isFull = false;
 
-  constructor(location: NodeLocation) {
+  constructor(location: NodeLocation, settings: NodeSettings) {
     this.location = location;
+    this.settings = settings;
   }
 
   get id(): string {
     return `n${this.location.host}`;
+  }
+
+  get address(): string {
+    return nodeAddress(this.location.host);
+  }
+
+  get pid(): number | undefined {
+    return this.#child?.pid;
   }
 
   /** The GC events of all boots. The file is outside the node's disk, which may be full. */
@@ -67,30 +94,25 @@ export class ChaosNode {
 
   /** Does not wait for readiness, because the node cannot become ready while its peers are down. */
   start(): void {
-    const { namespace, host, hostCount } = this.location;
-    const peers = Array.from({ length: hostCount }, (_, each) => `n${each}=${nodeAddress(each)}`);
-    const args = [
-      ...["start", "--id", this.id, "--listen", nodeAddress(host), "--peers", peers.join(",")],
-      "--allow-insecure",
-      ...["--data-dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
-    ];
+    const { namespace, memberCount } = this.location;
+    const peers = Array.from({ length: memberCount }, (_, each) => `n${each}=${nodeAddress(each)}`);
+    const { joinsThrough } = this;
     const program = [
-      process.execPath,
-      "--import",
-      SLOW_DISK,
-      "--import",
-      EVENT_RECORDER,
-      CLI,
-      ...args,
+      ...[process.execPath, "--import", PROCESS_FAULTS],
+      ...(this.settings.recordsEvents ? ["--import", EVENT_RECORDER] : []),
+      ...[CLI, "start", "--id", this.id, "--listen", this.address, "--allow-insecure"],
+      ...(joinsThrough ? ["--join", joinsThrough.address] : ["--peers", peers.join(",")]),
+      ...["--data-dir", this.#directory, ...this.settings.flags(this)],
     ];
+    const stderr = openSync(this.#stderrFile, "a");
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
-      stdio: ["ignore", "ignore", "pipe", "ipc"],
+      stdio: ["ignore", "ignore", stderr, "ipc"],
       env: { ...childEnvironment(), CHAOS_EVENT_LOG: this.eventLogFile },
     });
+    closeSync(stderr);
     this.#child = child;
     this.#isExpectedToEnd = false;
     child.on("error", (error) => this.problems.push(`${this.id}: ${error.message}`));
-    child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.stderrText += text));
     child.once("exit", (code, signal) => this.#onExit(child, code, signal));
   }
 
@@ -104,6 +126,11 @@ export class ChaosNode {
     await this.#end("SIGTERM");
   }
 
+  /** Declares that the node will exit with code 0 by itself, as a removed member does. */
+  expectEnd(): void {
+    this.#isExpectedToEnd = true;
+  }
+
   pause(): void {
     this.#child?.kill("SIGSTOP");
   }
@@ -112,10 +139,10 @@ export class ChaosNode {
     this.#child?.kill("SIGCONT");
   }
 
-  /** Delays every sync by `syncMs`; 0 removes the delay. The delay does not survive a restart. */
-  slowSyncs(syncMs: number): void {
+  /** Sets the faults inside the process. They do not survive a restart. */
+  setFaults(faults: ProcessFaults): void {
     const child = this.#child;
-    if (child?.connected === true) child.send({ syncMs }, () => {});
+    if (child?.connected === true) child.send(faults, () => {});
   }
 
   get freeBytes(): number {
@@ -125,10 +152,16 @@ export class ChaosNode {
 
   /** Fills the disk until only `leftBytes` are free. May be called repeatedly. */
   fill(leftBytes: number): void {
-    this.isFull = true;
-    const file = openSync(join(this.location.disk, "ballast"), "a");
+    this.#isFull = true;
+    const ballast = join(this.location.disk, "ballast");
+    const file = openSync(ballast, "a");
     const piece = new Uint8Array(64 * KIB);
     try {
+      const allocated = this.freeBytes - WRITTEN_BYTES_MAX;
+      if (allocated > 0) {
+        const offset = fstatSync(file).size;
+        run("fallocate", ["--offset", `${offset}`, "--length", `${allocated}`, ballast]);
+      }
       for (let left = this.freeBytes - leftBytes; left > 0; left -= piece.length) {
         writeSync(file, piece, 0, Math.min(left, piece.length));
       }
@@ -142,16 +175,16 @@ export class ChaosNode {
 
   empty(): void {
     rmSync(join(this.location.disk, "ballast"), { force: true });
-    this.isFull = false;
+    this.#isFull = false;
   }
 
   removeData(): void {
-    rmSync(this.#directory, { recursive: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  /** Returns log lines that no injected fault explains, since no disk is corrupted or replaced. */
-  warnings(): readonly string[] {
-    const lines = this.stderrText.split("\n").filter((line) => UNEXPLAINED.test(line));
+  /** Describes the log lines of all boots that match the pattern. */
+  logged(pattern: RegExp): readonly string[] {
+    const lines = this.#stderrLines().filter((line) => pattern.test(line));
     return lines.map((line) => `${this.id} logged: ${line}`);
   }
 
@@ -163,6 +196,15 @@ export class ChaosNode {
 
   get #directory(): string {
     return join(this.location.disk, "data");
+  }
+
+  get #stderrFile(): string {
+    return join(this.settings.folder, `${this.id}.stderr`);
+  }
+
+  /** A spare node that has never run has no file yet, so the flag creates it. */
+  #stderrLines(): readonly string[] {
+    return readFileSync(this.#stderrFile, { encoding: "utf8", flag: "a+" }).trimEnd().split("\n");
   }
 
   #end(signal: "SIGKILL" | "SIGTERM"): Promise<void> {
@@ -178,14 +220,14 @@ export class ChaosNode {
   #onExit(child: ChildProcess, code: number | null, signal: NodeJS.Signals | null): void {
     if (this.#child === child) this.#child = undefined;
     this.onEnd?.();
-    if (this.#isExpectedToEnd && (signal !== null || code === 0)) return;
-    if (this.isFull && code === STORAGE_EXIT) return;
-    const last = this.stderrText.trimEnd().split("\n").slice(-6).join(" | ");
+    if (this.#isExpectedToEnd && (code === 0 || (signal !== null && child.killed))) return;
+    if (this.#isFull && this.settings.losesFreedSpace && code === STORAGE_EXIT) return;
+    const last = this.#stderrLines().slice(-6).join(" | ");
     this.problems.push(`${this.id} exited unexpectedly with ${code ?? signal}: ${last}`);
   }
 }
 
-export function nodeAddress(host: number): string {
+function nodeAddress(host: number): string {
   return `${addressOf(host)}:${PORT}`;
 }
 

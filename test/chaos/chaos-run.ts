@@ -17,7 +17,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
-import { ChaosCluster, CLIENTS, NODES } from "./chaos-cluster.ts";
+import { ChaosCluster, missingConnections, NODES } from "./chaos-cluster.ts";
 import { checkHistory } from "./check-history.ts";
 import { FaultLog } from "./fault-log.ts";
 import { type Fault, type FaultKind, planOf } from "./fault-plan.ts";
@@ -25,9 +25,11 @@ import { differingKeys, layoutIn, openSecret, rowsIn } from "./final-rows.ts";
 import { FinalView } from "./final-view.ts";
 import { EventLog, readEventLog } from "./event-log.ts";
 import { entriesOf, readHistory } from "./history-line.ts";
-import type { LoadResponse } from "./load-main.ts";
+import type { LoadCommand, LoadResponse, LoadSettings } from "./load-main.ts";
+import type { LoadProcess } from "./load-process.ts";
 import { Nemesis } from "./nemesis.ts";
 import { type Phases, Report } from "./report.ts";
+import type { DiskSettings } from "./small-disks.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
@@ -39,6 +41,18 @@ export interface ChaosOptions {
   readonly show?: (line: string) => void;
 }
 
+export const CHAOS_DISK: DiskSettings = { fileSystem: "tmpfs", mebibytes: 24 };
+/**
+ * Small sizes, so that segments are sealed and compacted constantly and a full disk is hit quickly.
+ */
+const FLAGS = [
+  ...["--engine", "log", "--sync", "always"],
+  ...["--set", "storage.segmentBytes=64KiB", "--set", "storage.reserveBytes=64KiB"],
+];
+/** No injected fault explains these log lines, because no disk is corrupted or replaced. */
+const UNEXPLAINED = /damaged|were lost|new identity|connection-rejected|state is unknown/;
+const LOAD_MAIN = new URL("load-main.js", import.meta.url);
+const CLIENTS = 2;
 const KEYS = 300;
 /**
  * Workers per client while measuring, and during the fault plan, where many of them are blocked.
@@ -65,7 +79,8 @@ class ChaosRun {
   readonly #options: ChaosOptions;
   readonly #folder: string;
   readonly #zeroMs: number = Number(process.hrtime.bigint() / 1_000n) / 1_000;
-  readonly #cluster: ChaosCluster = new ChaosCluster();
+  readonly #cluster: ChaosCluster;
+  readonly #clients: LoadProcess<LoadCommand, LoadResponse>[] = [];
   readonly #log: FaultLog;
   readonly #nemesis: Nemesis;
   readonly #phases: Phases = new Map();
@@ -75,6 +90,15 @@ class ChaosRun {
   constructor(options: ChaosOptions) {
     this.#options = options;
     this.#folder = mkdtempSync(join(tmpdir(), `gramme-chaos-log-${options.seed}-`));
+    this.#cluster = new ChaosCluster({
+      spares: 0,
+      clients: CLIENTS,
+      disk: CHAOS_DISK,
+      folder: this.#folder,
+      flags: () => FLAGS,
+      recordsEvents: true,
+      losesFreedSpace: true,
+    });
     const now = (): number => this.#now();
     this.#log = new FaultLog(join(this.#folder, "faults.jsonl"), now, options.show);
     this.#nemesis = new Nemesis(this.#cluster, this.#log, now);
@@ -102,9 +126,12 @@ class ChaosRun {
   async #start(): Promise<void> {
     this.#cluster.startAll();
     const { seed } = this.#options;
-    const common = { seed, keys: KEYS, workers: WORKERS, zeroMs: this.#zeroMs };
+    const addresses = this.#cluster.nodes.map(({ address }) => address);
+    const common = { seed, addresses, keys: KEYS, workers: WORKERS, zeroMs: this.#zeroMs };
     for (let number = 0; number < CLIENTS; number++) {
-      await this.#cluster.addClient({ ...common, file: this.#historyFile(number) });
+      const file = this.#historyFile(number);
+      const settings: LoadSettings = { ...common, client: `c${number}`, file };
+      this.#clients.push(await this.#cluster.addClient(LOAD_MAIN, settings));
     }
     const disconnected = await this.#untilConnected(START_WITHIN_MS);
     if (disconnected !== undefined) throw new Error(`the cluster did not start: ${disconnected}`);
@@ -157,14 +184,14 @@ class ChaosRun {
     await this.#pace(WORKERS_MEASURED, THINK_MS);
     await sleep(1_500);
     await this.#phase("healed", () => sleep(2_000));
-    await Promise.all(this.#cluster.clients.map((each) => each.command({ kind: "end-load" })));
+    await Promise.all(this.#clients.map((each) => each.command({ kind: "end-load" })));
   }
 
   async #readEverything(): Promise<{
     readonly response: LoadResponse;
     readonly statuses: readonly NodeStatus[];
   }> {
-    const [first] = this.#cluster.clients;
+    const [first] = this.#clients;
     const startedAt = this.#now();
     for (;;) {
       await this.#readAll();
@@ -173,7 +200,7 @@ class ChaosRun {
       this.#log.record("rows", { differing: differing.length });
       if (differing.length === 0 || this.#now() - startedAt > CONVERGE_WITHIN_MS) {
         const { statuses = [] } = await first!.command({ kind: "statuses" });
-        for (const each of this.#cluster.clients) await each.command({ kind: "close" });
+        for (const each of this.#clients) await each.command({ kind: "close" });
         return { response, statuses };
       }
       await sleep(1_000);
@@ -182,7 +209,7 @@ class ChaosRun {
 
   async #readAll(): Promise<void> {
     const all = allKeys();
-    const shares = this.#cluster.clients.map((client, number) => {
+    const shares = this.#clients.map((client, number) => {
       const keys = all.filter((_, index) => index % CLIENTS === number);
       return client.command({ kind: "read-all", keys, withinMs: READ_WITHIN_MS });
     });
@@ -205,8 +232,7 @@ class ChaosRun {
     const eventLog = this.#eventLog();
     const findings = checkHistory(view, this.#nemesis.crashes, eventLog);
     for (const node of this.#cluster.nodes) {
-      this.#problems.push(...node.problems, ...node.warnings());
-      writeFileSync(join(this.#folder, `${node.id}.stderr`), node.stderrText);
+      this.#problems.push(...node.problems, ...node.logged(UNEXPLAINED));
     }
     const report = new Report({
       seed: this.#options.seed,
@@ -236,7 +262,7 @@ class ChaosRun {
 
   #view(response: LoadResponse, statuses: readonly NodeStatus[]): FinalView {
     const secret = openSecret();
-    const lines = this.#cluster.clients.flatMap((_, number) => {
+    const lines = this.#clients.flatMap((_, number) => {
       return readHistory(this.#historyFile(number));
     });
     return new FinalView({
@@ -263,7 +289,7 @@ class ChaosRun {
   }
 
   async #pace(workers: number, thinkMs: number): Promise<void> {
-    for (const each of this.#cluster.clients) {
+    for (const each of this.#clients) {
       await each.command({ kind: "pace", workers, thinkMs });
     }
   }
@@ -274,8 +300,9 @@ class ChaosRun {
   async #untilConnected(withinMs: number): Promise<string | undefined> {
     const until = this.#now() + withinMs;
     for (;;) {
-      const { statuses = [] } = await this.#cluster.clients[0]!.command({ kind: "statuses" });
-      const missing = missingConnections(statuses);
+      const { statuses = [] } = await this.#clients[0]!.command({ kind: "statuses" });
+      const members = this.#cluster.nodes.map(({ id }) => id);
+      const missing = missingConnections(members, statuses);
       if (missing.length === 0) return undefined;
       if (this.#now() > until) return missing.join(", ");
       await sleep(100);
@@ -285,18 +312,6 @@ class ChaosRun {
   #historyFile(number: number): string {
     return join(this.#folder, `history-c${number}.jsonl`);
   }
-}
-
-function missingConnections(statuses: readonly NodeStatus[]): readonly string[] {
-  const up = statuses.map(({ id }) => id);
-  const down = Array.from({ length: NODES }, (_, host) => `n${host}`).filter(
-    (id) => !up.includes(id),
-  );
-  const disconnected = statuses.flatMap(({ id, peers }) => {
-    const others = peers.filter(({ state }) => state !== "connected");
-    return others.map((peer) => `${id} is not connected to ${peer.id}`);
-  });
-  return [...down.map((id) => `${id} does not respond`), ...disconnected];
 }
 
 function allKeys(): readonly Key[] {

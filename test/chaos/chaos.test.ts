@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FIRST_SEED } from "../support/seeds.ts";
 import { ChaosCluster } from "./chaos-cluster.ts";
-import { chaosRun } from "./chaos-run.ts";
+import { CHAOS_DISK, chaosRun } from "./chaos-run.ts";
 import { packetsThrough } from "./packet-probe.ts";
 import { OPEN } from "./link-condition.ts";
 import { TestNetwork } from "./test-network.ts";
@@ -15,7 +15,7 @@ const SENT = 150;
 for (const name of ChaosCluster.removeStale()) {
   console.log(`removed ${name}, left behind by an earlier run`);
 }
-const skip = ChaosCluster.skipReason() ?? false;
+const skip = ChaosCluster.skipReason(CHAOS_DISK) ?? false;
 
 test("chaos network: cuts, degrades and restores one direction of a link", { skip }, async () => {
   const network = TestNetwork.open(3);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FAULT_KINDS, type Fault, planOf } from "./fault-plan.ts";
+import { FAULT_KINDS, type Fault, planOf, SOAK_KINDS, soakFaults } from "./fault-plan.ts";
 import { conditionLines, OPEN, worse } from "./link-condition.ts";
 import { conditionUnder } from "./network-faults.ts";
 
@@ -43,6 +43,20 @@ test("fault plan: covers every kind, ends on time, and never overlaps two faults
     }
   }
   assert.deepEqual(kinds, new Set(FAULT_KINDS));
+});
+
+test("soak plan: has every kind in each round, follows replacements, and never restarts host 0", () => {
+  const faults = soakFaults(7, NODES, MINUTE_MS, SOAK_KINDS);
+  let spare = NODES;
+  for (let round = 0; round < 10; round++) {
+    const plan = SOAK_KINDS.map(() => faults.next().value);
+    assert.deepEqual(new Set(plan.map(({ kind }) => kind)), new Set(SOAK_KINDS));
+    for (const { kind, nodes } of plan) {
+      assert.equal(new Set([...nodes, spare]).size, NODES + 1);
+      if (/kill|stop|wipe|replace|power/.test(kind)) assert.equal(nodes.at(-1), 0);
+      if (kind.startsWith("replace")) spare = nodes[0]!;
+    }
+  }
 });
 
 test("network faults: each kind cuts the expected links", () => {

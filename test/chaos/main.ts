@@ -5,7 +5,7 @@
  */
 import { parseArgs } from "node:util";
 import { ChaosCluster } from "./chaos-cluster.ts";
-import { chaosRun } from "./chaos-run.ts";
+import { CHAOS_DISK, chaosRun } from "./chaos-run.ts";
 
 const FIXED_PHASES_MS = 38_000;
 const { values } = parseArgs({
@@ -21,7 +21,7 @@ const { values } = parseArgs({
 for (const name of ChaosCluster.removeStale()) {
   console.log(`removed ${name}, left behind by an earlier run`);
 }
-const reason = ChaosCluster.skipReason();
+const reason = ChaosCluster.skipReason(CHAOS_DISK);
 if (reason === undefined) await main();
 else console.log(`skipped: ${reason}`);
 

@@ -5,18 +5,19 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";
-import { NODES } from "./chaos-cluster.ts";
 import type { ChaosNode } from "./chaos-node.ts";
 import type { FaultLog } from "./fault-log.ts";
 import type { Fault, FaultKind } from "./fault-plan.ts";
 import type { Crash } from "./check-history.ts";
 import { OPEN, worse } from "./link-condition.ts";
 import { conditionUnder } from "./network-faults.ts";
+import { cutPower } from "./small-disks.ts";
 
 /** The free space left on a full disk. */
 const LEFT_BYTES = 4_096;
 const FILL_EVERY_MS = 100;
 const EXIT_DETECTION_MS = 100;
+const LEAVE_WITHIN_MS = 60_000;
 
 export class Nemesis {
   readonly crashes: Crash[] = [];
@@ -89,19 +90,51 @@ export class Nemesis {
         await this.#fill(node, forMs);
         return start(node);
       case "slow-disk":
-        node.slowSyncs(amount);
+        node.setFaults({ syncMs: amount });
         await sleep(forMs);
-        return node.slowSyncs(0);
+        return node.setFaults({ syncMs: 0 });
+      case "clock-jump":
+        node.setFaults({ clockOffsetMs: amount });
+        await sleep(forMs);
+        return node.setFaults({ clockOffsetMs: 0 });
+      case "wipe":
+        return this.#killFor([node], forMs, () => node.removeData());
+      case "power-cut":
+      case "power-cut-most": {
+        const hosts = fault.nodes.slice(0, kind === "power-cut" ? 1 : -1);
+        const nodes = hosts.map((host) => this.#cluster.nodes[host]!);
+        return this.#killFor(nodes, forMs, () => cutPower(nodes.map((one) => one.location.disk)));
+      }
+      case "replace":
+      case "replace-dead":
+        return this.#replace(fault, node);
       default:
         return this.#degradeNetwork(fault);
     }
   }
 
-  async #killFor(nodes: readonly ChaosNode[], forMs: number): Promise<void> {
+  async #killFor(nodes: readonly ChaosNode[], forMs: number, damage?: () => void): Promise<void> {
     for (const { id } of nodes) this.#recordCrash(id);
     await Promise.all(nodes.map((node) => node.kill()));
+    damage?.();
     await sleep(forMs);
     for (const node of nodes) start(node);
+  }
+
+  /** Replaces a member with the spare node. The old member is the next spare node. */
+  async #replace({ kind, nodes }: Fault, old: ChaosNode): Promise<void> {
+    const spare = this.#cluster.nodes.find((_, host) => !nodes.includes(host))!;
+    const staying = this.#cluster.nodes[nodes.at(-1)!]!;
+    if (kind === "replace-dead") await old.kill();
+    else old.expectEnd();
+    spare.joinsThrough = staying;
+    spare.start();
+    const change = ["--replace", `${old.id}=${spare.id}=${spare.address}`];
+    await this.#cluster.gramme(["layout", "apply", ...change, "--node", staying.address]);
+    for (const until = this.#now() + LEAVE_WITHIN_MS; old.isRunning; await sleep(100)) {
+      if (this.#now() > until) throw new Error(`${old.id} still runs after its removal`);
+    }
+    old.removeData();
   }
 
   async #stutter(node: ChaosNode, amountMs: number, forMs: number): Promise<void> {
@@ -114,12 +147,11 @@ export class Nemesis {
     }
   }
 
-  /** Refills periodically, to also consume the space that compaction frees. */
   async #fill(node: ChaosNode, forMs: number): Promise<void> {
     const until = this.#now() + forMs;
     while (this.#now() < until) {
       node.fill(LEFT_BYTES);
-      await sleep(FILL_EVERY_MS);
+      await sleep(node.settings.losesFreedSpace ? FILL_EVERY_MS : forMs + 1);
     }
     this.#log.record("was full", { node: node.id, isRunning: node.isRunning });
     node.empty();
@@ -135,8 +167,11 @@ export class Nemesis {
 
   #setLinks(): void {
     const faults = [...this.#open];
-    this.#cluster.network.setConditions((from, to) => {
-      return faults.map((fault) => conditionUnder(fault, from, to, NODES)).reduce(worse, OPEN);
+    const { network, nodes } = this.#cluster;
+    network.setConditions((from, to) => {
+      return faults
+        .map((fault) => conditionUnder(fault, from, to, nodes.length))
+        .reduce(worse, OPEN);
     });
   }
 

@@ -1,12 +1,20 @@
 /**
- * Preloaded into a node with `node --import`. Delays every asynchronous file sync by the time that
- * the parent sends over IPC, such as `{ syncMs: 200 }`; 0 removes the delay.
+ * Preloaded into a node with `node --import`. Applies the `ProcessFaults` that the parent sends
+ * over IPC.
  *
  * A real slow disk would need a dedicated block device, and the effect on the node is the same: the
- * callback runs later. Writes are not delayed.
+ * callback runs later. Writes are not delayed. The kernel has one wall clock for all processes, so
+ * a clock jump changes `Date.now`, from which a node reads that clock.
  */
 import * as fs from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
+
+export interface ProcessFaults {
+  /** The delay of every asynchronous file sync. */
+  readonly syncMs?: number;
+  /** The time by which the wall clock is ahead. */
+  readonly clockOffsetMs?: number;
+}
 
 type Sync = typeof fs.fdatasync;
 
@@ -16,10 +24,16 @@ const changeable = createRequire(import.meta.url)("node:fs") as {
 };
 
 let syncMs = 0;
+let clockOffsetMs = 0;
 
 process.on("message", (message) => {
-  syncMs = (message as { readonly syncMs: number }).syncMs;
+  const faults = message as ProcessFaults;
+  syncMs = faults.syncMs ?? syncMs;
+  clockOffsetMs = faults.clockOffsetMs ?? clockOffsetMs;
 });
+
+const trueNow = Date.now.bind(Date);
+Date.now = () => trueNow() + clockOffsetMs;
 
 function slowed(sync: Sync): Sync {
   const slow = (descriptor: number, callback: fs.NoParamCallback): void => {
