@@ -3,20 +3,18 @@
  * over IPC.
  *
  * A real slow disk would need a dedicated block device, and the effect on the node is the same: the
- * callback runs later. Writes are not delayed. The kernel has one wall clock for all processes, so
- * a clock jump changes `Date.now`, from which a node reads that clock.
+ * callback runs later. The kernel has one wall clock for all processes, so a clock jump changes
+ * `Date.now`, from which a node reads that clock.
  */
 import * as fs from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
 
 export interface ProcessFaults {
-  /** The delay of every asynchronous file sync. */
+  /** The delay of every asynchronous sync and append. Most appends include their sync. */
   readonly syncMs?: number;
   /** The time by which the wall clock is ahead. */
   readonly clockOffsetMs?: number;
 }
-
-type Sync = typeof fs.fdatasync;
 
 // The CommonJS exports object is mutable, unlike the ES module namespace.
 const changeable = createRequire(import.meta.url)("node:fs") as {
@@ -35,14 +33,17 @@ process.on("message", (message) => {
 const trueNow = Date.now.bind(Date);
 Date.now = () => trueNow() + clockOffsetMs;
 
-function slowed(sync: Sync): Sync {
-  const slow = (descriptor: number, callback: fs.NoParamCallback): void => {
-    if (syncMs === 0) return sync(descriptor, callback);
-    setTimeout(() => sync(descriptor, callback), syncMs);
-  };
-  return Object.assign(slow, { __promisify__: sync.__promisify__ });
+/** The proxy keeps the properties of the function, which `promisify` needs. */
+function slowed<Call extends (...args: never[]) => void>(call: Call): Call {
+  return new Proxy(call, {
+    apply(target, _, args: never[]) {
+      if (syncMs === 0) target(...args);
+      else setTimeout(() => target(...args), syncMs);
+    },
+  });
 }
 
 changeable.fdatasync = slowed(fs.fdatasync);
 changeable.fsync = slowed(fs.fsync);
+changeable.writev = slowed(fs.writev);
 syncBuiltinESMExports();
