@@ -30,6 +30,8 @@ const PORT = 7_400;
 const KIB = 1024;
 /** The free space beyond this is allocated instead of written, which is much faster. */
 const WRITTEN_BYTES_MAX = 24 * 1024 * KIB;
+/** On a full disk, more free space than this can only come from the reserve. */
+const COMPACTED_BYTES_MAX = 768 * KIB;
 
 export interface NodeSettings {
   /** The directory that receives the stderr output of each node. */
@@ -39,10 +41,10 @@ export interface NodeSettings {
   /** Whether the node writes `eventLogFile`, which grows with every delete. */
   readonly recordsEvents: boolean;
   /**
-   * Whether a full disk also loses all space that the node frees. Its reserve can then run out, so
-   * it may exit with a storage error.
+   * Whether a full disk also loses the reserve once the node has released it. The node may then
+   * exit with a storage error.
    */
-  readonly losesFreedSpace: boolean;
+  readonly losesReserve: boolean;
 }
 
 export interface NodeLocation {
@@ -55,7 +57,7 @@ export interface NodeLocation {
 
 export class ChaosNode {
   readonly location: NodeLocation;
-  readonly settings: NodeSettings;
+  readonly #settings: NodeSettings;
   /** Unexpected exits and spawn errors. */
   readonly problems: string[] = [];
   /** The member through which the node joins. It is undefined for an initial member. */
@@ -68,7 +70,7 @@ export class ChaosNode {
 
   constructor(location: NodeLocation, settings: NodeSettings) {
     this.location = location;
-    this.settings = settings;
+    this.#settings = settings;
   }
 
   get id(): string {
@@ -99,10 +101,10 @@ export class ChaosNode {
     const { joinsThrough } = this;
     const program = [
       ...[process.execPath, "--import", PROCESS_FAULTS],
-      ...(this.settings.recordsEvents ? ["--import", EVENT_RECORDER] : []),
+      ...(this.#settings.recordsEvents ? ["--import", EVENT_RECORDER] : []),
       ...[CLI, "start", "--id", this.id, "--listen", this.address, "--allow-insecure"],
       ...(joinsThrough ? ["--join", joinsThrough.address] : ["--peers", peers.join(",")]),
-      ...["--data-dir", this.#directory, ...this.settings.flags(this)],
+      ...["--data-dir", this.#directory, ...this.#settings.flags(this)],
     ];
     const stderr = openSync(this.#stderrFile, "a");
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
@@ -152,17 +154,19 @@ export class ChaosNode {
 
   /** Fills the disk until only `leftBytes` are free. May be called repeatedly. */
   fill(leftBytes: number): void {
+    const { freeBytes } = this;
+    if (this.#isFull && !this.#settings.losesReserve && freeBytes > COMPACTED_BYTES_MAX) return;
     this.#isFull = true;
     const ballast = join(this.location.disk, "ballast");
     const file = openSync(ballast, "a");
     const piece = new Uint8Array(64 * KIB);
     try {
-      const allocated = this.freeBytes - WRITTEN_BYTES_MAX;
+      const allocated = Math.max(0, freeBytes - WRITTEN_BYTES_MAX);
       if (allocated > 0) {
         const offset = fstatSync(file).size;
         run("fallocate", ["--offset", `${offset}`, "--length", `${allocated}`, ballast]);
       }
-      for (let left = this.freeBytes - leftBytes; left > 0; left -= piece.length) {
+      for (let left = freeBytes - allocated - leftBytes; left > 0; left -= piece.length) {
         writeSync(file, piece, 0, Math.min(left, piece.length));
       }
     } catch (error) {
@@ -199,7 +203,7 @@ export class ChaosNode {
   }
 
   get #stderrFile(): string {
-    return join(this.settings.folder, `${this.id}.stderr`);
+    return join(this.#settings.folder, `${this.id}.stderr`);
   }
 
   /** A spare node that has never run has no file yet, so the flag creates it. */
@@ -221,7 +225,7 @@ export class ChaosNode {
     if (this.#child === child) this.#child = undefined;
     this.onEnd?.();
     if (this.#isExpectedToEnd && (code === 0 || (signal !== null && child.killed))) return;
-    if (this.#isFull && this.settings.losesFreedSpace && code === STORAGE_EXIT) return;
+    if (this.#isFull && this.#settings.losesReserve && code === STORAGE_EXIT) return;
     const last = this.#stderrLines().slice(-6).join(" | ");
     this.problems.push(`${this.id} exited unexpectedly with ${code ?? signal}: ${last}`);
   }

@@ -97,7 +97,7 @@ class ChaosRun {
       folder: this.#folder,
       flags: () => FLAGS,
       recordsEvents: true,
-      losesFreedSpace: true,
+      losesReserve: true,
     });
     const now = (): number => this.#now();
     this.#log = new FaultLog(join(this.#folder, "faults.jsonl"), now, options.show);

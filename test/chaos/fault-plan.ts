@@ -146,7 +146,9 @@ export function* soakFaults(
       random.shuffle(hosts);
       const others = hosts.filter((host) => host !== 0);
       const nodes = RESTARTING.test(kind) ? [...others, 0] : [...hosts];
-      const forMs = random.between(Math.round(forMsMax / 4), forMsMax);
+      // A node notices a full disk only when it has used up its preallocated space.
+      const forMsMin = kind === "full-disk" ? forMsMax : Math.round(forMsMax / 4);
+      const forMs = random.between(forMsMin, forMsMax);
       const amount = random.between(...amountsOf(kind));
       yield { number, kind, atMs: (number + 0.5) * intervalMs, forMs, nodes, amount };
       number++;

@@ -147,11 +147,12 @@ export class Nemesis {
     }
   }
 
+  /** Refills periodically, to also consume the space that compaction frees. */
   async #fill(node: ChaosNode, forMs: number): Promise<void> {
     const until = this.#now() + forMs;
     while (this.#now() < until) {
       node.fill(LEFT_BYTES);
-      await sleep(node.settings.losesFreedSpace ? FILL_EVERY_MS : forMs + 1);
+      await sleep(FILL_EVERY_MS);
     }
     this.#log.record("was full", { node: node.id, isRunning: node.isRunning });
     node.empty();

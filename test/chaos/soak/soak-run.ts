@@ -88,7 +88,7 @@ class SoakRun {
         ...(joinsThrough === undefined ? ["--partitions", "64"] : []),
       ],
       recordsEvents: false,
-      losesFreedSpace: false,
+      losesReserve: false,
     });
     const now = (): number => this.#now();
     this.#log = new FaultLog(join(folder, "faults.jsonl"), now);
