@@ -1,8 +1,8 @@
 /** The two startup steps of a node with the setting `kademlia`. Other nodes do not load them. */
 import { overlayIdOfNode } from "../../core/kademlia/overlay-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { SettingsError } from "../config/settings-error.ts";
+import type { Host } from "../runtime/host.ts";
 import { NO_OVERLAY, OverlayHost } from "../transport/overlay-host.ts";
 import type { StartupContext } from "./startup-context.ts";
 
@@ -41,11 +41,10 @@ export async function findNeighbors(context: StartupContext): Promise<readonly s
 }
 
 /** Makes a member a node of the overlay. `layout` has the current addresses of the members. */
-export function startOverlay(
-  context: StartupContext,
-  node: NodeId,
-  layout: () => Layout,
-): OverlayHost {
+export function startOverlay(context: StartupContext, host: Host, layout: () => Layout): void {
+  // A host that has failed during its startup would never close the overlay.
+  if (host.state !== "running") return;
+  const node = host.id;
   const { settings, socketEnv, clusterId, address } = context;
   const seeds = (): readonly string[] =>
     layout()
@@ -54,7 +53,7 @@ export function startOverlay(
       .sort((one, other) => one.order - other.order)
       .slice(0, ENTRY_NODES)
       .map((each) => each.address);
-  return new OverlayHost({
+  host.overlay = new OverlayHost({
     self: { node, address },
     seeds,
     config: settings.overlay!,

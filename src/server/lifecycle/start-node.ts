@@ -353,9 +353,7 @@ async function serve(
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
   host.start();
   if (joined !== undefined) await adoptLayout(host, joined);
-  if (host.state === "running") {
-    host.overlay = kademlia?.startOverlay(context, host.id, () => transport.layout());
-  }
+  kademlia?.startOverlay(context, host, () => transport.layout());
   transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
   return {
