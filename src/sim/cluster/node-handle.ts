@@ -106,6 +106,11 @@ export class NodeHandle {
     return this.#deps.host.hasAcceptorState;
   }
 
+  /** The epoch of the node's layout, or that of the first layout if the node is down. */
+  get layoutEpoch(): number {
+    return this.#deps.host.layout.epoch;
+  }
+
   /** True if the node is up, and either votes on layouts or is not a voter. */
   get hasLayoutVote(): boolean {
     return this.#deps.host.hasLayoutVote;

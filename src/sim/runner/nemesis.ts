@@ -131,6 +131,8 @@ export class Nemesis {
   readonly #done: string[] = [];
   /** Nodes that had all of their acceptor state when last up and have lost nothing since. */
   readonly #voting: Set<NodeId> = new Set();
+  /** The latest layout epoch at the time when each node was last allowed to lose data. */
+  readonly #lossEpochs: Map<NodeId, number> = new Map();
   /** Nodes that have a backup. */
   readonly #backedUp: Set<NodeId> = new Set();
   /** Damaged rows that have not been repaired yet. */
@@ -364,8 +366,10 @@ export class Nemesis {
     }
     for (const other of members) {
       const node = this.#sim.node(other);
-      if (node.hasAcceptorState) this.#voting.add(other);
-      else if (node.isUp) this.#voting.delete(other);
+      // An empty node has the first layout. It may own nothing in it, and so miss no vote yet.
+      const knowsOwners = node.layoutEpoch >= (this.#lossEpochs.get(other) ?? 0);
+      if (!node.hasAcceptorState && node.isUp) this.#voting.delete(other);
+      else if (node.hasAcceptorState && knowsOwners) this.#voting.add(other);
     }
     const isRecovered = (other: NodeId): boolean =>
       this.#voting.has(other) && [...this.#damaged].every((each) => each.id !== other);
@@ -373,8 +377,10 @@ export class Nemesis {
     // without acceptor state.
     const isAllowed =
       members.includes(id) && members.every((other) => other === id || isRecovered(other));
-    if (isAllowed) this.#voting.delete(id);
-    return isAllowed;
+    if (!isAllowed) return false;
+    this.#voting.delete(id);
+    this.#lossEpochs.set(id, this.#sim.layout.epoch);
+    return true;
   }
 
   #pause(random: Random, durationMs: number): void {
