@@ -405,6 +405,47 @@ test("commit log: a node that is not a replica returns to a leader that has miss
   assert.deepEqual(targets, [second, second, first]);
 });
 
+const TWO_REGIONS = {
+  nodes: 6,
+  regions: ["eu", "us", "eu", "us", "eu", "us"],
+  regionDelayMs: 100,
+  config: { requestTimeoutMs: 6_000 },
+};
+
+test("commit log: one lost ping does not replace a distant leader that has answered since", () => {
+  const { sim, client, first } = started(TWO_REGIONS);
+  sim.runFor(3_000);
+  const { layout } = sim;
+  const distant = sim.members.find((id) => layout.regionOf(id) !== layout.regionOf(first))!;
+  const targets: NodeId[] = [];
+  sim.observe({
+    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+  });
+  const stop = dropMessages(sim, ({ kind }) => kind === "ping");
+  client.send({ kind: "get", key: KEY }, distant, {}, () => {});
+  sim.runFor(300);
+  stop();
+  client.send({ kind: "get", key: KEY }, distant, {}, () => {});
+  sim.runFor(6_000);
+  assert.deepEqual(targets, [first, first]);
+});
+
+test("commit log: a request leaves an election across regions when the first replica is back", () => {
+  const { sim, client, first, second, third } = started(TWO_REGIONS);
+  sim.runFor(3_000);
+  sim.node(first).crash();
+  sim.runFor(1_000);
+  dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === second);
+  const statuses: string[] = [];
+  for (const node of [second, third]) {
+    client.send({ kind: "get", key: KEY }, node, {}, ({ status }) => statuses.push(status));
+  }
+  sim.runFor(500);
+  sim.node(first).restart();
+  sim.runFor(6_000);
+  assert.deepEqual(statuses, ["ok", "ok"]);
+});
+
 test("commit log: a waiting write does not plan from a row that was damaged meanwhile", () => {
   const { sim, client, first, second, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");

@@ -527,7 +527,7 @@ export class Coordinator implements CoordinatorEnv {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
       return this.#fail(now, before.admitted, outcome);
     }
-    const routing = { id: this.nextId(), runsHere: false, passesOn: false };
+    const routing = { id: this.nextId(), runsHere: false, passesOn: false, mayGoBack: false };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
@@ -640,6 +640,7 @@ export class Coordinator implements CoordinatorEnv {
     const { replicas, request, forwarder } = admitted;
     const { liveness, self } = this;
     if (admitted.runsHere === true) return false;
+    if (admitted.mayGoBack === true) return !this.#isFirstResponsive(admitted);
     // A node without the key could not know that the put needs the preferred coordinator.
     const isUnrouted =
       admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);

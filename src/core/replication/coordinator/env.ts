@@ -216,6 +216,7 @@ export interface RequestSpan {
 export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
+  readonly mayGoBack?: true;
   readonly skipsStall?: boolean;
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;

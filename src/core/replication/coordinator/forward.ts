@@ -74,11 +74,12 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    const { regions, replicas, request, timer } = this.admitted;
+    const { regions, replicas, request, timer, mayGoBack } = this.admitted;
     timer.begin(now, "forward");
     this.#tried = ~(regions?.coordinators ?? -1);
     // A linearizable request that was forwarded here moves only onward, so it cannot circle.
-    if (request.forwarded && request.mode === "linearizable") {
+    // It goes back only after a long wait for an election, which its timeout limits.
+    if (request.forwarded && request.mode === "linearizable" && mayGoBack !== true) {
       this.#tried |= (1 << replicas.indexOf(this.env.self)) - 1;
     }
     this.#tryNext(now);
@@ -235,12 +236,17 @@ export class ForwardOperation extends CoordinatorOperation {
 
   /**
    * Marks the replicas with a pending ping as unresponsive, so that later requests try others
-   * first. A ping counts only once, because its replica may have recovered since.
+   * first. A ping counts only once, because its replica may have recovered since. The wait for a
+   * distant leader is so long that it may have answered a later request.
    */
   #markUnresponsive(): void {
     const overdue = this.#pinged & ~this.#passedOver;
-    for (const [replica, target] of this.admitted.replicas.entries()) {
-      if ((overdue & (1 << replica)) !== 0) this.env.liveness.onUnresponsive(target);
+    const { liveness } = this.env;
+    const { replicas, startedAt } = this.admitted;
+    for (const [replica, target] of replicas.entries()) {
+      if ((overdue & (1 << replica)) === 0) continue;
+      if (this.#isDistantLeader(target) && liveness.isConfirmedSince(target, startedAt)) continue;
+      liveness.onUnresponsive(target);
     }
     this.#passedOver |= overdue;
   }

@@ -33,6 +33,9 @@ import { bitCount } from "../../base/bit-count.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 
+/** How long a request waits for an election across regions before it is routed again. */
+const REROUTE_MS = 500;
+
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   readonly plan: Plan;
   /** These two are set once this node leads. */
@@ -71,15 +74,27 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       const detail = "fewer than a majority of the replicas are reachable; nothing was written";
       return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
     }
-    env.deadlines.set(this.deadline, deadlineAt);
+    const until = this.#mayReroute ? Math.min(deadlineAt, now + REROUTE_MS) : deadlineAt;
+    env.deadlines.set(this.deadline, until);
     admitted.timer.begin(now, "replicas");
     const lead = (at: Instant): void => {
       if (this.hasResponded) return;
       const term = env.logs.termOf(rowId.partition);
-      if (term === undefined) env.logs.awaitTerm(at, rowId.partition, deadlineAt, lead);
-      else this.#begin(at, term);
+      if (term === undefined) return env.logs.awaitTerm(at, rowId.partition, until, lead);
+      if (until < deadlineAt) env.deadlines.set(this.deadline, deadlineAt);
+      this.#begin(at, term);
     };
     lead(now);
+  }
+
+  /**
+   * Whether an earlier replica would get the request if it recovered. Across regions, two
+   * contenders can preempt each other for as long as both have requests.
+   */
+  get #mayReroute(): boolean {
+    const { env, admitted } = this;
+    if (admitted.onOutcome !== undefined) return false;
+    return admitted.replicas[0] !== env.self && env.layout().regions.length > 1;
   }
 
   proceed(now: Instant): void {
@@ -120,7 +135,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   onLost(): void {}
 
   onDeadline(now: Instant): void {
-    this.expire(now);
+    const { id, deadlineAt } = this.admitted;
+    if (now < deadlineAt) this.env.restart(now, id, { mayGoBack: true });
+    else this.expire(now);
   }
 
   expire(now: Instant): void {

@@ -76,6 +76,8 @@ export interface AdmittedRequest {
   readonly runsHere?: boolean;
   /** Set if this replica cannot lead the commit log, so that the later replicas are tried too. */
   readonly passesOn?: boolean;
+  /** Set if the request may go to an earlier replica, even if it was forwarded here. */
+  readonly mayGoBack?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
   readonly startedAt: Instant;
