@@ -32,6 +32,8 @@ export class HealthySubset {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #excluded: readonly NodeId[];
+  /** The members that had a damaged row when the others became unavailable. */
+  readonly #damaged: readonly NodeId[];
 
   /** `excluded` is the number of members to make unavailable. */
   constructor(sim: Simulation, random: Random, excluded: number) {
@@ -41,6 +43,9 @@ export class HealthySubset {
     this.#random = random;
     this.#excluded = nodes.slice(0, excluded);
     this.members = nodes.slice(excluded);
+    this.#damaged = this.members.filter((id) =>
+      sim.keys.some((key) => sim.node(id).isDamaged(key)),
+    );
   }
 
   /** Makes the excluded nodes unavailable. All other faults must have ended. */
@@ -83,7 +88,7 @@ export class HealthySubset {
   infeasibleReason(target: WorkloadKey, goal: ProbeGoal): string | undefined {
     const { owners, coOwners } = this.#sim.holders(target.id);
     if (target.mode === "linearizable") {
-      return this.#majorityShortage(owners) ?? this.#majorityShortage(coOwners);
+      return this.#majorityShortage(owners, target) ?? this.#majorityShortage(coOwners, target);
     }
     const problem = this.#infeasibleReasonFor(owners, target, goal);
     if (problem !== undefined || goal === "read" || coOwners.length === 0) return problem;
@@ -109,8 +114,14 @@ export class HealthySubset {
     return available >= needed ? undefined : `${available} of ${needed} fallbacks are left`;
   }
 
-  #majorityShortage(voters: readonly NodeId[]): string | undefined {
-    const available = voters.filter((voter) => this.members.includes(voter)).length;
+  /** A damaged row cannot be read, and its repair from a single copy costs the node its vote. */
+  #majorityShortage(voters: readonly NodeId[], { id }: WorkloadKey): string | undefined {
+    const sim = this.#sim;
+    const isIntact = (voter: NodeId): boolean =>
+      !this.#damaged.includes(voter) ||
+      (sim.row(voter, id) !== DAMAGED && sim.node(voter).hasAcceptorState);
+    const present = voters.filter((voter) => this.members.includes(voter));
+    const available = (present.length < voters.length ? present.filter(isIntact) : present).length;
     if (available > voters.length >> 1 || voters.length === 0) return undefined;
     return `${available} of ${voters.length} voters are left`;
   }
