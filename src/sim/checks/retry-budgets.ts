@@ -8,7 +8,9 @@
  * The documented limits are repeated here because a checker that read them from the core would
  * share its bugs. A read counts on every node where it may have started: the node that received it
  * and any node that it was forwarded to. The write of an update counts too, because its coordinator
- * first reads the key from a quorum, and so does each delete in an atomic batch.
+ * first reads the key from a quorum, and so does each delete in an atomic batch. A put may
+ * also read first, which the history does not show. The number of different reads that the nodes
+ * have sent to each other therefore counts instead if it is higher.
  *
  * Applies always.
  */
@@ -31,6 +33,7 @@ class RetryBudgetsChecker extends BaseChecker {
   readonly rule = "hedges and retries stay within a fraction of the requests plus a fixed burst";
   #boots: number;
   #forwarded = 0;
+  readonly #sentReads: Set<string> = new Set();
   readonly #ranges: HistoryEntry[] = [];
 
   constructor(run: RunView) {
@@ -39,7 +42,8 @@ class RetryBudgetsChecker extends BaseChecker {
     this.observe({
       onRestart: () => void this.#boots++,
       onRangeInvoke: (entry) => void this.#ranges.push(entry),
-      onSend: (_from, _to, message) => {
+      onSend: (from, _to, message) => {
+        if (message.kind === "read") this.#sentReads.add(`${from} ${message.id}`);
         if (message.kind === "forward-request" && READING.has(message.request.operation)) {
           this.#forwarded++;
         }
@@ -49,7 +53,7 @@ class RetryBudgetsChecker extends BaseChecker {
 
   protected override checkFinalState(run: RunView): void {
     const started = [...run.history.filter(isRead), ...run.mutationHistory, ...this.#ranges];
-    const reads = this.#forwarded + countAttempts(started);
+    const reads = Math.max(this.#forwarded + countAttempts(started), this.#sentReads.size);
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
     this.checked = hedges;
