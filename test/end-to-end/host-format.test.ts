@@ -8,8 +8,8 @@ import type { NodeEvent } from "#src/server/runtime/events.ts";
 import { eventually } from "../support/eventually.ts";
 import { encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
 
-const SETTINGS = { id: "n0", listen: "127.0.0.1:0", partitions: 16 };
-/** A node admits an unknown peer that claims a newer layout. */
+const SETTINGS = { id: "n0", listen: "127.0.0.1:0", partitions: 16, seeds: ["127.0.0.1:1"] };
+/** A node that has seeds admits an unknown peer that claims a newer layout. */
 const PEER = { ...NODE, layoutEpoch: 99, formatVersion: FORMAT_MAX, formatMax: FORMAT_MAX + 1 };
 
 test("format: a node announces a new version to its connected peers", async (t) => {
