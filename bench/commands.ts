@@ -251,8 +251,8 @@ class StoreRun {
   }
 
   async prepare(workloads: readonly Workload[]): Promise<void> {
-    for (let slot = 0; slot < NODE_COUNT; slot++) {
-      await (await this.store.client(slot)).command("SCRIPT", "LOAD", SCRIPT);
+    for (let caller = 0; caller < NODE_COUNT; caller++) {
+      await (await this.store.client(caller)).command("SCRIPT", "LOAD", SCRIPT);
     }
     for (const keys of new Set(workloads.map((workload) => workload.keys))) await this.#fill(keys);
     for (const workload of workloads) await this.batch(workload, Infinity, (_, run) => run());
@@ -325,8 +325,8 @@ class StoreRun {
     requestOf: (index: number) => readonly Command[],
   ): Promise<number> {
     let sent = 0;
-    const drive = async (_: unknown, slot: number): Promise<void> => {
-      const client = await this.store.client(slot);
+    const drive = async (_: unknown, caller: number): Promise<void> => {
+      const client = await this.store.client(caller);
       while (sent < count) {
         const request = requestOf(sent++);
         const problem = await client.commands(request, isWrite).then(

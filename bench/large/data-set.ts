@@ -58,15 +58,15 @@ export function randomBelow(end: number): number {
   return Math.floor(Math.random() * end);
 }
 
-/** Calls `run` for 0 to `count` - 1, with `slots` calls in flight. */
+/** Calls `run` for 0 to `count` - 1, with `callers` calls in flight. */
 export async function inParallel(
   count: number,
-  slots: number,
-  run: (index: number, slot: number) => Promise<unknown>,
+  callers: number,
+  run: (index: number, caller: number) => Promise<unknown>,
 ): Promise<void> {
   let next = 0;
-  const work = async (slot: number): Promise<void> => {
-    while (next < count) await run(next++, slot);
+  const work = async (caller: number): Promise<void> => {
+    while (next < count) await run(next++, caller);
   };
-  await Promise.all(Array.from({ length: slots }, (_, slot) => work(slot)));
+  await Promise.all(Array.from({ length: callers }, (_, caller) => work(caller)));
 }

@@ -10,7 +10,7 @@ import { inParallel, plainKey, randomBelow, randomValue, tupleKey } from "./data
 
 /** The number of plain keys, and of tuple keys. */
 const KEYS = 200_000;
-const SLOTS = 512;
+const CALLERS = 512;
 const OPTIONS = { timeoutMs: 30_000 };
 const SMALL_RESERVE = ["--set", "storage.reserveBytes=65536"];
 
@@ -38,7 +38,7 @@ async function measure(engine: string, dir: string): Promise<object> {
     const perKey = async (run: (index: number) => Promise<unknown>): Promise<[number, number]> => {
       const memory = (): Promise<number> => metricOf(http!, "gramme_memory_row_bytes");
       const [cpuBefore, memoryBefore] = [cpuMicroseconds([node.pid]), await memory()];
-      await inParallel(KEYS, SLOTS, run);
+      await inParallel(KEYS, CALLERS, run);
       const used = [cpuMicroseconds([node.pid]) - cpuBefore, (await memory()) - memoryBefore];
       return [Math.round(used[0]! / KEYS), Math.round(used[1]! / KEYS)];
     };

@@ -61,7 +61,7 @@ const STEPS: Readonly<Record<string, (options: Options) => Promise<object>>> = {
   engines: compareEngines,
 };
 
-const LOAD_SLOTS = 512;
+const LOAD_CALLERS = 512;
 const LOAD_BATCH = 100;
 /**
  * The load is as fast as the nodes allow, so a write may have to wait for compaction. With W=2, the
@@ -208,8 +208,8 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
   });
   const { pid, process: node } = cluster.nodes[0]!;
   const clients = Array.from({ length: CONNECTIONS }, () => new RespClient(node.redisPort));
-  const getRandom = (slot: number): Promise<unknown> =>
-    clients[slot]!.get(plainKey(randomBelow(keys / 2)));
+  const getRandom = (caller: number): Promise<unknown> =>
+    clients[caller]!.get(plainKey(randomBelow(keys / 2)));
   writeFileSync(flag, "");
   try {
     await drive(CONNECTIONS, seconds / 4, getRandom);
@@ -237,13 +237,13 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
   }
 }
 
-/** Spreads the requests of all slots evenly over time. Late requests do not wait. */
-function paceOf(run: (slot: number) => Promise<unknown>): typeof run {
+/** Spreads the requests of all callers evenly over time. Late requests do not wait. */
+function paceOf(run: (caller: number) => Promise<unknown>): typeof run {
   let nextAt = performance.now();
-  return async (slot) => {
+  return async (caller) => {
     const waitMs = (nextAt += 1_000 / PACED_PER_SECOND) - performance.now();
     if (waitMs > 0) await sleep(waitMs);
-    return run(slot);
+    return run(caller);
   };
 }
 
@@ -282,10 +282,10 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
   const counts = { requests: 0, failed: 0 };
   const latencies: number[] = [];
   const isDone = new AbortController();
-  const clients = inParallel(8, 8, async (slot) => {
+  const clients = inParallel(8, 8, async (caller) => {
     for (; !isDone.signal.aborted; counts.requests++) {
       const sentAt = performance.now();
-      await run(slot).catch((error: unknown) => console.error(++counts.failed, String(error)));
+      await run(caller).catch((error: unknown) => console.error(++counts.failed, String(error)));
       latencies.push(performance.now() - sentAt);
       await sleep(5);
     }
@@ -317,7 +317,7 @@ async function fill(
 ): Promise<number> {
   let slowestMs = 0;
   const records = recordsByPartition(keys);
-  await inParallel(keys, LOAD_SLOTS, async (done) => {
+  await inParallel(keys, LOAD_CALLERS, async (done) => {
     onKey(done);
     const record = records[done]!;
     const [index, isPlain, startedAt] = [record >>> 1, record % 2 === 0, performance.now()];

@@ -25,10 +25,10 @@ import {
 
 export interface Target {
   readonly pids: readonly number[];
-  read(slot: number, key: string): Promise<unknown>;
-  update(slot: number, key: string): Promise<unknown>;
-  insert(slot: number, key: [string, number]): Promise<unknown>;
-  scan(slot: number, from: [string, number], limit: number): Promise<unknown>;
+  read(caller: number, key: string): Promise<unknown>;
+  update(caller: number, key: string): Promise<unknown>;
+  insert(caller: number, key: [string, number]): Promise<unknown>;
+  scan(caller: number, from: [string, number], limit: number): Promise<unknown>;
 }
 
 export interface WorkloadResult {
@@ -42,7 +42,7 @@ export interface WorkloadResult {
 export const WORKLOADS = { A: 0.5, B: 0.05, C: 0, E: 0.05 } as const;
 export type Workload = keyof typeof WORKLOADS;
 
-const SLOTS = 64;
+const CALLERS = 64;
 const SCAN_KEYS_MAX = 100;
 const LOAD_BATCH = 250;
 
@@ -51,15 +51,15 @@ export function operationsOf(
   target: Target,
   workload: Workload,
   keys: number,
-): (slot: number) => Promise<unknown> {
+): (caller: number) => Promise<unknown> {
   const rankOf = zipfRanks(keys);
-  return (slot) => {
+  return (caller) => {
     const index = (rankOf(Math.random()) * 7_919_993) % keys;
     const isWrite = Math.random() < WORKLOADS[workload];
-    if (workload !== "E") return target[isWrite ? "update" : "read"](slot, plainKey(index));
+    if (workload !== "E") return target[isWrite ? "update" : "read"](caller, plainKey(index));
     const from = tupleKey(index);
-    if (isWrite) return target.insert(slot, [from[0], GROUP_KEYS + randomBelow(1e6)]);
-    return target.scan(slot, from, 1 + randomBelow(SCAN_KEYS_MAX));
+    if (isWrite) return target.insert(caller, [from[0], GROUP_KEYS + randomBelow(1e6)]);
+    return target.scan(caller, from, 1 + randomBelow(SCAN_KEYS_MAX));
   };
 }
 
@@ -71,9 +71,9 @@ export async function runWorkload(
   seconds: number,
 ): Promise<WorkloadResult> {
   const run = operationsOf(target, workload, keys);
-  await drive(SLOTS, seconds / 4, run);
+  await drive(CALLERS, seconds / 4, run);
   const before = cpuMicroseconds(target.pids);
-  const latencies = await drive(SLOTS, seconds, run);
+  const latencies = await drive(CALLERS, seconds, run);
   return {
     perSecond: Math.round(latencies.length / seconds),
     p99Ms: p99Of(latencies),
@@ -81,17 +81,17 @@ export async function runWorkload(
   };
 }
 
-/** Each slot sends one request after the other. Returns their latencies. */
+/** Each caller sends one request after the other. Returns their latencies. */
 export async function drive(
-  slots: number,
+  callers: number,
   seconds: number,
-  run: (slot: number) => Promise<unknown>,
+  run: (caller: number) => Promise<unknown>,
 ): Promise<number[]> {
   const latencies: number[] = [];
   const endAt = performance.now() + seconds * 1_000;
-  await inParallel(slots, slots, async (slot) => {
+  await inParallel(callers, callers, async (caller) => {
     for (let at = performance.now(); at < endAt; at = performance.now()) {
-      await run(slot);
+      await run(caller);
       latencies.push(performance.now() - at);
     }
   });
@@ -106,12 +106,12 @@ export function p99Of(latencies: readonly number[]): number {
 export function grammeTarget({ bucket, pids }: Cluster): Target {
   return {
     pids,
-    async read(_slot, key) {
+    async read(_caller, key) {
       if ((await bucket.get(key)) === undefined) throw new Error(`${key} is missing`);
     },
-    update: (_slot, key) => bucket.put(key, randomValue()),
-    insert: (_slot, key) => bucket.put(key, randomValue()),
-    scan: (_slot, start, limit) => bucket.range({ prefix: [start[0]], start, limit }).toArray(),
+    update: (_caller, key) => bucket.put(key, randomValue()),
+    insert: (_caller, key) => bucket.put(key, randomValue()),
+    scan: (_caller, start, limit) => bucket.range({ prefix: [start[0]], start, limit }).toArray(),
   };
 }
 
@@ -143,16 +143,16 @@ export async function startKvrocks(dir: string, keys: number): Promise<Target & 
     while (!/link_status:up/.test(await ask(port, "INFO", "replication"))) await sleep(1_000);
   }
   await untilIdle(pids);
-  const clients = Array.from({ length: SLOTS }, () => new RespClient(ports[0]!, true));
-  const write = (slot: number, command: Command): Promise<unknown> =>
-    clients[slot]!.commands([command], true);
+  const clients = Array.from({ length: CALLERS }, () => new RespClient(ports[0]!, true));
+  const write = (caller: number, command: Command): Promise<unknown> =>
+    clients[caller]!.commands([command], true);
   return {
     pids,
-    read: (slot, key) => clients[slot]!.get(key),
-    update: (slot, key) => write(slot, ["SET", key, valueText()]),
-    insert: (slot, [group, at]) => write(slot, ["HSET", group, fieldOf(at), valueText()]),
-    scan: (slot, [group, at], limit) =>
-      clients[slot]!.command(
+    read: (caller, key) => clients[caller]!.get(key),
+    update: (caller, key) => write(caller, ["SET", key, valueText()]),
+    insert: (caller, [group, at]) => write(caller, ["HSET", group, fieldOf(at), valueText()]),
+    scan: (caller, [group, at], limit) =>
+      clients[caller]!.command(
         "HRANGEBYLEX",
         group,
         `[${fieldOf(at)}`,

@@ -55,8 +55,8 @@ interface Case {
 }
 
 const REDIS = ["redis-server", "redis-server"] as const;
-const put: Load = { operation: "put", slots: 64 };
-const get: Load = { operation: "get", slots: 64 };
+const put: Load = { operation: "put", callers: 64 };
+const get: Load = { operation: "get", callers: 64 };
 /** The length of a warm-up in rounds. Node.js needs it to compile the code that a load uses. */
 const WARM_UP_ROUNDS = 2;
 
@@ -83,7 +83,7 @@ export const CASES: Readonly<Record<string, Case>> = {
       { name: "Gramme, Redis port", start: (dir) => startGrammeRedis({ dir }) },
       { name: "Redis, fsync always, WAIT 1", needs: REDIS, start: (dir) => startRedis(dir, true) },
     ],
-    loads: { put, "put, 256 connections": { ...put, slots: 256 }, get },
+    loads: { put, "put, 256 connections": { ...put, callers: 256 }, get },
     killsLeader: false,
   },
   linearizable: {

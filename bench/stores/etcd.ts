@@ -25,8 +25,8 @@ export async function startEtcd(dir: string): Promise<Store> {
   const clients = new Connections<EtcdClient>();
   return {
     pids: servers.pids,
-    client: async (slot) =>
-      clients.get(slot % NODE_COUNT, () => new EtcdClient(ports[slot % NODE_COUNT]!)),
+    client: async (caller) =>
+      clients.get(caller % NODE_COUNT, () => new EtcdClient(ports[caller % NODE_COUNT]!)),
     leader: () =>
       eventually(async () => {
         for (const [index, port] of ports.entries()) {

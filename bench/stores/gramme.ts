@@ -35,7 +35,7 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
   const connections = new Connections<RespClient>();
   const store = storeOf(
     nodes,
-    (slot) => connections.get(slot, () => new RespClient(ports[slot % NODE_COUNT]!)),
+    (caller) => connections.get(caller, () => new RespClient(ports[caller % NODE_COUNT]!)),
     async () => connections.close(),
   );
   return {
@@ -90,13 +90,13 @@ async function profile(
 
 function storeOf<C extends Client>(
   { processes }: Nodes,
-  client: (slot: number) => C,
+  client: (caller: number) => C,
   disconnect: () => Promise<void>,
 ): Store<C> {
   const pids = processes.map(({ pid }) => pid);
   return {
     pids,
-    client: async (slot) => client(slot),
+    client: async (caller) => client(caller),
     leader: async () => pids[0]!,
     async stop() {
       await disconnect();

@@ -1,7 +1,7 @@
 /**
- * The load generator for all compared stores. Each slot sends a request for a random key, waits for
- * the response, and sends the next. A failed request ends the run, except after a kill
- * and while a store is filled.
+ * The load generator for all compared stores. Each caller sends a request for a random key, waits
+ * for the response, and sends the next. A failed request ends the run, except after a kill and
+ * while a store is filled.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { cpuMicroseconds } from "./processes.ts";
@@ -16,7 +16,7 @@ import {
 
 export interface Load {
   readonly operation: Operation;
-  readonly slots: number;
+  readonly callers: number;
   /** The number of commands in each request. Without it, requests are not pipelined. */
   readonly pipeline?: number;
 }
@@ -29,11 +29,11 @@ export interface Round {
   readonly clientMicroseconds: number;
 }
 
-const PRELOAD_SLOTS = 64;
+const PRELOAD_CALLERS = 64;
 /** Work that a store defers for this long counts toward its round, not toward the next store's. */
 const SETTLE_MS = 200;
 const STALLED_AFTER_MS = 60_000;
-/** Not a multiple of the node count, so that adding it to a slot selects another node. */
+/** Not a multiple of the node count, so that adding it to a caller selects another node. */
 const WRITERS = 16;
 const ATTEMPT_TIMEOUT_MS = 250;
 const RETRY_MS = 5;
@@ -41,8 +41,8 @@ const BEFORE_KILL_MS = 500;
 const AFTER_KILL_MS_MIN = 2_000;
 
 export async function preload(store: Store, keys: number): Promise<void> {
-  for (let slot = 0; slot < NODE_COUNT; slot++) {
-    await eventually(async () => (await store.client(slot)).put(keyOf(0)));
+  for (let caller = 0; caller < NODE_COUNT; caller++) {
+    await eventually(async () => (await store.client(caller)).put(keyOf(0)));
   }
   let next = 0;
   const fill = async (client: Client): Promise<void> => {
@@ -51,16 +51,16 @@ export async function preload(store: Store, keys: number): Promise<void> {
       await eventually(() => client.put(key));
     }
   };
-  await Promise.all((await clientsOf(store, PRELOAD_SLOTS)).map(fill));
+  await Promise.all((await clientsOf(store, PRELOAD_CALLERS)).map(fill));
 }
 
 export async function runRound(
   store: Store,
-  { operation, slots, pipeline }: Load,
+  { operation, callers, pipeline }: Load,
   keys: number,
   seconds: number,
 ): Promise<Round> {
-  const clients = await clientsOf(store, slots);
+  const clients = await clientsOf(store, callers);
   const randomKey = (): string => keyOf(Math.floor(Math.random() * keys));
   const latencies: number[] = [];
   const serverBefore = cpuMicroseconds(store.pids);
@@ -97,9 +97,9 @@ export async function gapAfterKill(store: Store, keys: number): Promise<number> 
   const leader = await store.leader();
   let killedAt = Infinity;
   let longestMs = 0;
-  const write = async (_: unknown, firstSlot: number): Promise<void> => {
-    let slot = firstSlot;
-    let client = await store.client(slot);
+  const write = async (_: unknown, firstCaller: number): Promise<void> => {
+    let caller = firstCaller;
+    let client = await store.client(caller);
     for (let ackedAt = performance.now(); ackedAt < killedAt + AFTER_KILL_MS_MIN;) {
       const key = keyOf(Math.floor(Math.random() * keys));
       try {
@@ -107,8 +107,8 @@ export async function gapAfterKill(store: Store, keys: number): Promise<number> 
       } catch (error) {
         if (performance.now() > ackedAt + STALLED_AFTER_MS) throw error;
         await sleep(RETRY_MS);
-        slot += WRITERS;
-        client = await store.client(slot);
+        caller += WRITERS;
+        client = await store.client(caller);
         continue;
       }
       const now = performance.now();
@@ -125,8 +125,8 @@ export async function gapAfterKill(store: Store, keys: number): Promise<number> 
   return longestMs;
 }
 
-function clientsOf(store: Store, slots: number): Promise<Client[]> {
-  return Promise.all(Array.from({ length: slots }, (_, slot) => store.client(slot)));
+function clientsOf(store: Store, callers: number): Promise<Client[]> {
+  return Promise.all(Array.from({ length: callers }, (_, caller) => store.client(caller)));
 }
 
 function keyOf(index: number): string {

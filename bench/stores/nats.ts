@@ -33,12 +33,12 @@ export async function startNats(dir: string): Promise<Store> {
     ]),
   );
   const clients = new Connections<NatsClient>();
-  const client = (slot: number): NatsClient =>
-    clients.get(slot % NODE_COUNT, () => new NatsClient(ports[slot % NODE_COUNT]!));
+  const client = (caller: number): NatsClient =>
+    clients.get(caller % NODE_COUNT, () => new NatsClient(ports[caller % NODE_COUNT]!));
   await eventually(() => client(0).call(`$JS.API.STREAM.CREATE.KV_bench`, JSON.stringify(STREAM)));
   return {
     pids: servers.pids,
-    client: async (slot) => client(slot),
+    client: async (caller) => client(caller),
     leader: () =>
       eventually(async () => {
         const info = await client(0).call("$JS.API.STREAM.INFO.KV_bench", "");

@@ -37,12 +37,12 @@ export async function startRedis(dir: string, isDurable: boolean): Promise<Redis
   return {
     pids: servers.pids,
     ports: [ports[0]!],
-    async client(slot) {
+    async client(caller) {
       const primary =
         sentinelPort === undefined
           ? ports[0]!
           : Number(await readInfo(sentinelPort, /master0:.*address=127.0.0.1:(\d+)/));
-      return clients.get(slot, () => new RespClient(primary, true));
+      return clients.get(caller, () => new RespClient(primary, true));
     },
     async leader() {
       const sentinelPorts = await freePorts(NODE_COUNT);

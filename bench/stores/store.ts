@@ -7,8 +7,8 @@ export type Operation = "put" | "get";
 export interface Store<C extends Client = Client> {
   /** The processes whose CPU time and memory are measured. */
   readonly pids: readonly number[];
-  /** Returns the client for a slot of the load generator. Consecutive slots use different nodes. */
-  client(slot: number): Promise<C>;
+  /** Returns the client of one concurrent caller. Consecutive callers use different nodes. */
+  client(caller: number): Promise<C>;
   /** Returns the process of the leader or, if there is none, of any node. */
   leader(): Promise<number>;
   stop(): Promise<void>;

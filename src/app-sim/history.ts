@@ -1,7 +1,7 @@
 /** Describes the steps of a run and their requests in plain words. */
 import {
   type AtomicBatch,
-  decodeBatch,
+  decodeAtomicBatch,
   decodeConflict,
   decodePreviewResult,
 } from "../core/protocol/atomic-batch.ts";
@@ -71,7 +71,7 @@ function describeAction(request: Pick<ClientRequest, "operation" | "key" | "valu
   const { operation, value } = request;
   if (operation === "put") return `writes ${key}: ${formatValue(value)}`;
   if (operation === "delete") return `deletes ${key}`;
-  if (operation === "batch") return describeBatch(decodeBatch(value)!);
+  if (operation === "batch") return describeBatch(decodeAtomicBatch(value)!);
   if (operation !== "mutate") return `reads ${key}`;
   const { dataType, steps } = decodeMutation(value)!;
   return steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
@@ -123,7 +123,7 @@ function describeStep(step: MutationStep, type: DataType | undefined, key: strin
 
 function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefined): string {
   if (outcome === undefined) return ", but has no response yet";
-  const batch = request.operation === "batch" ? decodeBatch(request.value) : undefined;
+  const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
   if (outcome.kind === "failed") {
     const [first] = (batch && outcome.code === "CONFLICT" && decodeConflict(outcome.context)) || [];
     if (first === undefined) return `, but fails with ${outcome.code}`;

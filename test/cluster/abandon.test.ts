@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
-test("abandon: an abandoned read frees its slot immediately and queries no more replicas", () => {
+test("abandon: an abandoned read frees its permit immediately and queries no more replicas", () => {
   for (const session of [false, true]) {
     const cluster = new SmallCluster({ config: { inFlightMax: 1 } });
     const id = cluster.submit("a", { operation: "get", session });

@@ -5,8 +5,8 @@ import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
 import {
   type AtomicItem,
-  decodeBatchResults,
-  encodeBatch,
+  decodeAtomicResults,
+  encodeAtomicBatch,
 } from "#src/core/protocol/atomic-batch.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
@@ -25,7 +25,7 @@ function remove(key: Key, context: Uint8Array = EMPTY_BYTES): AtomicItem {
 }
 
 function batch(items: readonly AtomicItem[], options: Partial<ClientRequest> = {}): ClientRequest {
-  const [key, value] = [items[0]!.key, encodeBatch({ checks: [], items })];
+  const [key, value] = [items[0]!.key, encodeAtomicBatch({ checks: [], items })];
   return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
 }
 
@@ -143,7 +143,7 @@ test("atomic batch: deletes remove values that the coordinator lacks, even on a 
   cluster.at("a").disk = "full";
   const outcome = cluster.do("a", batch([...keys, keyAt(99)].map((key) => remove(key))));
   assert.ok(outcome.kind === "result");
-  const existed = decodeBatchResults(outcome.result)!.map((result) => result.existed);
+  const existed = decodeAtomicResults(outcome.result)!.map((result) => result.existed);
   assert.deepEqual(existed, [...keys.map(() => true), false]);
   for (const key of keys) assert.ok(cluster.at("b").record(key).isTombstone);
   assert.equal(cluster.at("b").record(keyAt(99)).context.length, 0);
@@ -193,7 +193,7 @@ test("atomic batch: each item has its own context and TTL", () => {
   const cluster = new SmallCluster();
   const first = cluster.do("a", batch(BOTH));
   assert.ok(first.kind === "result");
-  const [one, two] = decodeBatchResults(first.result)!;
+  const [one, two] = decodeAtomicResults(first.result)!;
   cluster.put("b", "unseen", { key: TWO, mode: "siblings" });
   const items = [
     put(ONE, "brief", { context: one!.context, ttlMs: 50 }),

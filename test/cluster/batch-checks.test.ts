@@ -11,12 +11,12 @@ import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
-  type BatchCheck,
+  type AtomicCheck,
   batchKeysOf,
-  decodeBatchResults,
+  decodeAtomicResults,
   decodeConflict,
   decodePreviewResult,
-  encodeBatch,
+  encodeAtomicBatch,
   type PreviewResult,
 } from "#src/core/protocol/atomic-batch.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
@@ -47,20 +47,20 @@ function addTags(names: readonly string[]): AtomicItem {
   return { operation: "mutate", key: TAGS, value, ...NO_OPTIONS };
 }
 
-function rangeIs(...versions: readonly KeyVersion[]): BatchCheck {
+function rangeIs(...versions: readonly KeyVersion[]): AtomicCheck {
   const version = versions.reduce((sum, each) => addVersions(sum, each), ABSENT_VERSION);
   return { key: tupleKeyOf("orders", ["ada"]), bounds: { from: "", to: RANGE_END }, version };
 }
 
 function batch(parts: Partial<AtomicBatch>, options: Partial<ClientRequest> = {}): ClientRequest {
   const whole = { checks: [], items: [], ...parts };
-  const [key, value] = [batchKeysOf(whole)[0]!, encodeBatch(whole)];
+  const [key, value] = [batchKeysOf(whole)[0]!, encodeAtomicBatch(whole)];
   return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
 }
 
 function versionsIn(outcome: Outcome): KeyVersion[] {
   assert.ok(outcome.kind === "result", JSON.stringify(outcome));
-  return decodeBatchResults(outcome.result)!.map(({ version }) => version!);
+  return decodeAtomicResults(outcome.result)!.map(({ version }) => version!);
 }
 
 function preview(cluster: SmallCluster, key: Key, items: AtomicItem[] = []): PreviewResult {

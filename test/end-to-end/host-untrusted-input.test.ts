@@ -343,7 +343,7 @@ test("untrusted input: the node stops reading from a client with too many open r
   await cluster.stop();
 });
 
-test("untrusted input: the requests of a disconnected client release their slots", async () => {
+test("untrusted input: the requests of a disconnected client release their permits", async () => {
   const { cluster, host } = await stuck({ r: "all", timeoutMs: 30_000 }, 5);
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();

@@ -30,9 +30,9 @@ import { STRATEGIES } from "#src/core/model/ring/strategies.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
 import {
   type AtomicItem,
-  type BatchCheck,
-  decodeBatch,
-  encodeBatch,
+  type AtomicCheck,
+  decodeAtomicBatch,
+  encodeAtomicBatch,
 } from "#src/core/protocol/atomic-batch.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
@@ -209,14 +209,14 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
         value: isLarge ? EMPTY_BYTES : PAYLOADS[operation](values, key),
       };
     });
-    const check = (index: number): BatchCheck => ({
+    const check = (index: number): AtomicCheck => ({
       key: keyAt(index),
       bounds: values.flag() ? { from: values.text(""), to: values.text(RANGE_END) } : undefined,
       version: { high: 0, low: values.flag() ? 0 : 1 },
     });
     const checks = values.flag() ? values.list(check) : [];
     const preview = values.oneIn(4) ? { key, query: PAYLOADS.query(values, key) } : undefined;
-    return encodeBatch({ checks, items, preview });
+    return encodeAtomicBatch({ checks, items, preview });
   },
 };
 const OPERATIONS = [
@@ -266,7 +266,7 @@ export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
     });
   },
   describe(request) {
-    const decoders = { mutate: decodeMutation, query: decodeQuery, batch: decodeBatch };
+    const decoders = { mutate: decodeMutation, query: decodeQuery, batch: decodeAtomicBatch };
     const decode = { ...decoders, range: decodeRangeQuery }[request.operation as string];
     return { ...request, value: decode?.(request.value) ?? request.value };
   },

@@ -3,11 +3,11 @@ import type { Command } from "commander";
 import {
   type AtomicBatchCheck,
   type AtomicBatchItem,
-  checkBatchSize,
+  checkAtomicBatchSize,
   readAtomicResults,
   toAtomicBatch,
 } from "../../client/api/atomic-batch.ts";
-import { batchKeysOf, encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { batchKeysOf, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
 import { bytes } from "../../client/request/codec.ts";
@@ -46,8 +46,8 @@ export function defineAtomicBatch(command: Command): void {
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const { items, checks } = parseSteps(args);
     const batch = toAtomicBatch(flags.bucket, bytes, items, checks);
-    checkBatchSize(batch);
-    const target = { key: toUserKey(batchKeysOf(batch)[0]!), value: encodeBatch(batch) };
+    checkAtomicBatchSize(batch);
+    const target = { key: toUserKey(batchKeysOf(batch)[0]!), value: encodeAtomicBatch(batch) };
     const done = await withCluster(flags, (client) => {
       return sendRequest(client, buildRequest(client, "batch", flags, target));
     });

@@ -6,11 +6,11 @@ import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
-  BATCH_ITEMS_MAX,
-  type BatchCheck,
+  ATOMIC_ITEMS_MAX,
+  type AtomicCheck,
   batchKeysOf,
-  decodeBatchResults,
-  encodeBatch,
+  decodeAtomicResults,
+  encodeAtomicBatch,
   writtenItemsOf,
 } from "../../core/protocol/atomic-batch.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
@@ -88,31 +88,31 @@ export function toAtomicBatch<V>(
 }
 
 /** Throws unless a node can decode the batch. Only the node decides which keys may be together. */
-export function checkBatchSize(batch: AtomicBatch): void {
+export function checkAtomicBatchSize(batch: AtomicBatch): void {
   const { checks, items } = batch;
   if (batchKeysOf(batch).length === 0) {
     throw new GrammeError("INVALID_ARGUMENT", "an atomic batch needs an item or a check");
   }
   const got = Math.max(checks.length, items.length);
-  if (got <= BATCH_ITEMS_MAX) return;
+  if (got <= ATOMIC_ITEMS_MAX) return;
   const problem =
-    `a transaction or atomic batch may have ${BATCH_ITEMS_MAX} writes and ${BATCH_ITEMS_MAX} ` +
+    `a transaction or atomic batch may have ${ATOMIC_ITEMS_MAX} writes and ${ATOMIC_ITEMS_MAX} ` +
     `reads or checks, got ${items.length} and ${checks.length}`;
   const hint = "Split it, or read many keys as a range";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint, needed: BATCH_ITEMS_MAX, got });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint, needed: ATOMIC_ITEMS_MAX, got });
 }
 
 /** With `readConflict`, a failed check is a result and not an error. */
-export async function sendBatch<T>(
+export async function sendAtomicBatch<T>(
   bucket: BucketRef,
   batch: AtomicBatch,
   options: BatchOptions,
   read: (done: ResultOutcome) => T,
   readConflict?: (encoded: Uint8Array) => T,
 ): Promise<T> {
-  checkBatchSize(batch);
+  checkAtomicBatchSize(batch);
   const ref = { ...bucket, key: batchKeysOf(batch)[0]! };
-  const request = { operation: "batch", value: encodeBatch(batch) } as const;
+  const request = { operation: "batch", value: encodeAtomicBatch(batch) } as const;
   const readResult = (done: SuccessOutcome): T => {
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
     return read(done);
@@ -130,7 +130,7 @@ export function readAtomicResults(
   types: readonly AtomicBatchResult["type"][],
   done: SuccessOutcome,
 ): AtomicBatchResult[] {
-  const results = done.kind === "result" ? decodeBatchResults(done.result.slice()) : undefined;
+  const results = done.kind === "result" ? decodeAtomicResults(done.result.slice()) : undefined;
   assert(results?.length === types.length, "the response to an atomic batch cannot be decoded");
   const receipt = receiptOf(done.receipt);
   const fencingToken = fencingTokenOf(done);
@@ -156,7 +156,7 @@ function additionOf(item: { readonly amount: number }, index: number): Uint8Arra
   return encodeMutation({ dataType: "text", steps: [step] });
 }
 
-function toBatchCheck(bucket: string, check: AtomicBatchCheck, name: string): BatchCheck {
+function toBatchCheck(bucket: string, check: AtomicBatchCheck, name: string): AtomicCheck {
   const isRange = typeof check === "object" && check !== null && "ifVersions" in check;
   checkNames(name, check, isRange ? RANGE_CHECK_FIELDS : KEY_CHECK_FIELDS);
   if (isRange) {

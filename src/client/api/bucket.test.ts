@@ -24,7 +24,7 @@ import {
   STORED,
   UNKNOWN,
 } from "../request/scripted-backend.test.ts";
-import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
@@ -201,7 +201,7 @@ test("ownersOf lists the replicas in preference order, and fullKey prefixes the 
 });
 
 function lastStep({ requests }: ScriptedBackend): MutationStep | undefined {
-  return decodeMutation(decodeBatch(requests.at(-1)!.value)!.items[0]!.value)?.steps.at(-1);
+  return decodeMutation(decodeAtomicBatch(requests.at(-1)!.value)!.items[0]!.value)?.steps.at(-1);
 }
 
 /** Returns a script in which every key has these siblings, and every atomic batch commits. */

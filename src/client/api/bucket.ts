@@ -16,7 +16,7 @@ import {
   type AtomicBatchItem,
   type AtomicBatchResult,
   type AtomicBatchOptions,
-  sendBatch,
+  sendAtomicBatch,
   toAtomicBatch,
   readAtomicResults,
 } from "./atomic-batch.ts";
@@ -643,7 +643,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const batch = toAtomicBatch(this.name, this.#codec, items, options?.checks);
     const types = items.map(({ type }) => type);
     const bucket = { scope: this.#scope, mode: this.mode };
-    return sendBatch(bucket, batch, checked, (done) => readAtomicResults(types, done));
+    return sendAtomicBatch(bucket, batch, checked, (done) => readAtomicResults(types, done));
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */

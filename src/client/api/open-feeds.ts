@@ -1,5 +1,5 @@
 /** The open change feeds of a store or a gateway, whose number and memory are limited. */
-import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
@@ -29,7 +29,7 @@ interface Usage {
 }
 
 export class OpenFeeds implements FeedRegistry {
-  readonly #feeds: FairSlots<OpenFeed> = new FairSlots(
+  readonly #feeds: FairLimit<OpenFeed> = new FairLimit(
     FEEDS_MAX,
     (evicted) =>
       void evicted.end(tooManyFeeds("this one was closed because its token holds the most")),

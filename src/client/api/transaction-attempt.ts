@@ -15,7 +15,7 @@ import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { boundAfter, type Key } from "../../core/model/ring/key.ts";
 import {
   type AtomicItem,
-  type BatchCheck,
+  type AtomicCheck,
   decodeConflict,
   decodePreviewResult,
 } from "../../core/protocol/atomic-batch.ts";
@@ -24,7 +24,7 @@ import { readsNewest } from "../../core/protocol/requests.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
-import { sendBatch } from "./atomic-batch.ts";
+import { sendAtomicBatch } from "./atomic-batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
 
@@ -56,7 +56,7 @@ export class TransactionAttempt {
   readonly #known: Conflict | undefined;
   readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
   /** A key that was read in two versions has two checks, of which one must fail. */
-  readonly #checks: Map<string, BatchCheck> = new Map();
+  readonly #checks: Map<string, AtomicCheck> = new Map();
   readonly #writes: Map<Key, KeyWrites> = new Map();
   readonly #deferred: Promise<unknown>[] = [];
   #failure: { readonly error: unknown } | undefined = undefined;
@@ -97,7 +97,7 @@ export class TransactionAttempt {
       preview: { key, query },
     };
     return this.#request(options, async (merged) => {
-      const preview = await sendBatch(this.bucket, batch, merged, ({ result }) => {
+      const preview = await sendAtomicBatch(this.bucket, batch, merged, ({ result }) => {
         return decodePreviewResult(result.slice());
       });
       assert(preview !== undefined, "the response to a preview cannot be decoded");
@@ -201,7 +201,7 @@ export class TransactionAttempt {
       }
       return current;
     };
-    return sendBatch<Conflict | undefined>(
+    return sendAtomicBatch<Conflict | undefined>(
       this.bucket,
       { checks, items },
       options,
@@ -242,7 +242,7 @@ export class TransactionAttempt {
     }
   }
 
-  #addCheck(check: BatchCheck): void {
+  #addCheck(check: AtomicCheck): void {
     this.#checks.set(JSON.stringify(check), check);
   }
 

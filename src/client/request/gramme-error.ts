@@ -9,7 +9,7 @@ import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
-import { decodeBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
 
 /**
  * Identifies the cause of a {@link GrammeError}. See docs/reference/errors.md for all codes. In
@@ -212,7 +212,7 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
 function conflictDetails({ context }: CallFailure, request: ClientRequest): ErrorDetails {
   if (request.operation !== "batch") return { version: textOf(context) };
   const [first] = decodeConflict(context) ?? [];
-  const check = first && decodeBatch(request.value)?.checks[first.index];
+  const check = first && decodeAtomicBatch(request.value)?.checks[first.index];
   if (first === undefined || check === undefined) return {};
   return check.bounds
     ? { key: check.key }

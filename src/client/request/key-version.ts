@@ -9,7 +9,7 @@ import {
   formatVersion,
   type KeyVersion,
 } from "../../core/model/crdt/key-version.ts";
-import { decodeBatchResults, encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicResults, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { SuccessOutcome } from "./call.ts";
 import type { PutOptions } from "./call-options.ts";
@@ -45,14 +45,14 @@ export function withCondition(
   return {
     ...request,
     operation: "batch",
-    value: encodeBatch({ checks: [{ key, version }], items }),
+    value: encodeAtomicBatch({ checks: [{ key, version }], items }),
   };
 }
 
 /** Converts the result of a conditional write to the outcome of a put or delete. */
 export function singleOutcomeOf(operation: "put" | "delete", done: SuccessOutcome): SuccessOutcome {
   if (done.kind !== "result") return done;
-  const [result] = decodeBatchResults(done.result.slice()) ?? [];
+  const [result] = decodeAtomicResults(done.result.slice()) ?? [];
   assert(result !== undefined, "the response to a conditional write cannot be decoded");
   const { existed, context, version } = result;
   return operation === "put"

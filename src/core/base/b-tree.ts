@@ -4,7 +4,7 @@
  *
  * Every operation is O(log n) and copies only arrays of at most `width` items. Unlike a `Map`, the
  * tree never rehashes, so it can hold millions of entries without a pause. An entry costs two array
- * slots besides its key. Keys are compared by code unit, which is byte order for binary strings.
+ * elements besides its key. Keys are compared by code unit, which is byte order for binary strings.
  */
 
 class TreeNode<V> {

@@ -7,7 +7,7 @@
  * canceled entry immediately. A heap with lazy deletion would keep a second's worth of completed
  * requests and their values alive, which is expensive for the garbage collector.
  *
- *     slot = due millisecond mod 1024        an entry due in a later rotation stays until then
+ *     cell = due millisecond mod 1024        an entry due in a later rotation stays until then
  *
  * `earliest` is a lower bound, because canceling does not raise it. A node that wakes early finds
  * nothing due and computes the next deadline.
@@ -15,7 +15,7 @@
 import { assert } from "./assert.ts";
 import type { Instant } from "./instant.ts";
 
-const SLOTS = 1024;
+const CELLS = 1024;
 
 export interface DeadlineTarget {
   onDeadline(now: Instant): void;
@@ -36,8 +36,8 @@ export class Deadline {
 }
 
 export class DeadlineWheel {
-  readonly #first: (Deadline | undefined)[] = new Array<undefined>(SLOTS).fill(undefined);
-  readonly #last: (Deadline | undefined)[] = new Array<undefined>(SLOTS).fill(undefined);
+  readonly #first: (Deadline | undefined)[] = new Array<undefined>(CELLS).fill(undefined);
+  readonly #last: (Deadline | undefined)[] = new Array<undefined>(CELLS).fill(undefined);
   #count = 0;
   #earliest = Number.POSITIVE_INFINITY;
   /** All deadlines up to this time have fired. */
@@ -56,23 +56,23 @@ export class DeadlineWheel {
     const dueMs = Math.max(Math.ceil(at), this.#firedUpToMs + 1);
     deadline.dueMs = dueMs;
     deadline.isSet = true;
-    const slot = dueMs % SLOTS;
-    const last = this.#last[slot];
+    const cell = dueMs % CELLS;
+    const last = this.#last[cell];
     deadline.prev = last;
     deadline.next = undefined;
-    if (last === undefined) this.#first[slot] = deadline;
+    if (last === undefined) this.#first[cell] = deadline;
     else last.next = deadline;
-    this.#last[slot] = deadline;
+    this.#last[cell] = deadline;
     if (this.#count++ === 0 || dueMs < this.#earliest) this.#earliest = dueMs;
   }
 
   cancel(deadline: Deadline): void {
     if (!deadline.isSet) return;
     const { prev, next } = deadline;
-    const slot = deadline.dueMs % SLOTS;
-    if (prev === undefined) this.#first[slot] = next;
+    const cell = deadline.dueMs % CELLS;
+    if (prev === undefined) this.#first[cell] = next;
     else prev.next = next;
-    if (next === undefined) this.#last[slot] = prev;
+    if (next === undefined) this.#last[cell] = prev;
     else next.prev = prev;
     deadline.prev = undefined;
     deadline.next = undefined;
@@ -86,16 +86,16 @@ export class DeadlineWheel {
     while (this.#count > 0 && this.#earliest <= nowMs) {
       const tick = this.#earliest;
       this.#firedUpToMs = Math.max(this.#firedUpToMs, tick);
-      this.#fireSlot(tick, now);
+      this.#fireCell(tick, now);
       this.#earliest = this.#nextAfter(tick);
     }
     this.#firedUpToMs = Math.max(this.#firedUpToMs, nowMs);
   }
 
-  #fireSlot(tick: number, now: Instant): void {
-    // A target may set or cancel deadlines in this slot, so restart from the head after each call.
+  #fireCell(tick: number, now: Instant): void {
+    // A target may set or cancel deadlines in this cell, so restart from the head after each call.
     for (;;) {
-      let entry = this.#first[tick % SLOTS];
+      let entry = this.#first[tick % CELLS];
       while (entry !== undefined && entry.dueMs > tick) entry = entry.next;
       if (entry === undefined) return;
       assert(entry.dueMs === tick, "deadline {} was skipped before tick {}", entry.dueMs, tick);
@@ -106,8 +106,8 @@ export class DeadlineWheel {
 
   #nextAfter(tick: number): number {
     if (this.#count === 0) return Number.POSITIVE_INFINITY;
-    for (let ahead = tick + 1; ahead <= tick + SLOTS; ahead++) {
-      for (let entry = this.#first[ahead % SLOTS]; entry !== undefined; entry = entry.next) {
+    for (let ahead = tick + 1; ahead <= tick + CELLS; ahead++) {
+      for (let entry = this.#first[ahead % CELLS]; entry !== undefined; entry = entry.next) {
         if (entry.dueMs === ahead) return ahead;
       }
     }

@@ -9,7 +9,7 @@ test("id table: issues ascending ids from 1", () => {
   assert.deepEqual([table.nextId(), table.nextId(), table.nextId()], [1, 2, 3]);
 });
 
-test("id table: skips an id whose slot is occupied", () => {
+test("id table: skips an id whose cell is occupied", () => {
   const table = new IdTable<{ name: string }>();
   const first = table.nextId();
   table.set(first, { name: "long" });
@@ -54,7 +54,7 @@ test("id table: distinguishes ids above 2^32", () => {
   assert.equal(table.get(ids[0]! + 2 ** 32), undefined);
 });
 
-test("id table: throws when an occupied slot is set", () => {
+test("id table: throws when an occupied cell is set", () => {
   const table = new IdTable<object>();
   const id = table.nextId();
   table.set(id, {});

@@ -2,9 +2,9 @@
  * A table of pending operations, keyed by the id that their responses carry.
  *
  * Ids increase and are issued once. Id 0 is never issued, so callers can use it to mean "none". An
- * id determines its slot, so a lookup takes one probe. An id whose slot is occupied is skipped:
+ * id determines its cell, so a lookup takes one probe. An id whose cell is occupied is skipped:
  *
- *     slots       0    1    2    3    4    5    6    7
+ *     cells       0    1    2    3    4    5    6    7
  *     pending          9        11                           two of eight
  *     next ids:   12, 13, 14, 15, 16, 18 …                   17 would collide with 9
  *
@@ -15,13 +15,13 @@
 import { assert } from "./assert.ts";
 
 const CAPACITY_MIN = 64;
-/** Marks an empty slot. */
+/** Marks an empty cell. */
 const FREE = -1;
 
 export class IdTable<Value extends object> {
   readonly #end: number;
   #ids: Float64Array = new Float64Array(CAPACITY_MIN).fill(FREE);
-  #values: (Value | undefined)[] = emptySlots(CAPACITY_MIN);
+  #values: (Value | undefined)[] = emptyCells(CAPACITY_MIN);
   #mask: number = CAPACITY_MIN - 1;
   #last: number;
   #count = 0;
@@ -48,25 +48,25 @@ export class IdTable<Value extends object> {
   }
 
   set(id: number, value: Value): void {
-    const slot = id & this.#mask;
-    assert(this.#ids[slot] === FREE, "the slot for id {} is taken", id);
-    this.#ids[slot] = id;
-    this.#values[slot] = value;
+    const cell = id & this.#mask;
+    assert(this.#ids[cell] === FREE, "the cell for id {} is taken", id);
+    this.#ids[cell] = id;
+    this.#values[cell] = value;
     this.#count++;
   }
 
   get(id: number): Value | undefined {
-    const slot = id & this.#mask;
-    return this.#ids[slot] === id ? this.#values[slot] : undefined;
+    const cell = id & this.#mask;
+    return this.#ids[cell] === id ? this.#values[cell] : undefined;
   }
 
   /** Removes and returns the value, if it is present. */
   take(id: number): Value | undefined {
-    const slot = id & this.#mask;
-    if (this.#ids[slot] !== id) return undefined;
-    const value = this.#values[slot];
-    this.#ids[slot] = FREE;
-    this.#values[slot] = undefined;
+    const cell = id & this.#mask;
+    if (this.#ids[cell] !== id) return undefined;
+    const value = this.#values[cell];
+    this.#ids[cell] = FREE;
+    this.#values[cell] = undefined;
     this.#count--;
     return value;
   }
@@ -78,14 +78,14 @@ export class IdTable<Value extends object> {
     return ids;
   }
 
-  /** Doubles the capacity. Ids in different slots cannot collide in the larger table. */
+  /** Doubles the capacity. Ids in different cells cannot collide in the larger table. */
   #grow(): void {
     const ids = this.#ids;
     const values = this.#values;
     const capacity = ids.length * 2;
     this.#mask = capacity - 1;
     this.#ids = new Float64Array(capacity).fill(FREE);
-    this.#values = emptySlots(capacity);
+    this.#values = emptyCells(capacity);
     for (let i = 0; i < ids.length; i++) {
       if (ids[i] === FREE) continue;
       this.#ids[ids[i]! & this.#mask] = ids[i]!;
@@ -94,6 +94,6 @@ export class IdTable<Value extends object> {
   }
 }
 
-function emptySlots<Value>(count: number): (Value | undefined)[] {
+function emptyCells<Value>(count: number): (Value | undefined)[] {
   return new Array<undefined>(count).fill(undefined);
 }

@@ -22,7 +22,7 @@ import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { batchKeysOf, decodeBatch } from "../protocol/atomic-batch.ts";
+import { batchKeysOf, decodeAtomicBatch } from "../protocol/atomic-batch.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
@@ -286,7 +286,7 @@ export class RowLoader implements KeyLoader {
 /** A program chooses its keys while it runs, so only the key of its request is loaded. */
 function needsOfRequest({ operation, key, value }: ClientRequest): Needs {
   if (operation === "range") return { keys: [key], range: decodeRangeQuery(value) };
-  const batch = operation === "batch" ? decodeBatch(value) : undefined;
+  const batch = operation === "batch" ? decodeAtomicBatch(value) : undefined;
   return { keys: batch === undefined ? [key] : batchKeysOf(batch) };
 }
 

@@ -1,6 +1,6 @@
 /** Separates the writes that a full node or bucket rejects from those that can free space. */
 import { decodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
-import { decodeBatch, writtenItemsOf } from "./atomic-batch.ts";
+import { decodeAtomicBatch, writtenItemsOf } from "./atomic-batch.ts";
 import type { ClientRequest } from "./requests.ts";
 
 const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
@@ -26,7 +26,7 @@ export function addsData({
   operation,
   value,
 }: Pick<ClientRequest, "operation" | "value">): boolean {
-  if (operation === "batch") return writtenItemsOf(decodeBatch(value)).some(addsData);
+  if (operation === "batch") return writtenItemsOf(decodeAtomicBatch(value)).some(addsData);
   if (operation !== "mutate") return operation === "put";
   // The coordinator reports a malformed mutation.
   const steps = decodeMutation(value)?.steps ?? [];

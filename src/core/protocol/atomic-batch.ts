@@ -26,13 +26,13 @@ import { readBytes } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
 
 /** The limit on the items of a batch, and separately on its checks. */
-export const BATCH_ITEMS_MAX = 1_000;
+export const ATOMIC_ITEMS_MAX = 1_000;
 
 /** The index is the wire code. */
 const OPERATIONS = ["put", "delete", "mutate"] as const;
 
 export interface AtomicBatch {
-  readonly checks: readonly BatchCheck[];
+  readonly checks: readonly AtomicCheck[];
   /** They run in order. Only mutations may share a key. */
   readonly items: readonly AtomicItem[];
   /** If set, nothing is written. The result answers this query as if the items had been. */
@@ -40,7 +40,7 @@ export interface AtomicBatch {
 }
 
 /** Requires a key, or a range of tuple keys, to have a version. */
-export interface BatchCheck {
+export interface AtomicCheck {
   /** The key, or the prefix of the range. */
   readonly key: Key;
   /** The bounds of a range, as suffixes of `key`. */
@@ -93,7 +93,7 @@ export function writtenItemsOf(batch: AtomicBatch | undefined): readonly AtomicI
   return batch === undefined || batch.preview !== undefined ? [] : batch.items;
 }
 
-export function encodeBatch({ checks, items, preview }: AtomicBatch): Uint8Array {
+export function encodeAtomicBatch({ checks, items, preview }: AtomicBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.varint(checks.length);
   for (const { key, bounds, version } of checks) {
@@ -120,9 +120,9 @@ export function encodeBatch({ checks, items, preview }: AtomicBatch): Uint8Array
 }
 
 /** Returns undefined if the bytes are malformed or exceed the limits. The fields are views. */
-export function decodeBatch(bytes: Uint8Array): AtomicBatch | undefined {
+export function decodeAtomicBatch(bytes: Uint8Array): AtomicBatch | undefined {
   const reader = new ByteReader(bytes);
-  const checks = readList(reader, (): BatchCheck => {
+  const checks = readList(reader, (): AtomicCheck => {
     const [isRange, key, version] = [readFlag(reader), readKey(reader), readVersion(reader)];
     if (!isRange) return { key, version };
     return { key, version, bounds: { from: reader.binary(), to: reader.binary() } };
@@ -143,7 +143,7 @@ export function decodeBatch(bytes: Uint8Array): AtomicBatch | undefined {
   return reader.finished ? { checks, items, preview } : undefined;
 }
 
-export function encodeBatchResults(results: readonly AtomicItemResult[]): Uint8Array {
+export function encodeAtomicResults(results: readonly AtomicItemResult[]): Uint8Array {
   const writer = new ByteWriter();
   for (const { existed, context, version } of results) {
     writer.u8(existed ? 1 : 0);
@@ -154,7 +154,7 @@ export function encodeBatchResults(results: readonly AtomicItemResult[]): Uint8A
 }
 
 /** Returns undefined if the bytes are malformed. The contexts are views. */
-export function decodeBatchResults(bytes: Uint8Array): readonly AtomicItemResult[] | undefined {
+export function decodeAtomicResults(bytes: Uint8Array): readonly AtomicItemResult[] | undefined {
   const reader = new ByteReader(bytes);
   const results: AtomicItemResult[] = [];
   while (reader.remaining > 0 && !reader.failed) {
@@ -204,7 +204,7 @@ export function decodeConflict(bytes: Uint8Array): readonly FailedCheck[] | unde
 
 function readList<Entry>(reader: ByteReader, readEntry: () => Entry): Entry[] {
   const count = reader.varint();
-  if (count > BATCH_ITEMS_MAX) reader.fail();
+  if (count > ATOMIC_ITEMS_MAX) reader.fail();
   const entries: Entry[] = [];
   while (entries.length < count && !reader.failed) entries.push(readEntry());
   return entries;

@@ -1,6 +1,6 @@
 /** Checks a request against `valueBytesMax`, in the same way on the client and on the node. */
 import { decodeMutation } from "../model/crdt/mutation.ts";
-import { decodeBatch } from "./atomic-batch.ts";
+import { decodeAtomicBatch } from "./atomic-batch.ts";
 import type { ClientRequest } from "./requests.ts";
 
 /** The allowance for the encoding of a mutation or batch. It must fit in `FRAME_OVERHEAD_BYTES`. */
@@ -19,7 +19,7 @@ export function excessValueBytes(request: ClientRequest, bytesMax: number): numb
 }
 
 function carriedBytes({ operation, value }: Pick<ClientRequest, "operation" | "value">): number {
-  const items = operation === "batch" ? decodeBatch(value)?.items : undefined;
+  const items = operation === "batch" ? decodeAtomicBatch(value)?.items : undefined;
   if (items !== undefined) return items.reduce((sum, item) => sum + carriedBytes(item), 0);
   const steps = operation === "mutate" ? decodeMutation(value)?.steps : undefined;
   if (steps === undefined) return value.length;

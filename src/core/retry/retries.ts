@@ -15,7 +15,7 @@
  * A caller that waits for capacity, which is the Redis gateway, retries OVERLOADED for a limited
  * time instead. It stops reading from its clients meanwhile, so these retries need no budget.
  */
-import { decodeBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
+import { decodeAtomicBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
@@ -154,7 +154,7 @@ export function isRetryable(code: FailureCode, request: ClientRequest): boolean 
   const { operation, mode } = request;
   if (isReadOnly(operation)) return true;
   if (mode === "linearizable") return false;
-  const batch = operation === "batch" ? decodeBatch(request.value) : undefined;
+  const batch = operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
   const writes = batch === undefined ? [request] : writtenItemsOf(batch);
   // The checks of a retry would fail because of the first attempt, and deny that it had an effect.
   if (writes.length > 0 && batch !== undefined && batch.checks.length > 0) return false;

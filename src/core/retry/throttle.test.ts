@@ -47,7 +47,7 @@ test("throttle: a dropped request counts as rejected", () => {
   assert.equal(throttle.requests, 2);
 });
 
-test("throttle: counts expire slot by slot after 24 seconds", () => {
+test("throttle: counts expire interval by interval after 24 seconds", () => {
   const throttle = throttleAfter(0, 50);
   throttle.rejection(13_000, () => 1);
   for (let i = 0; i < 10; i++) throttle.onRejected();

@@ -18,18 +18,18 @@
 import type { Instant } from "../base/instant.ts";
 import { type CallFailure, throttledFailure } from "./call-outcome.ts";
 
-const SLOTS = 12;
-const SLOT_MS = 2_000;
+const INTERVALS = 12;
+const INTERVAL_MS = 2_000;
 const RETRY_AFTER_MS = 100;
 
 export class Throttle {
-  /** Counts per two-second slot, in a ring buffer. `#accepted` and `#rejected` are their sums. */
-  readonly #acceptedIn: number[] = new Array<number>(SLOTS).fill(0);
-  readonly #rejectedIn: number[] = new Array<number>(SLOTS).fill(0);
+  /** The counts per interval, in a ring buffer. `#accepted` and `#rejected` are their sums. */
+  readonly #acceptedIn: number[] = new Array<number>(INTERVALS).fill(0);
+  readonly #rejectedIn: number[] = new Array<number>(INTERVALS).fill(0);
   #accepted = 0;
   #rejected = 0;
-  #slot = 0;
-  #slotEndsAt: Instant = Number.NEGATIVE_INFINITY;
+  #interval = 0;
+  #intervalEndsAt: Instant = Number.NEGATIVE_INFINITY;
 
   /**
    * Returns a failure if the request should be dropped. `draw` returns a random number in [0, 1).
@@ -47,15 +47,15 @@ export class Throttle {
     return throttledFailure("throttle", "OVERLOADED", detail, numbers);
   }
 
-  /** Counts an accepted request in the current slot, which avoids reading the clock. */
+  /** Counts an accepted request in the current interval, which avoids reading the clock. */
   onAccepted(): void {
     this.#accepted++;
-    this.#acceptedIn[this.#slot]!++;
+    this.#acceptedIn[this.#interval]!++;
   }
 
   onRejected(): void {
     this.#rejected++;
-    this.#rejectedIn[this.#slot]!++;
+    this.#rejectedIn[this.#interval]!++;
   }
 
   get requests(): number {
@@ -67,17 +67,18 @@ export class Throttle {
   }
 
   #advanceTo(now: Instant): void {
-    if (now < this.#slotEndsAt) return;
-    const late = Math.floor((now - this.#slotEndsAt) / SLOT_MS);
-    // After a long idle period, and on the first request, every slot is cleared.
-    const steps = Math.min(SLOTS, late + 1);
+    if (now < this.#intervalEndsAt) return;
+    const late = Math.floor((now - this.#intervalEndsAt) / INTERVAL_MS);
+    // After a long idle period, and on the first request, every interval is cleared.
+    const steps = Math.min(INTERVALS, late + 1);
     for (let step = 0; step < steps; step++) {
-      this.#slot = (this.#slot + 1) % SLOTS;
-      this.#accepted -= this.#acceptedIn[this.#slot]!;
-      this.#rejected -= this.#rejectedIn[this.#slot]!;
-      this.#acceptedIn[this.#slot] = 0;
-      this.#rejectedIn[this.#slot] = 0;
+      this.#interval = (this.#interval + 1) % INTERVALS;
+      this.#accepted -= this.#acceptedIn[this.#interval]!;
+      this.#rejected -= this.#rejectedIn[this.#interval]!;
+      this.#acceptedIn[this.#interval] = 0;
+      this.#rejectedIn[this.#interval] = 0;
     }
-    this.#slotEndsAt = steps === SLOTS ? now + SLOT_MS : this.#slotEndsAt + steps * SLOT_MS;
+    this.#intervalEndsAt =
+      steps === INTERVALS ? now + INTERVAL_MS : this.#intervalEndsAt + steps * INTERVAL_MS;
   }
 }

@@ -4,7 +4,7 @@
  * A store may hold a hundred million keys. The garbage collector would repeatedly visit each of
  * them if they were strings in a Map, so keys and hash tables are stored in typed arrays:
  *
- *     partition table   hash → ID               see `HashSlots`
+ *     partition table   hash → ID               see `HashTable`
  *     starts            ID → arena offset       for a free ID, the next free ID
  *     arena             [length u16 | key] …    in chunks of 1 MiB
  *
@@ -19,7 +19,7 @@ import type { HashSecret } from "../base/half-siphash.ts";
 import { halfSipHash } from "../base/half-siphash.ts";
 import { isOrdered, type Key } from "../model/ring/key.ts";
 import type { ScanPosition } from "./engine.ts";
-import { HashSlots, NO_POSITION, NO_SLOT } from "./hash-slots.ts";
+import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";
 import { KeyArena } from "./key-arena.ts";
 import { KeyspaceIndex } from "./keyspace-index.ts";
 import { KEYS_END } from "./ordered-keys.ts";
@@ -32,7 +32,7 @@ export const FIRST_POSITION: ScanPosition = 0;
 export class KeyTable {
   readonly keyspaces: KeyspaceIndex = new KeyspaceIndex();
   readonly #secret: HashSecret;
-  readonly #partitions: PartitionTable<HashSlots> = new PartitionTable();
+  readonly #partitions: PartitionTable<HashTable> = new PartitionTable();
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
@@ -77,7 +77,7 @@ export class KeyTable {
     this.#starts.set(keyId, this.#arena.add(key));
     if (!isOrdered(key)) {
       const table =
-        this.#partitions.get(partition) ?? this.#partitions.set(partition, new HashSlots());
+        this.#partitions.get(partition) ?? this.#partitions.set(partition, new HashTable());
       table.add(halfSipHash(this.#secret, key), keyId);
     }
     this.keyspaces.add(partition, key, keyId);
@@ -90,7 +90,7 @@ export class KeyTable {
     const keyId = this.find(partition, key);
     if (keyId === NO_KEY_ID) return NO_KEY_ID;
     const table = this.#partitions.get(partition);
-    if (!isOrdered(key)) table!.removeAt(this.#slotOf(table!, key));
+    if (!isOrdered(key)) table!.removeAt(this.#cellOf(table!, key));
     this.keyspaces.remove(partition, key, keyId);
     this.#arena.remove(this.#starts.get(keyId));
     this.#starts.set(keyId, this.#firstFree + 1);
@@ -131,17 +131,17 @@ export class KeyTable {
 
   #lookUp(partition: number, key: Key): number {
     const table = this.#partitions.get(partition);
-    const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
-    if (slot !== NO_SLOT) return table!.valueAt(slot);
+    const cell = table === undefined ? NO_CELL : this.#cellOf(table, key);
+    if (cell !== NO_CELL) return table!.valueAt(cell);
     return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
   }
 
-  #slotOf(table: HashSlots, key: Key): number {
+  #cellOf(table: HashTable, key: Key): number {
     const hash = halfSipHash(this.#secret, key);
-    for (let slot = table.first(hash); slot !== NO_SLOT; slot = table.next(hash, slot)) {
-      if (this.#arena.isAt(this.#starts.get(table.valueAt(slot)), key)) return slot;
+    for (let cell = table.first(hash); cell !== NO_CELL; cell = table.next(hash, cell)) {
+      if (this.#arena.isAt(this.#starts.get(table.valueAt(cell)), key)) return cell;
     }
-    return NO_SLOT;
+    return NO_CELL;
   }
 
   #allocateId(): number {

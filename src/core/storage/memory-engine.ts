@@ -5,10 +5,10 @@
  * Each key is stored next to its row in `RowSlabs`, without the name of its keyspace. Each keyspace
  * of a partition has its own index, so scanning one bucket does not visit the others:
  *
- *     plain keyspace     hash of the key → location      `HashSlots`
+ *     plain keyspace     hash of the key → location      `HashTable`
  *     ordered keyspace   key → location                  `OrderedKeys`
  *
- * A lookup of a plain key reads one slot and one entry, and the garbage collector sees no object
+ * A lookup of a plain key reads one cell and one entry, and the garbage collector sees no object
  * per key. Clients choose the keys, so the hash is keyed to prevent collision attacks.
  *
  * Each keyspace has its own secret. With a shared one, keys inserted in the scan order of another
@@ -32,7 +32,7 @@ import {
   type ScanSlice,
   SMALL_ROW_BYTES,
 } from "./engine.ts";
-import { HashSlots, NO_POSITION, NO_SLOT } from "./hash-slots.ts";
+import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";
 import { KeyspaceScanner } from "./key-selection.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { OrderedKeys, scanOrdered } from "./ordered-keys.ts";
@@ -49,15 +49,15 @@ import {
 import { NO_LOCATION, RowSlabs } from "./row-slabs.ts";
 
 /** The average size of a key's share of a hash table. */
-const SLOT_BYTES = 16;
+const CELL_BYTES = 16;
 /** The approximate heap size of the objects of one keyspace in one partition. */
 const KEYSPACE_BYTES = 480;
 /** More rows would leave the CPU's cache before they are used. */
 const PREFETCH_MAX = 128;
 const LOCATIONS = new Int32Array(PREFETCH_MAX);
 
-/** The slots of an ordered keyspace stay empty. */
-class Keyspace extends HashSlots implements KeyspaceTotal, HashSecret {
+/** The cells of an ordered keyspace stay empty. */
+class Keyspace extends HashTable implements KeyspaceTotal, HashSecret {
   /** The owner of this keyspace's entries in the slabs. */
   readonly id: number;
   readonly partition: number;
@@ -98,7 +98,7 @@ export class MemoryEngine implements Engine {
   #lastKey: Key | undefined = undefined;
   #lastPartition = 0;
   #lastKeyspace: Keyspace | undefined = undefined;
-  #lastSlot = NO_SLOT;
+  #lastCell = NO_CELL;
   #lastLocation = NO_LOCATION;
   /** The rows of the last `prefetch`, their plain keyspaces and hashes, and the next one in use. */
   #expected: readonly RowAddress[] = [];
@@ -136,8 +136,8 @@ export class MemoryEngine implements Engine {
     }
     for (let i = 0; i < count; i++) LOCATIONS[i] = keyspaces[i]?.touch(hashes[i]!) ?? 0;
     for (let i = 0; i < count; i++) {
-      const slot = keyspaces[i]?.first(hashes[i]!) ?? NO_SLOT;
-      LOCATIONS[i] = slot === NO_SLOT ? NO_LOCATION : keyspaces[i]!.valueAt(slot);
+      const cell = keyspaces[i]?.first(hashes[i]!) ?? NO_CELL;
+      LOCATIONS[i] = cell === NO_CELL ? NO_LOCATION : keyspaces[i]!.valueAt(cell);
     }
     for (let i = 0; i < count; i++) {
       if (LOCATIONS[i] !== NO_LOCATION) LOCATIONS[i] = this.#slabs.touch(LOCATIONS[i]!);
@@ -224,7 +224,7 @@ export class MemoryEngine implements Engine {
 
   /** Counts only live rows, so that a delete frees its bytes at once. */
   get memoryBytes(): number {
-    return this.#slabs.bytes + this.#keys * SLOT_BYTES + this.heapBytes;
+    return this.#slabs.bytes + this.#keys * CELL_BYTES + this.heapBytes;
   }
 
   get heapBytes(): number {
@@ -300,10 +300,10 @@ export class MemoryEngine implements Engine {
 
   #probe(keyspace: Keyspace, key: Key, hash: number): number {
     const keyStart = keyspace.name.length;
-    for (let slot = keyspace.first(hash); slot !== NO_SLOT; slot = keyspace.next(hash, slot)) {
-      const location = keyspace.valueAt(slot);
+    for (let cell = keyspace.first(hash); cell !== NO_CELL; cell = keyspace.next(hash, cell)) {
+      const location = keyspace.valueAt(cell);
       if (!this.#slabs.hasKey(location, key, keyStart)) continue;
-      this.#lastSlot = slot;
+      this.#lastCell = cell;
       return location;
     }
     return NO_LOCATION;
@@ -349,7 +349,7 @@ export class MemoryEngine implements Engine {
     this.#lastLocation = slabs.add(keyspace.id, key, keyspace.name.length, row);
     this.#reindex(partition, key, before, after, location, this.#lastLocation);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, this.#lastLocation);
-    else keyspace.setAt(this.#lastSlot, this.#lastLocation);
+    else keyspace.setAt(this.#lastCell, this.#lastLocation);
     slabs.remove(location);
     slabs.compact();
   }
@@ -359,7 +359,7 @@ export class MemoryEngine implements Engine {
     const bytes = key.length + this.#slabs.rowLengthAt(location);
     this.#reindex(partition, key, this.#summaryAt(partition, location), NO_SUMMARY, location);
     if (keyspace.isOrdered) this.#ordered.remove(partition, key);
-    else keyspace.removeAt(this.#lastSlot);
+    else keyspace.removeAt(this.#lastCell);
     if (this.#keyspaces.add(partition, key, -1, -bytes).keys === 0) {
       this.#keyspacesById[keyspace.id] = undefined;
       this.#freeIds.push(keyspace.id);
@@ -399,10 +399,10 @@ export class MemoryEngine implements Engine {
       return;
     }
     const hash = halfSipHash(keyspace, userKey);
-    let slot = keyspace.first(hash);
-    while (slot !== NO_SLOT && keyspace.valueAt(slot) !== from) slot = keyspace.next(hash, slot);
-    assert(slot !== NO_SLOT, "the entry at location {} is not in the index", from);
-    keyspace.setAt(slot, to);
+    let cell = keyspace.first(hash);
+    while (cell !== NO_CELL && keyspace.valueAt(cell) !== from) cell = keyspace.next(hash, cell);
+    assert(cell !== NO_CELL, "the entry at location {} is not in the index", from);
+    keyspace.setAt(cell, to);
   }
 
   #newSlabs(slabBytesMax: number): RowSlabs {

@@ -117,11 +117,11 @@ function carryOf(left: number, right: number): number {
   return ((left & right) | ((left | right) & ~(left + right))) >>> 31;
 }
 
-const SLOT_WORDS = 3;
-const SLOTS_MIN = 8;
-const SLOTS_MAX = 1024;
+const CELL_WORDS = 3;
+const CELLS_MIN = 8;
+const CELLS_MAX = 1024;
 const NO_WORDS: Uint32Array = new Uint32Array(0);
-const NO_SLOT = -1;
+const NO_CELL = -1;
 
 /**
  * The leaf hashes of one tree, modulo 2^64, each stored as two 32-bit halves.
@@ -130,16 +130,16 @@ const NO_SLOT = -1;
  * nearly empty. A tree therefore starts without storage, then uses a small open-addressing table,
  * and switches to a dense array of all 4,096 leaves once more than 768 are in use:
  *
- *     sparse   [leaf + 1 | high | low] × 8, 16, … 1024    the slot is leaf mod size, because
+ *     sparse   [leaf + 1 | high | low] × 8, 16, … 1024    the cell is leaf mod size, because
  *                                                         leaf numbers are already hashes
  *     dense    [high | low] × 4096
  *
- * A leaf keeps its slot even if its hash returns to zero.
+ * A leaf keeps its cell even if its hash returns to zero.
  */
 export class LeafHashes {
   #words: Uint32Array = NO_WORDS;
   /** The size of the sparse table, or zero if the tree is empty or dense. */
-  #slots = 0;
+  #cells = 0;
   #used = 0;
   #isFull = false;
   /** The halves of the total are signed, so that V8 does not box them. */
@@ -157,12 +157,12 @@ export class LeafHashes {
 
   high(leaf: number): number {
     const at = this.#find(leaf);
-    return at === NO_SLOT ? 0 : this.#words[at]!;
+    return at === NO_CELL ? 0 : this.#words[at]!;
   }
 
   low(leaf: number): number {
     const at = this.#find(leaf);
-    return at === NO_SLOT ? 0 : this.#words[at + 1]!;
+    return at === NO_CELL ? 0 : this.#words[at + 1]!;
   }
 
   /** The halves may be signed or unsigned. */
@@ -188,7 +188,7 @@ export class LeafHashes {
   used(): number[] {
     const words = this.#words;
     const leaves: number[] = [];
-    const width = this.#isFull ? 2 : SLOT_WORDS;
+    const width = this.#isFull ? 2 : CELL_WORDS;
     for (let end = width; end <= words.length; end += width) {
       if (words[end - 2] === 0 && words[end - 1] === 0) continue;
       leaves.push(this.#isFull ? end / 2 - 1 : words[end - width]! - 1);
@@ -196,46 +196,46 @@ export class LeafHashes {
     return leaves;
   }
 
-  /** Returns the offset of a leaf's hash in `#words`, or `NO_SLOT`. */
+  /** Returns the offset of a leaf's hash in `#words`, or `NO_CELL`. */
   #find(leaf: number): number {
     if (this.#isFull) return leaf * 2;
-    if (this.#slots === 0) return NO_SLOT;
-    const slot = this.#probe(leaf);
-    return this.#words[slot] === 0 ? NO_SLOT : slot + 1;
+    if (this.#cells === 0) return NO_CELL;
+    const cell = this.#probe(leaf);
+    return this.#words[cell] === 0 ? NO_CELL : cell + 1;
   }
 
   #index(leaf: number): number {
     assert(leaf >= 0 && leaf < LEAVES, "leaf {} is out of range for {} leaves", leaf, LEAVES);
     const found = this.#find(leaf);
-    if (found !== NO_SLOT) return found;
-    if (this.#used >= this.#slots * (3 / 4)) this.#grow();
+    if (found !== NO_CELL) return found;
+    if (this.#used >= this.#cells * (3 / 4)) this.#grow();
     if (this.#isFull) return leaf * 2;
-    const slot = this.#probe(leaf);
-    this.#words[slot] = leaf + 1;
+    const cell = this.#probe(leaf);
+    this.#words[cell] = leaf + 1;
     this.#used++;
-    return slot + 1;
+    return cell + 1;
   }
 
-  /** Returns the offset of the leaf's slot, or of the free slot in which to insert it. */
+  /** Returns the offset of the leaf's cell, or of the free cell in which to insert it. */
   #probe(leaf: number): number {
-    const mask = this.#slots - 1;
-    for (let slot = leaf & mask; ; slot = (slot + 1) & mask) {
-      const name = this.#words[slot * SLOT_WORDS]!;
-      if (name === leaf + 1 || name === 0) return slot * SLOT_WORDS;
+    const mask = this.#cells - 1;
+    for (let cell = leaf & mask; ; cell = (cell + 1) & mask) {
+      const name = this.#words[cell * CELL_WORDS]!;
+      if (name === leaf + 1 || name === 0) return cell * CELL_WORDS;
     }
   }
 
   #grow(): void {
     const before = this.#words;
-    this.#isFull = this.#slots === SLOTS_MAX;
-    this.#slots = this.#isFull ? 0 : Math.max(SLOTS_MIN, this.#slots * 2);
-    this.#words = new Uint32Array(this.#isFull ? LEAVES * 2 : this.#slots * SLOT_WORDS);
-    for (let old = 0; old < before.length; old += SLOT_WORDS) {
+    this.#isFull = this.#cells === CELLS_MAX;
+    this.#cells = this.#isFull ? 0 : Math.max(CELLS_MIN, this.#cells * 2);
+    this.#words = new Uint32Array(this.#isFull ? LEAVES * 2 : this.#cells * CELL_WORDS);
+    for (let old = 0; old < before.length; old += CELL_WORDS) {
       const name = before[old]!;
       if (name === 0) continue;
-      const slot = this.#isFull ? (name - 1) * 2 : this.#probe(name - 1);
-      if (!this.#isFull) this.#words[slot] = name;
-      const at = this.#isFull ? slot : slot + 1;
+      const cell = this.#isFull ? (name - 1) * 2 : this.#probe(name - 1);
+      if (!this.#isFull) this.#words[cell] = name;
+      const at = this.#isFull ? cell : cell + 1;
       this.#words[at] = before[old + 1]!;
       this.#words[at + 1] = before[old + 2]!;
     }

@@ -121,7 +121,7 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeReadResponse(writer, message);
     case "request-batch":
     case "ack-batch":
-      return encodeBatch(writer, message);
+      return encodeAtomicBatch(writer, message);
     case "write-relay":
       return encodeWriteRelay(writer, message);
     case "rejected":
@@ -337,7 +337,7 @@ function decodeWriteRelay(reader: ByteReader): WriteRelay | undefined {
   return reader.finished ? writeRelay(origin, targets, writes) : undefined;
 }
 
-function encodeBatch(writer: ByteWriter, message: RequestBatch | AckBatch): void {
+function encodeAtomicBatch(writer: ByteWriter, message: RequestBatch | AckBatch): void {
   const isAck = message.kind === "ack-batch";
   const frame = beginFrame(writer, isAck ? FRAME_KIND.ackBatch : FRAME_KIND.requestBatch);
   if (isAck) writeAckBatch(writer, message);

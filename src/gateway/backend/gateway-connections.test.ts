@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { GatewayBackend } from "./gateway-backend.ts";
 import { type GatewayConnection, GatewayConnections } from "./gateway-connections.ts";
 
-test("gateway connections: a token that holds every slot cannot lock out another", async (t) => {
+test("gateway connections: a token that holds every permit cannot lock out another", async (t) => {
   const server = createServer().listen(0, "127.0.0.1");
   t.after(() => server.close());
   await once(server, "listening");

@@ -1,7 +1,7 @@
 /** Tracks the connections of the HTTP or gRPC gateway: their number, and the memory they hold. */
 import type { ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
-import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 import { type BufferAccount, BufferLease } from "../../server/runtime/buffer-budget.ts";
@@ -14,7 +14,7 @@ type Endpoint = Pick<Socket, "remoteAddress" | "remotePort" | "localAddress">;
 
 export class GatewayConnections {
   readonly backend: GatewayBackend;
-  readonly authenticated: FairSlots<GatewayConnection>;
+  readonly authenticated: FairLimit<GatewayConnection>;
   /** Indexed by address, because HTTP/2 wraps each socket in a different object. */
   readonly #byAddress: Map<string, GatewayConnection> = new Map();
   readonly #byWrapper: WeakMap<Endpoint, GatewayConnection> = new WeakMap();
@@ -22,7 +22,7 @@ export class GatewayConnections {
   /** A connection must authenticate within `timeoutMs`, and only then counts toward the maximum. */
   constructor(server: Server, backend: GatewayBackend, connectionsMax: number, timeoutMs: number) {
     this.backend = backend;
-    this.authenticated = new FairSlots(connectionsMax, (connection) => connection.close());
+    this.authenticated = new FairLimit(connectionsMax, (connection) => connection.close());
     server.prependListener("connection", (socket) => {
       const address = addressOf(socket);
       const connection = new GatewayConnection(this, socket, timeoutMs);
@@ -68,7 +68,7 @@ export class GatewayConnection {
     return !this.#socket.destroyed;
   }
 
-  /** Records a request with valid credentials. Closes the connection if it gets no slot. */
+  /** Records a request with valid credentials. Closes the connection if it gets no permit. */
   authenticate(tokenName: string | undefined): void {
     if (this.isAuthenticated || !this.isOpen) return;
     const { authenticated } = this.#owner;

@@ -2,11 +2,11 @@
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
 import { COMMANDS } from "./commands/groups.ts";
-import { decodeBatch, encodeResults } from "./session/program.ts";
+import { decodePrograms, encodeResults } from "./session/program.ts";
 import { runPrograms } from "./session/program-session.ts";
 
 export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
-  const batch = decodeBatch(bytes);
+  const batch = decodePrograms(bytes);
   if (batch === undefined) return failed("INVALID_REQUEST", "the transaction cannot be decoded");
   const ended = await runPrograms(COMMANDS, batch, store);
   if ("kind" in ended) return ended;

@@ -1,9 +1,9 @@
 /**
  * The reply queue of one connection. Commands complete in any order, but their replies must be sent
- * in command order. A slot here is a reply's place in the queue, not a hash slot.
+ * in command order.
  *
- *     GET a ─▶ slot 1 ……………… ready ─▶ written
- *     PING  ─▶ slot 2   ready ………………… written after slot 1
+ *     GET a ─▶ reply 1 ……………… ready ─▶ written
+ *     PING  ─▶ reply 2   ready ………………… written after reply 1
  */
 import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -34,12 +34,12 @@ export interface ReplySink {
  * The placeholder for one command's reply. It receives the store's result directly, which avoids a
  * promise per command.
  */
-class ReplySlot implements ResultHandler<RespReply> {
+class QueuedReply implements ResultHandler<RespReply> {
   readonly isSuppressed: boolean;
   readonly command: CommandSpec | undefined;
   readonly startedAt: number;
   reply: RespReply | undefined = undefined;
-  next: ReplySlot | undefined = undefined;
+  next: QueuedReply | undefined = undefined;
   /** The size of the arguments until the reply is ready, and then the size of the reply. */
   heldBytes = 0;
   /** The size of the rows that the command loads, until the reply is ready. */
@@ -92,35 +92,35 @@ class ReplySlot implements ResultHandler<RespReply> {
 export class ReplyQueue {
   readonly session: RedisSession;
   length = 0;
-  /** The sums of the fields of the same names in all slots. */
+  /** The sums of the fields of the same names in all queued replies. */
   heldBytes = 0;
   expectedBytes = 0;
   readonly #sink: ReplySink;
-  #first: ReplySlot | undefined = undefined;
-  #last: ReplySlot | undefined = undefined;
+  #first: QueuedReply | undefined = undefined;
+  #last: QueuedReply | undefined = undefined;
 
   constructor(session: RedisSession, sink: ReplySink) {
     this.session = session;
     this.#sink = sink;
   }
 
-  add(isSuppressed: boolean, command?: CommandSpec, call?: StoreCall): ReplySlot {
-    const slot = new ReplySlot(this, isSuppressed, command, call);
-    if (this.#last === undefined) this.#first = slot;
-    else this.#last.next = slot;
-    this.#last = slot;
+  add(isSuppressed: boolean, command?: CommandSpec, call?: StoreCall): QueuedReply {
+    const queued = new QueuedReply(this, isSuppressed, command, call);
+    if (this.#last === undefined) this.#first = queued;
+    else this.#last.next = queued;
+    this.#last = queued;
     this.length++;
-    return slot;
+    return queued;
   }
 
   /** Records the memory of the newest command, unless it has completed already. */
   chargeLast(heldBytes: number, expectedBytes: number): void {
-    const slot = this.#last;
-    if (slot === undefined || slot.reply !== undefined) return;
-    this.#charge(slot, heldBytes, expectedBytes);
+    const queued = this.#last;
+    if (queued === undefined || queued.reply !== undefined) return;
+    this.#charge(queued, heldBytes, expectedBytes);
   }
 
-  onReady(ready: ReplySlot): void {
+  onReady(ready: QueuedReply): void {
     this.#charge(ready, bytesOf(ready.reply!), 0);
     if (ready.isStoreCall) return this.#sink.flushLater();
     if (ready === this.#first) return this.flush();
@@ -130,25 +130,25 @@ export class ReplyQueue {
   /** Writes completed replies in order for as long as the sink is writable. */
   flush(): void {
     const { length } = this;
-    let slot = this.#first;
-    const now = slot?.reply === undefined ? 0 : performance.now();
-    while (slot?.reply !== undefined && this.#sink.isWritable) {
-      this.session.server.stats.onReply(slot.command, slot.reply, now - slot.startedAt);
-      if (!slot.isSuppressed) this.#sink.writeReply(slot.reply);
-      this.heldBytes -= slot.heldBytes;
-      slot = slot.next;
+    let queued = this.#first;
+    const now = queued?.reply === undefined ? 0 : performance.now();
+    while (queued?.reply !== undefined && this.#sink.isWritable) {
+      this.session.server.stats.onReply(queued.command, queued.reply, now - queued.startedAt);
+      if (!queued.isSuppressed) this.#sink.writeReply(queued.reply);
+      this.heldBytes -= queued.heldBytes;
+      queued = queued.next;
       this.length--;
     }
-    this.#first = slot;
-    if (slot === undefined) this.#last = undefined;
+    this.#first = queued;
+    if (queued === undefined) this.#last = undefined;
     if (this.length < length) this.#sink.onDequeued();
     else this.#sink.onHeld();
   }
 
-  #charge(slot: ReplySlot, heldBytes: number, expectedBytes: number): void {
-    this.heldBytes += heldBytes - slot.heldBytes;
-    this.expectedBytes += expectedBytes - slot.expectedBytes;
-    slot.heldBytes = heldBytes;
-    slot.expectedBytes = expectedBytes;
+  #charge(queued: QueuedReply, heldBytes: number, expectedBytes: number): void {
+    this.heldBytes += heldBytes - queued.heldBytes;
+    this.expectedBytes += expectedBytes - queued.expectedBytes;
+    queued.heldBytes = heldBytes;
+    queued.expectedBytes = expectedBytes;
   }
 }

@@ -3,7 +3,7 @@
  * same order.
  *
  *     reader ─▶ known, allowed? ─▶ queued for EXEC
- *                     └──────────▶ run ─▶ slot in the reply queue ─▶ one socket write per tick
+ *                     └──────────▶ run ─▶ place in the reply queue ─▶ one socket write per tick
  *
  * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start
  * yet stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
@@ -400,7 +400,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return movedRedirect(session, invocation) ?? session.run(invocation, runBlocking);
   }
 
-  /** Reserves the reply's slot in the queue. */
+  /** Reserves the reply's place in the queue. */
   #enqueueReply(result: CommandResult, command?: RedisCommand): void {
     const session = this.#session;
     const isSuppressed = !session.shouldReply();
@@ -410,11 +410,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
         this.#replies.add(isSuppressed, command, result),
       );
     }
-    const slot = this.#replies.add(isSuppressed, command);
-    if (!(result instanceof Promise)) return slot.resolve(result);
+    const queued = this.#replies.add(isSuppressed, command);
+    if (!(result instanceof Promise)) return queued.resolve(result);
     result.then(
-      (reply) => slot.resolve(reply),
-      (error: unknown) => slot.reject(error),
+      (reply) => queued.resolve(reply),
+      (error: unknown) => queued.reject(error),
     );
   }
 

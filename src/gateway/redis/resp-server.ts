@@ -9,7 +9,7 @@ import type { TokenFile } from "../../net/auth/token-file.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
-import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -73,7 +73,7 @@ export class RespServer implements RespServerState {
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
   readonly #tlsAcceptor: SecureAcceptor | undefined;
-  readonly #admitted: FairSlots<Socket>;
+  readonly #admitted: FairLimit<Socket>;
   /** The random start keeps the IDs of different nodes apart. */
   #lastId = randomInt(2 ** 20) * 2 ** 32;
 
@@ -114,7 +114,7 @@ export class RespServer implements RespServerState {
     };
     this.batches = new ProgramBatches(this.scope);
     const { limits } = node.settings;
-    this.#admitted = new FairSlots(
+    this.#admitted = new FairLimit(
       () => limits.clientConnectionsMax,
       (socket) => socket.destroy(),
     );

@@ -3,7 +3,7 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -123,7 +123,7 @@ export class TokenAccess {
 
 /** A check needs the permission of a get, because a conflict returns the key's value. */
 function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "operation" | "key">[] {
-  const batch = request.operation === "batch" ? decodeBatch(request.value) : undefined;
+  const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
   if (batch === undefined) return [request];
   const reads = [...batch.checks, ...(batch.preview ? [batch.preview] : [])];
   return [...batch.items, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];

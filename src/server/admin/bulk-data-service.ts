@@ -65,7 +65,7 @@ import {
   NO_TUPLES,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
-import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 import { PubSubBuffer } from "./pubsub-buffer.ts";
 import { JournalService } from "./journal-service.ts";
@@ -138,7 +138,7 @@ export class BulkDataService {
   readonly #host: Host;
   readonly #journals: JournalService;
   readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
-  readonly #queue: FairSlots<QueuedRequest> = new FairSlots(QUEUE_LENGTH_MAX, (evicted) =>
+  readonly #queue: FairLimit<QueuedRequest> = new FairLimit(QUEUE_LENGTH_MAX, (evicted) =>
     this.#reject(evicted.request, evicted.requester, "busy"),
   );
   readonly #records: IdTable<PendingMergeRecord> = new IdTable();

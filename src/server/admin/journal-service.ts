@@ -14,7 +14,7 @@ import type { JournalResult } from "../../core/replication/journal/reads.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import type { BulkRowsResponse, BulkVersionsRequest } from "../../core/wire/bulk-codec.ts";
 import type { JournalRequest, JournalResponse } from "../../core/wire/journal-codec.ts";
-import { FairSlots, type FairSlotOwner } from "../../net/auth/fair-slots.ts";
+import { FairLimit, type PermitOwner } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 
 interface Waiting {
@@ -35,7 +35,7 @@ const SCAN_SHARE = 0.1;
 
 export class JournalService {
   readonly #host: Host;
-  readonly #waiting: FairSlots<Waiting> = new FairSlots(WAITING_MAX, ({ respond }) => {
+  readonly #waiting: FairLimit<Waiting> = new FairLimit(WAITING_MAX, ({ respond }) => {
     respond(undefined);
   });
   #timer: NodeJS.Timeout | undefined = undefined;
@@ -47,7 +47,7 @@ export class JournalService {
     host.onJournaled = () => this.#onJournaled();
   }
 
-  read(request: JournalRequest, client: FairSlotOwner, respond: Waiting["respond"]): void {
+  read(request: JournalRequest, client: PermitOwner, respond: Waiting["respond"]): void {
     if (!request.waits) {
       const bytesMax = Math.min(request.bytesMax, SLICE_BYTES_MAX);
       const result = this.#host.readJournal({ ...request, bytesMax });

@@ -52,6 +52,6 @@ test("pub/sub buffer: a client that holds every poll cannot lock out another", a
   const { items, next } = await waiting;
   assert.equal(items.length, 1);
   buffer.poll({ kind: "pubsub-request", id: 0, from: next }, "greedy", (response) =>
-    assert.ok(response, "answered polls free their slots"),
+    assert.ok(response, "answered polls free their permits"),
   );
 });

@@ -21,7 +21,7 @@ import {
   type PubSubMessage,
   type PubSubResponse,
 } from "../../core/wire/pubsub-codec.ts";
-import { FairSlots, type FairSlotOwner } from "../../net/auth/fair-slots.ts";
+import { FairLimit, type PermitOwner } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 
 interface LongPoll {
@@ -54,7 +54,7 @@ export class PubSubBuffer {
    * earlier run are recognized.
    */
   #firstSequence = FROM_NOW;
-  readonly #polls: FairSlots<LongPoll> = new FairSlots(POLLS_MAX, (poll) =>
+  readonly #polls: FairLimit<LongPoll> = new FairLimit(POLLS_MAX, (poll) =>
     poll.respond(undefined),
   );
   #isScheduled = false;
@@ -66,7 +66,7 @@ export class PubSubBuffer {
     this.#host = host;
   }
 
-  poll(request: PubSubRequest, client: FairSlotOwner, respond: LongPoll["respond"]): void {
+  poll(request: PubSubRequest, client: PermitOwner, respond: LongPoll["respond"]): void {
     this.#stop ??= this.#start();
     this.#idleHeartbeats = 0;
     const poll = { request, respond };

@@ -6,7 +6,7 @@
  * membership check and the restore check, clients stay connected and can fetch the layout, but
  * their requests are rejected so that they try another member.
  */
-import type { FairSlots } from "../../net/auth/fair-slots.ts";
+import type { FairLimit } from "../../net/auth/fair-limit.ts";
 import { assert } from "../../core/base/assert.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -26,7 +26,7 @@ import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Requester } from "../runtime/host.ts";
 import {
   ClientConnection,
-  createClientSlots,
+  createClientLimit,
   type ClientConnectionDelegate,
 } from "../transport/client-connection.ts";
 import type { ListenerDelegate } from "../transport/listener.ts";
@@ -57,7 +57,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
   readonly #context: StartupContext;
   readonly #phase: StartupPhase;
   readonly #rejectionMessage: string;
-  readonly #clients: FairSlots<ClientConnection>;
+  readonly #clients: FairLimit<ClientConnection>;
   #isClosed = false;
 
   constructor(context: StartupContext, phase: StartupPhase) {
@@ -65,7 +65,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.#phase = phase;
     this.#rejectionMessage = phase.rejectionMessage;
     this.limits = context.settings.limits;
-    this.#clients = createClientSlots(this.limits);
+    this.#clients = createClientLimit(this.limits);
     this.requestTimeoutMs = context.settings.config.requestTimeoutMs;
   }
 

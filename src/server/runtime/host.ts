@@ -109,7 +109,7 @@ import type { DiskSpace } from "../../core/node/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
-import { decodeBatch, writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch, writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -885,7 +885,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#engine.keepsOnlyKeys !== true) return false;
     const { layout } = this.#node;
     if (!layout.isHolder(this.id, layout.partitioner.of(key))) return true;
-    const written = operation === "batch" ? writtenItemsOf(decodeBatch(value)) : [{ key }];
+    const written = operation === "batch" ? writtenItemsOf(decodeAtomicBatch(value)) : [{ key }];
     return written.every((item) => this.row(item.key) !== undefined);
   }
 

@@ -11,7 +11,7 @@
 import { hash32OfString } from "../../core/base/hash.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { type HotKey, keyNameOf, largestFirst } from "../../core/node/top-report.ts";
-import { decodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
 
 export const TRACKED_KEYS_MAX = 512;
@@ -146,7 +146,7 @@ export class HotKeys {
   }
 
   #onBatch(now: number, value: Uint8Array): void {
-    const { checks = [], items = [], preview } = decodeBatch(value) ?? {};
+    const { checks = [], items = [], preview } = decodeAtomicBatch(value) ?? {};
     for (const { key } of checks) this.count(now, key, false);
     if (preview !== undefined) this.count(now, preview.key, false);
     else for (const { key } of items) this.count(now, key, true);

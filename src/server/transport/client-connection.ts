@@ -54,14 +54,14 @@ import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
 import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
-import { FairSlots } from "../../net/auth/fair-slots.ts";
+import { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
 import { ClientRelay } from "./client-relay.ts";
 
 const SLOW_RETRY_MS = 100;
-/** A relayed connection can request another relay, so relays get only a share of the slots. */
+/** A relayed connection can request another relay, so relays get only a share of the permits. */
 const RELAY_SHARE = 1 / 4;
 /** A mutation result up to this size is no larger than the failure that would replace it. */
 const SMALL_RESULT_BYTES = 256;
@@ -81,7 +81,7 @@ export interface ClientConnectionDelegate {
   layout(): Layout;
   /** Returns the node's status as JSON. Only an admin gets the names of keys. */
   status(isAdmin: boolean): string;
-  /** Returns the target for a relay to a member, or a rejection. The slot lasts until the close. */
+  /** Returns the target for a relay to a member, or a rejection. The close frees the permit. */
   reserveRelay(client: ClientConnection, member: NodeId): DialTarget | ConnectionRejection;
   onClientClosed(connection: ClientConnection, reason: string): void;
 }
@@ -415,9 +415,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   }
 }
 
-/** Returns the slots for the client connections of a node, which all tokens share fairly. */
-export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnection> {
-  return new FairSlots(
+/** Returns the limit on the client connections of a node, which all tokens share fairly. */
+export function createClientLimit(limits: ServerLimits): FairLimit<ClientConnection> {
+  return new FairLimit(
     () => limits.clientConnectionsMax,
     (connection) =>
       connection.frames.destroy(
@@ -426,9 +426,9 @@ export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnect
   );
 }
 
-/** Returns the slots for relayed connections, each of which also takes a client slot. */
-export function createRelaySlots(limits: ServerLimits): FairSlots<ClientConnection> {
-  return new FairSlots(
+/** Returns the limit on relayed connections, each of which also counts as a client. */
+export function createRelayLimit(limits: ServerLimits): FairLimit<ClientConnection> {
+  return new FairLimit(
     () => Math.ceil(limits.clientConnectionsMax * RELAY_SHARE),
     (connection) =>
       connection.frames.destroy("the limit of relays is reached, and this token has the most"),

@@ -132,7 +132,8 @@ export class SeedDiscovery {
 
   /**
    * Probes an endpoint at which a member may be. A failure is not reported, because the source of a
-   * connection can be a proxy. Guesses have their own slots, so that stale names cannot delay them.
+   * connection can be a proxy. Guesses have their own permits, so that stale names cannot delay
+   * them.
    */
   guess(endpoint: string): void {
     if (this.#isStopped || this.#queuedGuesses.size >= GUESSES_MAX) return;

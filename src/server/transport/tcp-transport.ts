@@ -12,7 +12,7 @@
  * Cached DNS records can be stale, so the transport also probes the IP address from which a member
  * has called, and those at which its peers are connected to the member.
  */
-import type { FairSlots } from "../../net/auth/fair-slots.ts";
+import type { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
@@ -47,8 +47,8 @@ import type { Host, Transport, Requester } from "../runtime/host.ts";
 import { TrafficStats } from "../runtime/traffic-stats.ts";
 import {
   ClientConnection,
-  createClientSlots,
-  createRelaySlots,
+  createClientLimit,
+  createRelayLimit,
   type ClientConnectionDelegate,
 } from "./client-connection.ts";
 import type { NodeListener, ListenerDelegate } from "./listener.ts";
@@ -109,8 +109,8 @@ export class TcpTransport
   readonly #host: Host;
   readonly #bulkData: BulkDataService;
   readonly #peers: Map<NodeId, Peer> = new Map();
-  readonly #clients: FairSlots<ClientConnection>;
-  readonly #relays: FairSlots<ClientConnection>;
+  readonly #clients: FairLimit<ClientConnection>;
+  readonly #relays: FairLimit<ClientConnection>;
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
   /** Caches the layout sent to clients. It is cleared when the layout or an address changes. */
   #layoutWithAddresses: Layout | undefined = undefined;
@@ -128,8 +128,8 @@ export class TcpTransport
     this.#deps = deps;
     this.id = deps.host.id;
     this.limits = deps.limits;
-    this.#clients = createClientSlots(this.limits);
-    this.#relays = createRelaySlots(this.limits);
+    this.#clients = createClientLimit(this.limits);
+    this.#relays = createRelayLimit(this.limits);
     this.socketEnv = deps.socketEnv;
     this.resolver = deps.resolver;
     this.lookup = createLookup(deps.resolver);

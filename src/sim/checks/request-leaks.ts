@@ -3,7 +3,7 @@
  *
  * Once clients are idle and every message has arrived, no node may have an open request and every
  * client operation must have completed. A leaked request blocks its client and holds its memory and
- * its in-flight slot forever.
+ * its in-flight permit forever.
  *
  * Applies at the end of a run.
  */

@@ -24,8 +24,8 @@ import { type Tuple, tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import { decodeRangeQuery } from "../../core/protocol/range.ts";
 import {
   type AtomicItem,
-  decodeBatchResults,
-  encodeBatch,
+  decodeAtomicResults,
+  encodeAtomicBatch,
 } from "../../core/protocol/atomic-batch.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -200,7 +200,7 @@ export class Clients {
     }
     entry.batch = batch;
     const { r, w, session } = entry;
-    const value = encodeBatch({ checks: [], items });
+    const value = encodeAtomicBatch({ checks: [], items });
     const request = clientRequest({
       operation: "batch",
       key,
@@ -438,7 +438,7 @@ function withoutLevels(options: OperationOptions): OperationOptions {
 
 function outcomeOfItem(outcome: CallOutcome, item: RecordedEntry, index: number): CallOutcome {
   if (outcome.kind !== "result") return outcome;
-  const { existed, context } = decodeBatchResults(outcome.result)![index]!;
+  const { existed, context } = decodeAtomicResults(outcome.result)![index]!;
   const { receipt } = outcome;
   return item.operation === "put"
     ? { kind: "stored", context, receipt }

@@ -10,10 +10,10 @@ import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   type AtomicItem,
-  type BatchCheck,
-  decodeBatchResults,
+  type AtomicCheck,
+  decodeAtomicResults,
   decodePreviewResult,
-  encodeBatch,
+  encodeAtomicBatch,
 } from "../../core/protocol/atomic-batch.ts";
 import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "../../core/protocol/range.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
@@ -53,7 +53,7 @@ export class CommandClient {
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
   /** For each key and prefix, the check that follows from its last versioned read. */
-  readonly #checks: Map<string, BatchCheck> = new Map();
+  readonly #checks: Map<string, AtomicCheck> = new Map();
   /** Those reads. */
   readonly #reads: Map<string, CommandEntry> = new Map();
 
@@ -173,14 +173,17 @@ export class CommandClient {
         return encodeRangeQuery({ ...command, from: "", to: RANGE_END });
       case "batch": {
         const checks = (command.checks ?? []).map((name) => this.#checks.get(name)!);
-        return encodeBatch({ checks, items: command.commands.map((each) => this.#itemOf(each)) });
+        return encodeAtomicBatch({
+          checks,
+          items: command.commands.map((each) => this.#itemOf(each)),
+        });
       }
       case "preview": {
         const items = command.commands.flatMap((each) =>
           each.kind === "query" ? [] : this.#itemOf(each),
         );
         const { key, value: query } = this.#requestOf(command.commands.at(-1)!);
-        return encodeBatch({ checks: [], items, preview: { key, query } });
+        return encodeAtomicBatch({ checks: [], items, preview: { key, query } });
       }
       case "script": {
         const requests = command.commands.map((each) => this.#requestOf(each));
@@ -217,7 +220,7 @@ export class CommandClient {
       return this.#replyOf(command.commands.at(-1)!, { ...outcome, ...answer, kind: "parts" });
     }
     if (command.kind === "batch") {
-      return { replies: decodeBatchResults(outcome.result)!.map(({ existed }) => ({ existed })) };
+      return { replies: decodeAtomicResults(outcome.result)!.map(({ existed }) => ({ existed })) };
     }
     if (command.kind === "script") {
       const outcomes = outcomesOf(outcome.result);

@@ -11,7 +11,7 @@ import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import { encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import { encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
@@ -80,7 +80,7 @@ export class Update {
       context: EMPTY_BYTES,
       ttlMs: 0,
     } as const;
-    const batch = encodeBatch({ checks: [{ key: entry.key, version }], items: [item] });
+    const batch = encodeAtomicBatch({ checks: [{ key: entry.key, version }], items: [item] });
     const options = { ...this.#options(), context: read.context };
     const sent = client.writeForUpdate(key, value, { batch, expectedValues }, options);
     this.#whenDone(sent, () => this.#onWritten(sent));

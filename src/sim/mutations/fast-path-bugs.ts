@@ -1,4 +1,4 @@
-/** Injected bugs in batched requests: the cumulative acknowledgment, and the promotion of slots. */
+/** Injected bugs in fast requests: their cumulative acknowledgment, and their promotion. */
 import { Node } from "../../core/node/node.ts";
 import { ackBatch } from "../../core/protocol/messages.ts";
 import { CoordinatorFastPath } from "../../core/replication/coordinator/fast-path.ts";
@@ -53,9 +53,9 @@ function coverEarlierIds(): Undo {
 
 function countAwaited(isWrite: boolean): Undo {
   return patchMethod(CoordinatorFastPath.prototype, "promote", (original) => {
-    return function (this: CoordinatorFastPath, now, slot) {
-      if (slot.isWrite === isWrite) slot.acked |= slot.awaited;
-      return original.call(this, now, slot);
+    return function (this: CoordinatorFastPath, now, fast) {
+      if (fast.isWrite === isWrite) fast.acked |= fast.awaited;
+      return original.call(this, now, fast);
     };
   });
 }

@@ -138,14 +138,14 @@ export class RingWorld implements World {
   #request(action: RequestAction): void {
     const { client: name, node, key } = action;
     const client = this.#sim.client(name, { node, mode: "siblings", ...this.#quorum });
-    const slot = `${name}\n${key}`;
-    const context = this.#contexts.get(slot);
+    const contextKey = `${name}\n${key}`;
+    const context = this.#contexts.get(contextKey);
     const options = context === undefined ? {} : { context };
     let operation: ClientOperation;
     if (action.kind === "put") operation = client.put(key, action.value, options);
     else operation = action.kind === "get" ? client.get(key) : client.delete(key, options);
     const onDone = (): void => {
-      if (operation.entry.status === "ok") this.#contexts.set(slot, operation.context);
+      if (operation.entry.status === "ok") this.#contexts.set(contextKey, operation.context);
       const { text, result } = describeRequest(operation);
       this.activity.write("request", `${name}: ${text} → ${result}`);
     };

@@ -224,7 +224,7 @@ export class BlockingWorkload {
       if (wait.isTimedOut) return this.#end(wait);
       return gateway.queues.onMiss(wait, miss);
     }
-    // Requests without a quorum would take the few in-flight slots that this phase's probes need.
+    // Requests without a quorum would take the few in-flight permits that this phase's probes need.
     if (this.#sim.phase === "subset" || this.#isPaused) {
       return this.#later(gateway, RETRY_MS, () => this.#attempt(wait, [key, ...rest], miss));
     }

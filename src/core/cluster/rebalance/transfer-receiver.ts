@@ -160,7 +160,7 @@ export class TransferReceiver {
     }
   }
 
-  /** Starts the transfers that the refill has planned, as far as there are free slots. */
+  /** Starts the transfers that the refill has planned, up to the concurrency limit. */
   startRefills(now: Instant): void {
     const { config, refill } = this.#deps;
     while (this.#refills.size < config.transfersMax) {

@@ -74,7 +74,7 @@ export class Assignment implements PartitionMover {
     this.counts[node]! += 1;
     if (this.#unsharded.has(partition)) this.#unshardedSurplus[node]! += 1;
     this.#ownerCounts[partition]! += 1;
-    this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! += 1;
+    this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! += 1;
   }
 
   unassign(partition: number, node: number): void {
@@ -82,7 +82,7 @@ export class Assignment implements PartitionMover {
     this.counts[node]! -= 1;
     if (this.#unsharded.has(partition)) this.#unshardedSurplus[node]! -= 1;
     this.#ownerCounts[partition]! -= 1;
-    this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! -= 1;
+    this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! -= 1;
   }
 
   canAssign(partition: number, node: number): boolean {
@@ -91,7 +91,7 @@ export class Assignment implements PartitionMover {
 
   /** Returns true if the node's zone has more owners of the partition than the zone rule allows. */
   isZoneOverfull(partition: number, node: number): boolean {
-    return this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! > this.#zones.limit;
+    return this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! > this.#zones.limit;
   }
 
   move(partition: number, from: number, to: number): void {
@@ -152,7 +152,7 @@ export class Assignment implements PartitionMover {
   }
 
   #zoneHasCapacity(partition: number, node: number): boolean {
-    return this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! < this.#zones.limit;
+    return this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! < this.#zones.limit;
   }
 
   #found(partition: number): number {
@@ -160,7 +160,7 @@ export class Assignment implements PartitionMover {
     return partition;
   }
 
-  #zoneSlot(partition: number, node: number): number {
+  #zoneIndex(partition: number, node: number): number {
     return partition * this.#zones.count + this.#zones.ofNode[node]!;
   }
 }

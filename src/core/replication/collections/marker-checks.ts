@@ -1,15 +1,22 @@
 /**
- * Finds the collections whose marker does not match their chunks, and has them normalized. A key's
- * preferred coordinator checks it shortly after one of its rows has changed, and when its header
- * expires. It also checks all collections with chunks once, when it starts to lead their partition.
+ * Finds and repairs large collections whose rows contradict each other.
  *
- *     marker, key expired          the chunks are cleared, and then the header
- *     marker, no live chunk        the marker is removed; two coordinators emptied the chunks
- *     live chunk, no marker        the marker is restored; a delete missed a write to the chunk
+ * A large collection is stored as a header, which is the row of its own key, and further rows
+ * called chunks. A dot in the header, the marker, shows that chunks exist. Rows merge one by one,
+ * so concurrent writes and expiry can leave these states:
  *
- * The local rows only raise the suspicion. The mutation that acts on it reads all replicas first,
- * because repair may deliver a header and its chunks in any order. It runs as of the earliest clock
- * of all replicas, so that a clock that is ahead cannot clear a key that has not expired.
+ *     state                    cause                                 repair
+ *     marker, key expired      only the header has the TTL           clear chunks, then the header
+ *     marker, no live chunk    two coordinators emptied the chunks   remove the marker
+ *     live chunk, no marker    a delete missed a write to a chunk    restore the marker
+ *
+ * A key's preferred coordinator checks it shortly after one of its rows has changed, and when its
+ * header expires. A node also checks all large collections of a partition when it becomes the
+ * preferred coordinator.
+ *
+ * A check reads only local rows, which may mislead, because repair delivers a header and its chunks
+ * in any order. The repair is therefore a mutation (`normalize`) that reads all replicas first. It
+ * judges expiry by the earliest of their clocks, so that a fast clock cannot clear a live key.
  */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { Deadline } from "../../base/deadlines.ts";

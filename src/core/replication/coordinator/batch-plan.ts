@@ -32,8 +32,8 @@ import type { KeyView } from "../../model/crdt/key-view.ts";
 import type { Key } from "../../model/ring/key.ts";
 import {
   type AtomicItemResult,
-  type BatchCheck,
-  encodeBatchResults,
+  type AtomicCheck,
+  encodeAtomicResults,
   encodeConflict,
   encodePreviewResult,
   type FailedCheck,
@@ -195,7 +195,12 @@ export class BatchPlan implements Plan {
       results.push(planned.result);
     }
     const resultOf = (receipt: CoreReceipt): Outcome => {
-      return { kind: "result", result: encodeBatchResults(results), context: EMPTY_BYTES, receipt };
+      return {
+        kind: "result",
+        result: encodeAtomicResults(results),
+        context: EMPTY_BYTES,
+        receipt,
+      };
     };
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const onQuorum = this.isIsolated ? onceVisible(env, resultOf) : resultOf;
@@ -240,7 +245,7 @@ export class BatchPlan implements Plan {
   }
 }
 
-function isRangeCheck(check: BatchCheck): check is BatchCheck & DeclaredRange {
+function isRangeCheck(check: AtomicCheck): check is AtomicCheck & DeclaredRange {
   return check.bounds !== undefined;
 }
 

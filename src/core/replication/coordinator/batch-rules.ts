@@ -8,9 +8,9 @@ import { formatUserKey, TUPLE_BYTES_MAX } from "../../model/ring/tuple.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
-  BATCH_ITEMS_MAX,
+  ATOMIC_ITEMS_MAX,
   batchKeysOf,
-  decodeBatch,
+  decodeAtomicBatch,
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -19,7 +19,7 @@ import type { AdmittedRequest } from "./operation.ts";
 import type { ValueItem } from "./value-plan.ts";
 
 /** A node runs all steps of a batch without yielding. An item needs up to two such steps. */
-const COSTLY_STEPS_MAX = 2 * BATCH_ITEMS_MAX;
+const COSTLY_STEPS_MAX = 2 * ATOMIC_ITEMS_MAX;
 
 export interface OpenedItem extends ValueItem {
   /** The steps of the item, for the case that it runs on a view of its key. */
@@ -32,10 +32,10 @@ export interface OpenedBatch extends Omit<AtomicBatch, "items"> {
 
 export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): OpenedBatch | Failed {
   const { request } = admitted;
-  const batch = decodeBatch(request.value);
+  const batch = decodeAtomicBatch(request.value);
   if (batch === undefined || batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
     return invalid(
-      `the atomic batch cannot be decoded, or has more than ${BATCH_ITEMS_MAX} items or checks`,
+      `the atomic batch cannot be decoded, or has more than ${ATOMIC_ITEMS_MAX} items or checks`,
     );
   }
   const problem = checkKeys(env, admitted, batch) ?? checkRanges(batch);

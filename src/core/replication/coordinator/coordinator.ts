@@ -66,7 +66,7 @@ import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
 import { ProgramQueues } from "./program-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
-import { CoordinatorFastPath, Slot } from "./fast-path.ts";
+import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
 import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
@@ -138,7 +138,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly programs: ProgramQueues = new ProgramQueues();
-  readonly #operations: IdTable<CoordinatorOperation | Slot>;
+  readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
   readonly #heldRequests: () => number;
@@ -182,10 +182,10 @@ export class Coordinator implements CoordinatorEnv {
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
     this.#fastPath = new CoordinatorFastPath(this, {
-      admit: (now, request, bytes, timeoutMs) => this.#admitSlot(now, request, bytes, timeoutMs),
-      add: (slot) => {
-        this.#count(slot);
-        this.#operations.set(slot.id, slot);
+      admit: (now, request, bytes, timeoutMs) => this.#admitFast(now, request, bytes, timeoutMs),
+      add: (fast) => {
+        this.#count(fast);
+        this.#operations.set(fast.id, fast);
       },
       replace: (operation) => {
         this.#operations.take(operation.admitted.id);
@@ -363,7 +363,7 @@ export class Coordinator implements CoordinatorEnv {
     this.#openBytes += bytes;
   }
 
-  #admitSlot(
+  #admitFast(
     now: Instant,
     request: ClientRequest,
     bytes: number,
@@ -379,7 +379,7 @@ export class Coordinator implements CoordinatorEnv {
   /** Returns the operation with this ID. A request in the fast path is promoted to one. */
   #operation(now: Instant, id: number): CoordinatorOperation | undefined {
     const open = this.#operations.get(id);
-    return open instanceof Slot ? this.#fastPath.promote(now, open) : open;
+    return open instanceof FastRequest ? this.#fastPath.promote(now, open) : open;
   }
 
   /** Held requests and the reads of writes can exceed the limit. Completed requests then end. */
@@ -403,7 +403,7 @@ export class Coordinator implements CoordinatorEnv {
     for (const id of this.#operations.ids()) {
       const open = this.#operations.get(id);
       if (open === undefined || open.hasResponded) continue;
-      if (open instanceof Slot && !requests.has(open.request.id)) continue;
+      if (open instanceof FastRequest && !requests.has(open.request.id)) continue;
       const operation = this.#operation(now, id)!;
       const { forwarder, request, onOutcome } = operation.admitted;
       if (onOutcome !== undefined) continue;
@@ -413,7 +413,7 @@ export class Coordinator implements CoordinatorEnv {
 
   onWriteAck(now: Instant, from: NodeId, id: number): void {
     const open = this.#operations.get(id);
-    if (open instanceof Slot && open.isWrite) return this.#fastPath.onAck(now, from, open);
+    if (open instanceof FastRequest && open.isWrite) return this.#fastPath.onAck(now, from, open);
     const operation = this.#operationOf(now, from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.writeReplicas.indexOf(from);
@@ -423,7 +423,7 @@ export class Coordinator implements CoordinatorEnv {
 
   onWriteConflict(now: Instant, from: NodeId, id: number): void {
     const open = this.#operations.get(id);
-    if (open instanceof Slot && open.hasResponded) return this.onWriteAck(now, from, id);
+    if (open instanceof FastRequest && open.hasResponded) return this.onWriteAck(now, from, id);
     const operation = this.#operationOf(now, from, id);
     const replica = operation?.admitted.writeReplicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onWriteConflict(now, replica);
@@ -431,7 +431,7 @@ export class Coordinator implements CoordinatorEnv {
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
     const open = this.#operations.get(id);
-    if (open instanceof Slot && !open.isWrite) return this.#fastPath.onAck(now, from, open);
+    if (open instanceof FastRequest && !open.isWrite) return this.#fastPath.onAck(now, from, open);
     const operation = this.#operationOf(now, from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onDigestMatch(now, replica);
@@ -470,8 +470,9 @@ export class Coordinator implements CoordinatorEnv {
     const oldest = new Map<NodeId, Instant>();
     for (const id of this.#operations.ids()) {
       const open = this.#operations.get(id)!;
-      const { runsAt } = open instanceof Slot ? open : open.admitted;
-      const replicas = open instanceof Slot ? open.route.replicas : open.admitted.writeReplicas;
+      const { runsAt } = open instanceof FastRequest ? open : open.admitted;
+      const replicas =
+        open instanceof FastRequest ? open.route.replicas : open.admitted.writeReplicas;
       const { unacknowledged } = open;
       for (const [replica, node] of replicas.entries()) {
         if ((unacknowledged & (1 << replica)) === 0) continue;
@@ -539,7 +540,8 @@ export class Coordinator implements CoordinatorEnv {
   close(id: number): void {
     const operation = this.#take(id);
     assert(operation !== undefined, "operation {} was closed twice", id);
-    this.#openBytes -= operation instanceof Slot ? operation.bytes : operation.admitted.bytes;
+    this.#openBytes -=
+      operation instanceof FastRequest ? operation.bytes : operation.admitted.bytes;
   }
 
   onResponded(now: Instant, { runsAt, deadlineAt, bytes }: RequestSpan): void {
@@ -557,7 +559,7 @@ export class Coordinator implements CoordinatorEnv {
     return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
   }
 
-  #take(id: number): CoordinatorOperation | Slot | undefined {
+  #take(id: number): CoordinatorOperation | FastRequest | undefined {
     const operation = this.#operations.take(id);
     if (operation instanceof StalledWrite) {
       this.#stalled--;

@@ -1,13 +1,14 @@
 /**
- * Runs the plain gets and puts of a batch of requests without an operation for each of them.
+ * Runs the plain gets and puts of a batch of requests without an operation for each of them. Each
+ * is a fast request, which can only count acknowledgments.
  *
- *     request ──▶ slot ──enough acknowledgments──▶ responded ──the last one──▶ closed
- *                   └── anything else ──▶ promoted: a `GetOperation` or `WriteOperation` goes on
+ *     fast request ──enough acknowledgments──▶ responded ──the last one──▶ closed
+ *           └── anything else ──▶ promoted: a `GetOperation` or `WriteOperation` goes on
  *
- * A slot can only count acknowledgments. The slots of a batch share one deadline and one view of
- * the peers. A slot is promoted if a replica rejects it, has other versions of the key or is slow,
- * or if a peer or the layout changes. The operation takes over its ID and its progress, so nothing
- * is sent twice. See docs/internals/decisions/0053-batched-requests.md.
+ * The requests of a batch share one deadline and one view of the peers. A request is promoted if a
+ * replica rejects it, has other versions of the key or is slow, or if a peer or the layout changes.
+ * The operation takes over its ID and its progress, so nothing is sent twice. See
+ * docs/internals/decisions/0053-batched-requests.md.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -51,11 +52,11 @@ import { valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 
-/** The coordinator's table of open requests, which holds slots and operations alike. */
+/** The coordinator's table of open requests, which holds fast requests and operations alike. */
 export interface OpenRequests {
   /** Returns an ID for a valid request, or undefined if the node has no capacity for it. */
   admit(now: Instant, request: ClientRequest, bytes: number, timeoutMs: number): number | undefined;
-  add(slot: Slot): void;
+  add(fast: FastRequest): void;
   replace(operation: CoordinatorOperation): void;
 }
 
@@ -71,11 +72,11 @@ interface Route extends Omit<ReplicaSet, "writeReplicas"> {
   readonly isPreferred: boolean;
 }
 
-/** By partition. Null if this node is no replica, or a slot cannot count the quorums. */
+/** By partition. Null if this node is no replica, or a fast request cannot count the quorums. */
 type Routes = (Route | null | undefined)[];
 
 /** A get or put in the fast path. In its bitmasks, bit i stands for replica i. */
-export class Slot implements RequestSpan {
+export class FastRequest implements RequestSpan {
   readonly id: number;
   readonly request: ClientRequest;
   /** The node that has forwarded the request. */
@@ -129,16 +130,16 @@ export class Slot implements RequestSpan {
   }
 }
 
-/** The slots that started in the same input. */
+/** The fast requests that started in the same input. */
 class Batch implements DeadlineTarget {
   readonly startedAt: Instant;
   readonly gcEpoch: number;
-  readonly slots: Slot[] = [];
+  readonly requests: FastRequest[] = [];
   readonly deadline: Deadline = new Deadline(this);
   /** The cost of each peer when the batch first needed it. It is Infinity if it is unreachable. */
   readonly costs: Map<NodeId, number> = new Map();
   openCount = 0;
-  /** The timing of the last response. The slots that one input completes share it. */
+  /** The timing of the last response. The fast requests that one input completes share it. */
   timing: RequestTiming = NO_WAITS;
   timedAt: Instant;
   readonly #path: CoordinatorFastPath;
@@ -192,7 +193,7 @@ export class CoordinatorFastPath {
     }
     if (batch.openCount === 0) return;
     let delayMs = env.config.fallbackDelayMs;
-    if (batch.slots.some((slot) => slot.isOpen && !slot.isWrite)) {
+    if (batch.requests.some((fast) => fast.isOpen && !fast.isWrite)) {
       let p95Ms = 0;
       for (const peer of batch.costs.keys()) {
         const peerMs = env.liveness.p95Ms(peer);
@@ -237,46 +238,46 @@ export class CoordinatorFastPath {
   }
 
   /** Counts a replica that has stored the put, or whose record has the digest of the get. */
-  onAck(now: Instant, from: NodeId, slot: Slot): void {
-    const replica = slot.route.replicas.indexOf(from);
-    if (replica < 0 || (slot.awaited & (1 << replica)) === 0) return;
-    slot.awaited &= ~(1 << replica);
-    slot.acked |= 1 << replica;
-    if (replica !== slot.route.self) this.#onResponse(now, from, slot);
-    this.#proceed(now, slot);
+  onAck(now: Instant, from: NodeId, fast: FastRequest): void {
+    const replica = fast.route.replicas.indexOf(from);
+    if (replica < 0 || (fast.awaited & (1 << replica)) === 0) return;
+    fast.awaited &= ~(1 << replica);
+    fast.acked |= 1 << replica;
+    if (replica !== fast.route.self) this.#onResponse(now, from, fast);
+    this.#proceed(now, fast);
   }
 
-  /** Replaces the slot with an operation in the same state. */
-  promote(now: Instant, slot: Slot): CoordinatorOperation {
-    const { record, acked, awaited } = slot;
-    const admitted = admittedOf(this.#env, slot);
-    this.#leaveBatch(slot);
-    if (slot.isWrite) {
+  /** Replaces the fast request with an operation in the same state. */
+  promote(now: Instant, fast: FastRequest): CoordinatorOperation {
+    const { record, acked, awaited } = fast;
+    const admitted = admittedOf(this.#env, fast);
+    this.#leaveBatch(fast);
+    if (fast.isWrite) {
       const plan = new ValuePlan(admitted);
       const commit = plan.putCommit(this.#env, admitted, record, true);
-      const sent = { commit, rows: [{ key: slot.request.key, delta: slot.encoded }] };
+      const sent = { commit, rows: [{ key: fast.request.key, delta: fast.encoded }] };
       const put = new WriteOperation(this.#env, admitted, { plan, sent, hasCommitted: false });
       this.#open.replace(put);
-      put.resume(now, acked, slot.relays, slot.hasResponded);
+      put.resume(now, acked, fast.relays, fast.hasResponded);
       return put;
     }
     const get = new GetOperation(this.#env, admitted);
     this.#open.replace(get);
-    get.resume(now, { record, digest: slot.digest, acked, awaited });
+    get.resume(now, { record, digest: fast.digest, acked, awaited });
     return get;
   }
 
-  /** Promotes the slots whose operation would now hedge, speculate or use a fallback. */
+  /** Promotes the fast requests whose operation would now hedge, speculate or use a fallback. */
   promoteSlow(now: Instant, batch: Batch): void {
     const { config, hedges, isBusy, deadlines } = this.#env;
     const readsDueAt = batch.startedAt + config.speculativeReadDelayMs;
     const writesDueAt = batch.startedAt + config.fallbackDelayMs;
     let hedgesLeft = isBusy ? 0 : hedges.available;
     let nextAt = Infinity;
-    for (const slot of batch.slots) {
-      if (!slot.isOpen) continue;
-      const dueAt = slot.isWrite ? writesDueAt : readsDueAt;
-      if (now >= dueAt || (!slot.isWrite && hedgesLeft-- > 0)) this.promote(now, slot);
+    for (const fast of batch.requests) {
+      if (!fast.isOpen) continue;
+      const dueAt = fast.isWrite ? writesDueAt : readsDueAt;
+      if (now >= dueAt || (!fast.isWrite && hedgesLeft-- > 0)) this.promote(now, fast);
       else nextAt = Math.min(nextAt, dueAt);
     }
     if (nextAt !== Infinity) deadlines.set(batch.deadline, nextAt);
@@ -293,7 +294,7 @@ export class CoordinatorFastPath {
     const env = this.#env;
     const { key, operation } = received;
     if (operation !== "get" && operation !== "put") return false;
-    // A forwarded get has the digest of its forwarder, which a slot cannot use.
+    // A forwarded get has the digest of its forwarder, which a fast request cannot use.
     if (received.forwarded && (forwarder === undefined || operation !== "put")) return false;
     const settings = received.forwarded ? undefined : layout.catalogue.of(key);
     if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
@@ -308,7 +309,7 @@ export class CoordinatorFastPath {
     const { config } = env;
     const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;
     const isWrite = operation === "put";
-    // The batch promotes its slots only after these delays.
+    // The batch promotes its fast requests only after these delays.
     if (timeoutMs < (isWrite ? config.fallbackDelayMs : config.speculativeReadDelayMs)) {
       return false;
     }
@@ -316,41 +317,41 @@ export class CoordinatorFastPath {
     const id = this.#open.admit(batch.startedAt, request, bytes, timeoutMs);
     if (id === undefined) return false;
     env.wall.observe(request.wallMs);
-    const slot = new Slot(id, request, route, batch, timeoutMs);
-    slot.forwarder = forwarder;
+    const fast = new FastRequest(id, request, route, batch, timeoutMs);
+    fast.forwarder = forwarder;
     const remainingMs = Math.ceil(timeoutMs);
-    return isWrite ? this.#tryPut(slot, rowId, remainingMs) : this.#tryGet(slot, remainingMs);
+    return isWrite ? this.#tryPut(fast, rowId, remainingMs) : this.#tryGet(fast, remainingMs);
   }
 
-  #tryGet(slot: Slot, remainingMs: number): boolean {
+  #tryGet(fast: FastRequest, remainingMs: number): boolean {
     const env = this.#env;
-    const { id, route, batch, request } = slot;
+    const { id, route, batch, request } = fast;
     if (route.readNeeded === 1 && env.mayBeBehind(batch.startedAt)) return false;
     for (let missing = route.readNeeded - 1; missing > 0; missing--) {
-      const replica = this.#cheapest(slot);
+      const replica = this.#cheapest(fast);
       if (replica < 0) return false;
-      slot.awaited |= 1 << replica;
+      fast.awaited |= 1 << replica;
     }
     const bytes = env.localReplica.recordBytes(route.partition, request.key);
     if (bytes === DAMAGED) return false;
     if (bytes !== undefined) {
-      slot.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
-      if (slot.value === undefined) slot.decoded = decodeRecord(bytes);
-      if (slot.value === undefined && slot.decoded === undefined) return false;
-      slot.encoded = bytes;
-      if (slot.awaited !== 0) slot.digest = digestOf(bytes);
+      fast.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
+      if (fast.value === undefined) fast.decoded = decodeRecord(bytes);
+      if (fast.value === undefined && fast.decoded === undefined) return false;
+      fast.encoded = bytes;
+      if (fast.awaited !== 0) fast.digest = digestOf(bytes);
     }
-    slot.acked = 1 << route.self;
+    fast.acked = 1 << route.self;
     env.hedges.deposit();
-    this.#add(slot);
-    this.#send(route, slot.awaited, read(id, route.epoch, remainingMs, request.key, slot.digest));
-    this.#proceed(batch.startedAt, slot);
+    this.#add(fast);
+    this.#send(route, fast.awaited, read(id, route.epoch, remainingMs, request.key, fast.digest));
+    this.#proceed(batch.startedAt, fast);
     return true;
   }
 
-  #tryPut(slot: Slot, rowId: RowId, remainingMs: number): boolean {
+  #tryPut(fast: FastRequest, rowId: RowId, remainingMs: number): boolean {
     const { localReplica, self, sizeLimits, config } = this.#env;
-    const { id, route, batch, request } = slot;
+    const { id, route, batch, request } = fast;
     const { key, mode } = request;
     if ((mode !== "overwrite" && mode !== "lww") || sizeLimits.of(key) !== undefined) return false;
     if (request.value.length > config.recordBytesMax) return false;
@@ -359,11 +360,11 @@ export class CoordinatorFastPath {
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
     }
     const delta =
-      localReplica.overwrite(rowId, request, { to: self, id }) ?? this.#storeDecoded(slot, rowId);
+      localReplica.overwrite(rowId, request, { to: self, id }) ?? this.#storeDecoded(fast, rowId);
     if (delta === undefined) return false;
-    slot.encoded = delta;
-    slot.awaited = (1 << route.replicas.length) - 1;
-    this.#add(slot);
+    fast.encoded = delta;
+    fast.awaited = (1 << route.replicas.length) - 1;
+    this.#add(fast);
     const isValidated = route.writeNeeded > 1;
     const message = write(
       id,
@@ -376,11 +377,11 @@ export class CoordinatorFastPath {
       isValidated,
       this.#env.journals.stampOf(batch.startedAt, batch.startedAt),
     );
-    let direct = slot.awaited;
+    let direct = fast.awaited;
     if (route.regions !== undefined) {
       for (const region of route.regions.remote) {
         direct &= ~region;
-        slot.relays |= relayWrite(this.#env, route.replicas, region, message);
+        fast.relays |= relayWrite(this.#env, route.replicas, region, message);
       }
     }
     this.#send(route, direct, message);
@@ -388,9 +389,9 @@ export class CoordinatorFastPath {
   }
 
   /** Stores a put whose row is new or has several values, and returns its encoded delta. */
-  #storeDecoded(slot: Slot, rowId: RowId): Uint8Array | undefined {
+  #storeDecoded(fast: FastRequest, rowId: RowId): Uint8Array | undefined {
     const { localReplica, identity, effects, self } = this.#env;
-    const { id, request } = slot;
+    const { id, request } = fast;
     const { key, wallMs } = request;
     const row = localReplica.load(rowId.partition, key);
     if (row === DAMAGED || hasMarker(row.record)) return undefined;
@@ -402,15 +403,15 @@ export class CoordinatorFastPath {
     const { record } = row;
     const dot = { high, low, epoch, n };
     const time = nextTime(record, wallMs);
-    slot.decoded = valueDelta(request, wallMs, record, record.context, dot, time);
+    fast.decoded = valueDelta(request, wallMs, record, record.context, dot, time);
     effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-    return localReplica.storeLocal(rowId, row, slot.decoded, { to: self, id });
+    return localReplica.storeLocal(rowId, row, fast.decoded, { to: self, id });
   }
 
-  #add(slot: Slot): void {
-    slot.batch.slots.push(slot);
-    slot.batch.openCount++;
-    this.#open.add(slot);
+  #add(fast: FastRequest): void {
+    fast.batch.requests.push(fast);
+    fast.batch.openCount++;
+    this.#open.add(fast);
   }
 
   #send(route: Route, targets: number, message: ReturnType<typeof read | typeof write>): void {
@@ -423,18 +424,18 @@ export class CoordinatorFastPath {
     }
   }
 
-  #proceed(now: Instant, slot: Slot): void {
-    const counted = slot.acked & (slot.isWrite ? slot.route.writeMask : slot.route.readMask);
-    if (!slot.hasResponded && bitCount(counted) >= slot.needed) this.#respond(now, slot);
-    if (slot.awaited !== 0) return;
-    this.#leaveBatch(slot);
-    this.#env.close(slot.id);
+  #proceed(now: Instant, fast: FastRequest): void {
+    const counted = fast.acked & (fast.isWrite ? fast.route.writeMask : fast.route.readMask);
+    if (!fast.hasResponded && bitCount(counted) >= fast.needed) this.#respond(now, fast);
+    if (fast.awaited !== 0) return;
+    this.#leaveBatch(fast);
+    this.#env.close(fast.id);
   }
 
-  #respond(now: Instant, slot: Slot): void {
+  #respond(now: Instant, fast: FastRequest): void {
     const env = this.#env;
-    const { request, route, needed, acked } = slot;
-    slot.hasResponded = true;
+    const { request, route, needed, acked } = fast;
+    fast.hasResponded = true;
     const receipt = {
       coordinator: env.self,
       epoch: route.epoch,
@@ -444,25 +445,25 @@ export class CoordinatorFastPath {
       hinted: 0,
       siblings: 1,
     };
-    const outcome = outcomeOf(env, slot, receipt);
-    env.onResponded(now, slot);
+    const outcome = outcomeOf(env, fast, receipt);
+    env.onResponded(now, fast);
     env.effects.emit({
       kind: "request-finished",
       operation: request.operation,
       key: request.key,
       outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
-      elapsedMs: now - slot.runsAt,
+      elapsedMs: now - fast.runsAt,
       needed,
       replicaCount: route.replicas.length,
       isForwarded: false,
       traceparent: request.traceparent,
     });
-    const timing = this.#timingOf(now, slot.batch);
-    if (slot.forwarder === undefined) env.effects.reply(request.id, outcome, timing);
-    else env.effects.send(slot.forwarder, forwardResponse(request.id, outcome, timing));
+    const timing = this.#timingOf(now, fast.batch);
+    if (fast.forwarder === undefined) env.effects.reply(request.id, outcome, timing);
+    else env.effects.send(fast.forwarder, forwardResponse(request.id, outcome, timing));
   }
 
-  /** A slot waits only for the acknowledgments of its quorum. */
+  /** A fast request waits only for the acknowledgments of its quorum. */
   #timingOf(now: Instant, batch: Batch): RequestTiming {
     if (now === batch.timedAt) return batch.timing;
     const timer = new RequestTimer(this.#env, batch.startedAt, "replicas");
@@ -471,7 +472,7 @@ export class CoordinatorFastPath {
     return (batch.timing = timer.timing);
   }
 
-  #onResponse(now: Instant, peer: NodeId, { isWrite, runsAt }: Slot): void {
+  #onResponse(now: Instant, peer: NodeId, { isWrite, runsAt }: FastRequest): void {
     const { liveness, effects } = this.#env;
     const elapsedMs = now - runsAt;
     const isSample = now !== this.#sampledAt || peer !== this.#sampledPeer;
@@ -483,13 +484,13 @@ export class CoordinatorFastPath {
     effects.emit({ kind: "replica-responded", peer, phase: isWrite ? "write" : "read", elapsedMs });
   }
 
-  #leaveBatch(slot: Slot): void {
-    slot.isOpen = false;
-    if (--slot.batch.openCount === 0) this.#env.deadlines.cancel(slot.batch.deadline);
+  #leaveBatch(fast: FastRequest): void {
+    fast.isOpen = false;
+    if (--fast.batch.openCount === 0) this.#env.deadlines.cancel(fast.batch.deadline);
   }
 
-  /** Returns the cheapest reachable replica that the slot has not chosen yet, or -1. */
-  #cheapest({ route, batch, awaited }: Slot): number {
+  /** Returns the cheapest reachable replica that the fast request has not chosen yet, or -1. */
+  #cheapest({ route, batch, awaited }: FastRequest): number {
     let best = -1;
     let bestCost = Infinity;
     for (let replica = 0; replica < route.replicas.length; replica++) {
@@ -558,18 +559,18 @@ export class CoordinatorFastPath {
   }
 }
 
-function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outcome {
-  const { request, value } = slot;
+function outcomeOf(env: CoordinatorEnv, fast: FastRequest, receipt: CoreReceipt): Outcome {
+  const { request, value } = fast;
   if (value !== undefined) {
     return { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
   }
-  if (!slot.isWrite) return valueOutcome(env, request, slot.record, receipt);
+  if (!fast.isWrite) return valueOutcome(env, request, fast.record, receipt);
   if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  const context = contextFor(env, request, slot.record.context);
-  return { kind: "stored", context, receipt, version: versionOfDots(slot.record) };
+  const context = contextFor(env, request, fast.record.context);
+  return { kind: "stored", context, receipt, version: versionOfDots(fast.record) };
 }
 
-/** Whether the request is small and has no options that a slot cannot handle. */
+/** Whether the request is small and has no options that a fast request cannot handle. */
 function isPlain(request: ClientRequest): boolean {
   const { r, w, pr, pw, mode, session, context, value } = request;
   if ((r !== "default" && !isLocalLevel(r)) || (w !== "default" && !isLocalLevel(w))) return false;
@@ -578,8 +579,8 @@ function isPlain(request: ClientRequest): boolean {
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 
-function admittedOf(env: CoordinatorEnv, slot: Slot): AdmittedRequest {
-  const { id, request, route, batch, forwarder, deadlineAt, bytes } = slot;
+function admittedOf(env: CoordinatorEnv, fast: FastRequest): AdmittedRequest {
+  const { id, request, route, batch, forwarder, deadlineAt, bytes } = fast;
   return {
     id,
     request,

@@ -3,9 +3,10 @@
  * large collection. It runs the steps on the view of one key. A delete is a `clear` step, and a put
  * a `replace` step.
  *
- * A removal of more chunks than fit in one write takes several commits, and covers the header in
- * the last one. Other requests for the key wait meanwhile. If a commit fails, the outcome is
- * unknown.
+ * A large collection is stored as a header, which is the row of its own key and has its TTL, and
+ * further rows called chunks. A removal of more chunks than fit in one write takes several commits,
+ * and clears the header in the last one. Other requests for the key wait meanwhile. If a commit
+ * fails, the outcome is unknown.
  *
  * A replica that stored the last commit without an earlier one would show the removed parts again,
  * because they have lost their TTL. The earlier commits must therefore reach as many replicas as a

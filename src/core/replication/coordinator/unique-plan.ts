@@ -22,7 +22,7 @@ import {
   VALUE_ENTRIES_MAX,
 } from "../../model/ring/index-entry.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
-import { decodeBatch } from "../../protocol/atomic-batch.ts";
+import { decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
 import type { IndexEntry } from "../../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
@@ -55,7 +55,8 @@ export class UniquePlan implements Plan {
     this.plan = plan;
     this.#indexes = indexes;
     const entries = new Map<string, NamedEntry>();
-    const items = request.operation === "batch" ? decodeBatch(request.value)?.items : [request];
+    const items =
+      request.operation === "batch" ? decodeAtomicBatch(request.value)?.items : [request];
     const fits = (items ?? []).every(({ operation, key, value }) => {
       const objects = plainValuesOf(operation, value).map(objectOf);
       const some = this.#entriesOf(

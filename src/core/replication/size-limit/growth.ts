@@ -2,13 +2,14 @@
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { addsData } from "../../protocol/adds-data.ts";
-import { type AtomicItem, decodeBatch } from "../../protocol/atomic-batch.ts";
+import { type AtomicItem, decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
 import type { BucketMode, ClientRequest } from "../../protocol/requests.ts";
 import type { RecencyIndex, Size } from "./recency-index.ts";
 
 /** The request must be one that adds data. The result is negative if it frees more than it adds. */
 export function growthOf(request: ClientRequest, index: RecencyIndex, partition: number): Size {
-  const writes = request.operation === "batch" ? decodeBatch(request.value)!.items : [request];
+  const writes =
+    request.operation === "batch" ? decodeAtomicBatch(request.value)!.items : [request];
   /** The size of each written row after the writes so far, or undefined if it is deleted. */
   const rows = new Map<Key, number | undefined>();
   for (const write of writes) {

@@ -10,7 +10,7 @@ import type { BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { addsData } from "../../protocol/adds-data.ts";
-import { BATCH_ITEMS_MAX, decodeBatch } from "../../protocol/atomic-batch.ts";
+import { ATOMIC_ITEMS_MAX, decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { BucketUsage } from "./bucket-usage.ts";
@@ -134,7 +134,7 @@ export class LimitedBucket {
       const counts = { needed: this.#maxBytes, got: written };
       return failed("BUCKET_FULL", `${detail} ${this.#maxBytes}`, counts);
     }
-    const newKeysMax = operation === "batch" ? BATCH_ITEMS_MAX : 1;
+    const newKeysMax = operation === "batch" ? ATOMIC_ITEMS_MAX : 1;
     if (keys + newKeysMax <= this.#maxKeys && bytes + written <= this.#maxBytes) return undefined;
     if (!addsData(request)) return undefined;
     const growth = growthOf(request, index, partition);
@@ -330,5 +330,7 @@ export class LimitedBucket {
 }
 
 function keysOf({ operation, key, value }: ClientRequest): readonly Key[] {
-  return operation === "batch" ? (decodeBatch(value)?.items ?? []).map((item) => item.key) : [key];
+  return operation === "batch"
+    ? (decodeAtomicBatch(value)?.items ?? []).map((item) => item.key)
+    : [key];
 }

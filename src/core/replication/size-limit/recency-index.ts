@@ -29,7 +29,7 @@ const NEWER = 4;
 const EXPIRES = 5;
 const PARTITION = 6;
 const FIELDS = 7;
-/** The fields, plus the hash table slot and the offset in the key table. */
+/** The fields, plus the hash table cell and the offset in the key table. */
 const ENTRY_BYTES = 50;
 const SWEEP_SLICE_IDS = 1_024;
 /** The age of a demoted key, about 25 days. */

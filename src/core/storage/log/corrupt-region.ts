@@ -8,7 +8,7 @@
  */
 import type { Key } from "../../model/ring/key.ts";
 import { type Disk, UNREADABLE } from "../disk.ts";
-import { NO_POSITION } from "../hash-slots.ts";
+import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION } from "../key-table.ts";
 import type { LogIndex } from "./log-index.ts";
 import {

@@ -33,7 +33,7 @@ import {
   DAMAGED,
   SMALL_ROW_BYTES,
 } from "../engine.ts";
-import { NO_POSITION } from "../hash-slots.ts";
+import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION, NO_KEY_ID } from "../key-table.ts";
 import type { MerkleTree } from "../merkle-tree.ts";
 import { NOT_CACHED, RowCache } from "../row-cache.ts";

@@ -315,7 +315,7 @@ export class LuaState {
     return this.heap.subarray(start, start + length);
   }
 
-  /** Returns a string with one character per byte. A number is converted in its stack slot. */
+  /** Returns a string with one character per byte. A number is converted in place on the stack. */
   binary(index: number): string {
     const start = this.c.luaL_checklstring(this.thread, index, this.out);
     const end = start + this.heap.readUInt32LE(this.out);

@@ -156,11 +156,11 @@ export class CommandReader {
   #nameAt(at: number, length: number): Uint8Array {
     if (length > REUSED_NAME_BYTES_MAX) return this.#viewAt(at, length);
     const bytes = this.#bytes;
-    const slot = (bytes[at]! + 7 * bytes[at + (length >> 1)]! + 31 * length) % RECENT_NAMES.length;
-    const name = RECENT_NAMES[slot]!;
+    const cell = (bytes[at]! + 7 * bytes[at + (length >> 1)]! + 31 * length) % RECENT_NAMES.length;
+    const name = RECENT_NAMES[cell]!;
     let isSame = name.length === length;
     for (let i = 0; isSame && i < length; i++) isSame = name[i] === bytes[at + i];
-    return isSame ? name : (RECENT_NAMES[slot] = bytes.slice(at, at + length));
+    return isSame ? name : (RECENT_NAMES[cell] = bytes.slice(at, at + length));
   }
 
   /** Reads an inline command, or the argument count of a multibulk command. */

@@ -19,7 +19,7 @@ import { RedisError } from "../resp/redis-error.ts";
 import { sendRequest } from "./keyspace.ts";
 import {
   decodeResults,
-  encodeBatch,
+  encodePrograms,
   type Program,
   type ProgramBatch,
   type ProgramResult,
@@ -180,7 +180,7 @@ export class ProgramBatches {
   ): Promise<{ results: readonly ProgramResult[]; outcome: SuccessOutcome }> {
     const { request, client } = batch[0]!;
     const key: Key = request.key;
-    const value = encodeBatch({ key, programs: batch.map(({ program }) => program), sources });
+    const value = encodePrograms({ key, programs: batch.map(({ program }) => program), sources });
     const outcome = await sendRequest({ ...this.#scope, client }, { ...request, value });
     const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
     if (ended.status === "done") return { results: ended.results, outcome };

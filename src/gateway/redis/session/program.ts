@@ -56,7 +56,7 @@ export type ProgramBatchResult =
   | { readonly status: "needs-sources" }
   | { readonly status: "aborted"; readonly error: string };
 
-export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Array {
+export function encodePrograms({ key, programs, sources }: ProgramBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.binary(key);
   writeList(writer, programs, (program) => {
@@ -77,7 +77,7 @@ export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Arra
   return writer.finish();
 }
 
-export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
+export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
   const reader = new ByteReader(bytes);
   const key = reader.binary() as Key;
   const programs = readList(reader, (): Program => {

@@ -1,22 +1,23 @@
 /**
- * A limited number of slots, such as connections or feeds, that one token cannot monopolize.
+ * A limited number of permits, such as connections or feeds, that one token cannot monopolize.
  *
- * Any owner may take every free slot. When none is free, the owner with the most slots loses its
- * oldest one to an owner with at least two fewer. Under contention, the shares thus become equal.
+ * Any owner may take every free permit. When none is free, the owner with the most permits loses
+ * its oldest one to an owner with at least two fewer. Under contention, the shares thus become
+ * equal.
  */
 
 /** The name of a token. Clients without one share `undefined`, or are identified by an object. */
-export type FairSlotOwner = string | object | undefined;
+export type PermitOwner = string | object | undefined;
 
-export class FairSlots<Holder> implements Iterable<Holder> {
+export class FairLimit<Holder> implements Iterable<Holder> {
   readonly #limit: number | (() => number);
   readonly #evict: (holder: Holder) => void;
-  readonly #owners: Map<Holder, FairSlotOwner> = new Map();
-  readonly #byOwner: Map<FairSlotOwner, Set<Holder>> = new Map();
+  readonly #owners: Map<Holder, PermitOwner> = new Map();
+  readonly #byOwner: Map<PermitOwner, Set<Holder>> = new Map();
 
   /**
-   * `limit` is a function if it can change. A lower limit takes no slot away. `evict` is called for
-   * a holder that has just lost its slot.
+   * `limit` is a function if it can change. A lower limit takes no permit away. `evict` is called
+   * for a holder that has just lost its permit.
    */
   constructor(limit: number | (() => number), evict: (holder: Holder) => void) {
     this.#limit = limit;
@@ -28,7 +29,7 @@ export class FairSlots<Holder> implements Iterable<Holder> {
   }
 
   /** Returns whether the owner may `add` a holder, after evicting another if necessary. */
-  tryReserve(owner: FairSlotOwner): boolean {
+  tryReserve(owner: PermitOwner): boolean {
     if (this.size < (typeof this.#limit === "number" ? this.#limit : this.#limit())) return true;
     let largest: ReadonlySet<Holder> = new Set();
     for (const holders of this.#byOwner.values()) {
@@ -41,12 +42,12 @@ export class FairSlots<Holder> implements Iterable<Holder> {
     return true;
   }
 
-  add(owner: FairSlotOwner, holder: Holder): void {
+  add(owner: PermitOwner, holder: Holder): void {
     this.#owners.set(holder, owner);
     this.#byOwner.set(owner, (this.#byOwner.get(owner) ?? new Set<Holder>()).add(holder));
   }
 
-  /** Returns false if the holder has no slot. */
+  /** Returns false if the holder has no permit. */
   delete(holder: Holder): boolean {
     const owner = this.#owners.get(holder);
     if (!this.#owners.delete(holder)) return false;
