@@ -6,17 +6,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
+import { type RunResult, runSeed } from "#src/sim/runner/run.ts";
+import { drawKinds, drawRunOf } from "#src/sim/runner/run-kinds.ts";
 import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
 import { FIRST_SEED as first } from "../support/seeds.ts";
-import { MODES, violationsOf } from "./runs.ts";
 
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
-const MODE_SEEDS = 8;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const MIXED_SEEDS = Math.ceil(count / 5);
 
 test(`${count} seeds starting at ${first} violate no invariant`, (t) => {
   const totals = new SweepTotals();
@@ -45,14 +45,17 @@ test(`${ELASTIC_SEEDS} elastic seeds starting at ${first} violate no invariant`,
   assert.deepEqual(violations, []);
 });
 
-for (const mode of ["sequential", "blocking", "transactions", "regions"] as const) {
-  test(`${MODE_SEEDS} seeds with --${mode} starting at ${first} violate no invariant`, () => {
-    const violations: string[] = [];
-    for (let seed = first; seed < first + MODE_SEEDS; seed++) {
-      violations.push(...violationsOf(runSeed(seed, MODES[mode](drawRun(seed))), ` --${mode}`));
-    }
-    assert.deepEqual(violations, []);
-  });
+test(`${MIXED_SEEDS} mixed seeds starting at ${first} violate no invariant`, () => {
+  const violations: string[] = [];
+  for (let seed = first; seed < first + MIXED_SEEDS; seed++) {
+    violations.push(...violationsOf(runSeed(seed, drawRunOf(seed, drawKinds(seed))), " --mixed"));
+  }
+  assert.deepEqual(violations, []);
+});
+
+function violationsOf({ seed, findings }: RunResult, flags: string): readonly string[] {
+  const command = `gramme sim --seed ${seed}${flags}`;
+  return findings.map(({ checker, detail }) => `${command}: ${checker} ${detail}`);
 }
 
 function withFiveNodes(seed: number): RunOptions {

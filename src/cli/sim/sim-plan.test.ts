@@ -4,10 +4,7 @@ import { drawRun } from "../../sim/runner/swarm.ts";
 import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
 
 const AS_DRAWN: SimPlan = {
-  full: false,
-  elastic: false,
-  linearizable: false,
-  cache: false,
+  kinds: [],
   nodes: undefined,
   durationMs: undefined,
   injected: undefined,

@@ -19,8 +19,8 @@ export interface SimSweepReport {
   readonly failures: readonly RunResult[];
   readonly smallest: RunResult | undefined;
   readonly elapsedMs: number;
-  /** The command that replays a seed of this sweep, without the `--seed` flag. */
-  readonly replay: string;
+  /** The command that replays the first failure. */
+  readonly replay: string | undefined;
 }
 
 const HOUR_MS = 3_600_000;
@@ -65,7 +65,7 @@ export function printSweep(report: SimSweepReport): void {
   }
   for (const gap of missing) print(`${colorize("red", "never happened")}: ${gap}`);
   if (smallest !== undefined) printSmallest(smallest);
-  if (failures.length > 0) print(`\nreplay with  ${replay} --seed ${failures[0]!.seed} --trace`);
+  if (replay !== undefined) print(`\nreplay with  ${replay}`);
 }
 
 export function runDocument({ result, smallest, elapsedMs }: SimRunReport): object {

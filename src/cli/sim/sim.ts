@@ -3,19 +3,9 @@
  *
  *     --seed 7             one run: its options, statistics and verdict
  *     --seeds 1..1000      many runs: their totals and the seeds that failed
- *     --full               five nodes, at least 30 virtual seconds and 40 faults in each run
- *     --elastic            like --full, while members join, leave and are replaced
- *     --ordered            use tuple keys and ranges; combines with any of the above
- *     --linearizable       use a linearizable bucket; combines with any of the above
- *     --regions            use several regions, cut the links and destroy a region
- *     --cache              give every bucket a size limit with eviction
+ *     --elastic --ordered  kinds of run, which `run-kinds.ts` lists
+ *     --mixed              each seed draws its kinds
  *     --shrink             minimize the first failing run
- *     --collections        add clients that change large collections
- *     --blocking           add workers that block on lists
- *     --indexes            with secondary indexes
- *     --journal            with change feeds and a continuous backup
- *     --transactions       like --collections, with scripts
- *     --sequential         compare the commands of one client with a single server
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
  * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
@@ -26,6 +16,12 @@ import { availableParallelism } from "node:os";
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type RunResult, type Verdict } from "../../sim/runner/run.ts";
+import {
+  conflictsOf,
+  RUN_KIND_NAMES,
+  RUN_KINDS,
+  type RunKind,
+} from "../../sim/runner/run-kinds.ts";
 import { shrink } from "../../sim/runner/shrink.ts";
 import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
@@ -35,20 +31,15 @@ import { groupFlags } from "../shared/help.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
-import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
+import { checkedRun, kindsOf, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
 import { runSeeds, type SeedRange } from "./sim-pool.ts";
 import { printRun, printSweep, runDocument, sweepDocument } from "./sim-report.ts";
 
-interface SimFlags {
+interface SimFlags extends Partial<Record<RunKind, true>> {
   readonly seed?: number;
   readonly seeds?: SeedRange;
   readonly jobs: number;
-  readonly full?: true;
-  readonly elastic?: true;
-  readonly linearizable?: true;
-  readonly ordered?: true;
-  readonly cache?: true;
-  readonly regions?: true;
+  readonly mixed?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -56,12 +47,6 @@ interface SimFlags {
   readonly shrink?: true;
   readonly trace?: string | true;
   readonly listBugs?: true;
-  readonly collections?: true;
-  readonly blocking?: true;
-  readonly transactions?: true;
-  readonly sequential?: true;
-  readonly journal?: true;
-  readonly indexes?: true;
   readonly json?: true;
 }
 
@@ -73,28 +58,6 @@ const EXIT_BY_VERDICT: Readonly<Record<Verdict, ExitCode>> = {
   safety: EXIT.simSafety,
   liveness: EXIT.simLiveness,
 };
-
-/** The flags that select a kind of run, and the flags with which each cannot be combined. */
-const RUN_KINDS: readonly (readonly [flag: string, description: string, conflicts?: string[]])[] = [
-  ["--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults"],
-  ["--elastic", "like --full, while members join, leave and are replaced"],
-  ["--ordered", "use tuple keys and check ranges and atomic batches", ["linearizable"]],
-  ["--linearizable", "use a linearizable bucket and check strict serializability"],
-  ["--cache", "limit the size of buckets and check eviction", ["linearizable", "ordered"]],
-  ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
-  ["--collections", "also check large collections", ["linearizable", "ordered", "cache"]],
-  ["--transactions", "also check scripts", ["linearizable", "ordered", "cache", "blocking"]],
-  ["--indexes", "also check the queries of secondary indexes", ["cache", "sequential"]],
-  ["--journal", "also check change feeds and restored backups"],
-  ["--blocking", "also check blocking pops", ["linearizable", "ordered", "cache", "collections"]],
-  [
-    "--sequential",
-    "compare the commands of one client with a single server",
-    "full elastic ordered linearizable cache regions collections transactions blocking nodes".split(
-      " ",
-    ),
-  ],
-];
 
 export function defineSim(command: Command): void {
   // The choices are for the shell's completion. They are too many for the help or an error.
@@ -116,11 +79,18 @@ export function defineSim(command: Command): void {
         .argParser(integerIn(1, JOBS_MAX))
         .default(Math.min(2, availableParallelism()), "2, or 1 on a single core"),
     );
-  for (const [flag, description, conflicts = []] of RUN_KINDS) {
-    command.addOption(new Option(flag, description).conflicts(conflicts));
+  const mixed = new Option("--mixed", "let each seed choose among all the kinds below");
+  command.addOption(mixed.conflicts([...RUN_KIND_NAMES]));
+  for (const kind of RUN_KIND_NAMES) {
+    const option = new Option(`--${kind}`, RUN_KINDS[kind].description);
+    command.addOption(option.conflicts([...conflictsOf(kind)]));
   }
   command
-    .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
+    .addOption(
+      new Option("--nodes <count>", "cluster size (default: chosen by the seed)")
+        .argParser(integerIn(2, 100))
+        .conflicts(["mixed", "regions", "sequential"]),
+    )
     .addOption(
       durationOption(
         "--duration",
@@ -139,7 +109,7 @@ export function defineSim(command: Command): void {
       "13 an event required for coverage never occurred.",
   );
   groupFlags(command, [
-    { heading: "Kinds of run", common: RUN_KINDS.map(([flag]) => flag).join(" ") },
+    { heading: "Kinds of run", common: flagsOf(["mixed", ...RUN_KIND_NAMES]).join(" ") },
     {
       heading: "Debugging",
       common: "--inject-bug --list-bugs --check-determinism --shrink --trace",
@@ -149,7 +119,7 @@ export function defineSim(command: Command): void {
     ["gramme sim --seed 7", "run one seed"],
     ["gramme sim --seed 7 --trace n2", "print every event of node n2"],
     ["gramme sim --seeds 1..200", "run 200 seeds"],
-    ["gramme sim --full --seeds 1..20000", "run the release check"],
+    ["gramme sim --mixed --seeds 1..20000", "run the release check"],
     ["gramme sim --inject-bug newest-only --seeds 1..50 --shrink", "find and minimize a bug"],
   ]);
   command.action(async (flags: SimFlags) => {
@@ -166,21 +136,10 @@ export function defineSim(command: Command): void {
 async function simulate(flags: SimFlags): Promise<void> {
   if (flags.listBugs) return listInjected(flags.json === true);
   const plan: SimPlan = {
-    full: flags.full === true,
-    elastic: flags.elastic === true,
-    linearizable: flags.linearizable === true,
-    ordered: flags.ordered === true,
-    cache: flags.cache === true,
-    regions: flags.regions === true,
+    kinds: flags.mixed ? "mixed" : RUN_KIND_NAMES.filter((kind) => flags[kind]),
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
-    collections: flags.collections === true,
-    blocking: flags.blocking === true,
-    transactions: flags.transactions === true,
-    sequential: flags.sequential === true,
-    journal: flags.journal === true,
-    indexes: flags.indexes === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -225,7 +184,7 @@ async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): P
   const undo = injectBug(plan);
   const smallest = flags.shrink && first !== undefined ? shrinkFailure(first, plan) : undefined;
   undo();
-  const replay = replayCommand(plan);
+  const replay = first && replayCommand(first.seed, plan);
   const report = { seeds, summary, failures, smallest, elapsedMs, replay };
   if (flags.json) printJson(sweepDocument(report));
   else printSweep(report);
@@ -253,25 +212,17 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
   }
 }
 
-function replayCommand(plan: SimPlan): string {
-  const { full, elastic, linearizable, cache, nodes, durationMs, injected } = plan;
-  const args = ["gramme sim"];
-  if (full) args.push("--full");
-  if (elastic) args.push("--elastic");
-  if (plan.ordered === true) args.push("--ordered");
-  if (linearizable) args.push("--linearizable");
-  if (cache) args.push("--cache");
-  if (plan.regions === true) args.push("--regions");
+function replayCommand(seed: number, plan: SimPlan): string {
+  const { nodes, durationMs, injected } = plan;
+  const args = ["gramme sim", ...flagsOf(kindsOf(seed, plan))];
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
-  if (plan.collections === true) args.push("--collections");
-  if (plan.blocking === true) args.push("--blocking");
-  if (plan.transactions === true) args.push("--transactions");
-  if (plan.sequential === true) args.push("--sequential");
-  if (plan.indexes === true) args.push("--indexes");
-  if (plan.journal === true) args.push("--journal");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
-  return args.join(" ");
+  return [...args, `--seed ${seed} --trace`].join(" ");
+}
+
+function flagsOf(names: readonly string[]): readonly string[] {
+  return names.map((name) => `--${name}`);
 }
 
 function traceOptions({ trace, json }: SimFlags): Parameters<typeof checkedRun>[2] {

@@ -166,8 +166,8 @@ export class SweepTotals {
   readonly #failed: number[] = [];
   /** Describes the runs that had fewer effective faults than required. */
   readonly #tooFewFaults: string[] = [];
-  /** Sequential and linearizable runs lack many of the required faults and events. */
-  #isRestricted = false;
+  /** Excludes sequential and linearizable runs, which lack many of the required events. */
+  #coveringRuns = 0;
   #isElastic = false;
   #hasRegions = false;
   #hits = 0;
@@ -179,8 +179,10 @@ export class SweepTotals {
   /** Adds the result of one run. */
   add(result: RunResult): void {
     this.#runs++;
-    if (result.options.workload.modes.includes("linearizable")) this.#isRestricted = true;
-    if (result.options.sequentialMode !== undefined) this.#isRestricted = true;
+    const { workload, sequentialMode } = result.options;
+    if (!workload.modes.includes("linearizable") && sequentialMode === undefined) {
+      this.#coveringRuns++;
+    }
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;
     this.#events += result.events;
@@ -198,8 +200,7 @@ export class SweepTotals {
 
   /** Returns the totals so far, including any coverage gaps. */
   summary(): SweepSummary {
-    const checksCoverage = this.#runs >= COVERAGE_SEEDS_MIN && !this.#isRestricted;
-    const uncovered = checksCoverage ? this.#missing() : [];
+    const uncovered = this.#coveringRuns >= COVERAGE_SEEDS_MIN ? this.#missing() : [];
     const missing = [...this.#tooFewFaults, ...uncovered];
     return {
       runs: this.#runs,
@@ -224,7 +225,7 @@ export class SweepTotals {
   }
 
   #missing(): readonly string[] {
-    const isLong = this.#runs >= RARE_COVERAGE_SEEDS_MIN;
+    const isLong = this.#coveringRuns >= RARE_COVERAGE_SEEDS_MIN;
     const faults = FAULT_KINDS.filter((kind) => {
       if (this.#faults.has(kind) || kind === EXEMPT_FAULT) return false;
       if (kind.startsWith("region-") && !this.#hasRegions) return false;
