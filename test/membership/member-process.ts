@@ -4,6 +4,7 @@
  * During a stall, timers are delayed and messages queue up. On resuming, timers run before
  * messages. That is the order of an event loop, and the harder one for a failure detector.
  */
+import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import type { Instant } from "#src/core/base/instant.ts";
 import type { Random } from "#src/core/base/random.ts";
 import type { MemberAddress } from "#src/core/cluster/membership/members.ts";
@@ -46,6 +47,7 @@ export class MemberProcess {
   readonly #deps: MemberProcessDeps;
   readonly #timer: WakeTimer;
   #membership: Membership | undefined = undefined;
+  #deadlines: DeadlineWheel = new DeadlineWheel();
   #inbox: ((now: Instant) => void)[] = [];
 
   constructor(deps: MemberProcessDeps) {
@@ -74,15 +76,17 @@ export class MemberProcess {
     this.stalledUntil = Number.NEGATIVE_INFINITY;
     this.#inbox = [];
     this.#timer.cancel();
+    this.#deadlines = new DeadlineWheel();
     this.#membership = new Membership({
       ...boot,
       self: id,
+      deadlines: this.#deadlines,
       address: this.address,
       random: random.fork(`boot ${boot.generation}`),
       effects,
     });
     this.#membership.start(now);
-    this.#timer.wakeBy(this.membership.nextDeadline);
+    this.#timer.wakeBy(this.#deadlines.earliest);
   }
 
   crash(now: Instant): void {
@@ -111,20 +115,25 @@ export class MemberProcess {
     }
     this.#catchUp(now);
     input(now);
-    this.#timer.wakeBy(this.membership.nextDeadline);
+    this.#timer.wakeBy(this.#deadlines.earliest);
   }
 
   #onWake(): void {
     const { now } = this.#deps.loop;
     if (!this.isUp || this.isStalled(now)) return;
-    this.membership.advance(now);
+    this.#advance(now);
     this.#catchUp(now);
-    this.#timer.wakeBy(this.membership.nextDeadline);
+    this.#timer.wakeBy(this.#deadlines.earliest);
+  }
+
+  #advance(now: Instant): void {
+    this.membership.detectStall(now);
+    this.#deadlines.advance(now);
   }
 
   #catchUp(now: Instant): void {
     if (this.#inbox.length === 0) return;
-    this.membership.advance(now);
+    this.#advance(now);
     const inputs = this.#inbox;
     this.#inbox = [];
     for (const input of inputs) input(now);

@@ -9,6 +9,7 @@ import { patchMethod } from "#src/sim/mutations/patch.ts";
 import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { cluster, ID, KEY, FAST_GC } from "../support/gc-cluster.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 
@@ -40,10 +41,14 @@ test("tombstones: a delete confirmed by all nodes is collected on all replicas",
 test("tombstones: a tombstone corrupted after all nodes confirmed it is still collected", () => {
   const sim = cluster();
   putAndDelete(sim);
+  const stop = dropMessages(sim, (message) => {
+    return message.kind === "tombstone-gc" && message.payload.kind === "gc-collect";
+  });
   const isCollectedSomewhere = (): boolean => sim.eventCount("tombstone-collected") > 0;
   assert.ok(sim.runUntil(isCollectedSomewhere, { within: ROUNDS_MS }));
   const left = sim.nodes.filter((node) => sim.node(node).damage(ID));
   assert.ok(left.length > 0);
+  stop();
   sim.runFor(1_000);
   for (const node of sim.nodes) {
     done(sim, sim.client("c").put(KEY, `through ${node}`, { node, w: "all" }));

@@ -42,13 +42,27 @@ export class DeadlineWheel {
   #earliest = Number.POSITIVE_INFINITY;
   /** All deadlines up to this time have fired. */
   #firedUpToMs = 0;
+  #deferred: DeadlineTarget[] = [];
+  #deferredAt = Number.POSITIVE_INFINITY;
 
   get count(): number {
     return this.#count;
   }
 
   get earliest(): Instant | undefined {
+    if (this.#deferred.length > 0) return this.#deferredAt;
     return this.#count === 0 ? undefined : this.#earliest;
+  }
+
+  /** Returns how late the earliest deadline is, which is not positive if none is due. */
+  lateMs(now: Instant): number {
+    return this.#count === 0 ? 0 : now - this.#earliest;
+  }
+
+  /** Calls the target in the next `advance`, even if that is in the same millisecond. */
+  defer(now: Instant, target: DeadlineTarget): void {
+    this.#deferredAt = now;
+    this.#deferred.push(target);
   }
 
   set(deadline: Deadline, at: Instant): void {
@@ -80,8 +94,13 @@ export class DeadlineWheel {
     this.#count--;
   }
 
-  /** Fires all due deadlines, ordered by due time and then by the order in which they were set. */
+  /**
+   * Fires all due deadlines, ordered by due time and then by the order in which they were set. The
+   * targets that were deferred before this call follow.
+   */
   advance(now: Instant): void {
+    const deferred = this.#deferred;
+    this.#deferred = [];
     const nowMs = Math.floor(now);
     while (this.#count > 0 && this.#earliest <= nowMs) {
       const tick = this.#earliest;
@@ -90,6 +109,7 @@ export class DeadlineWheel {
       this.#earliest = this.#nextAfter(tick);
     }
     this.#firedUpToMs = Math.max(this.#firedUpToMs, nowMs);
+    for (const target of deferred) target.onDeadline(now);
   }
 
   #fireCell(tick: number, now: Instant): void {

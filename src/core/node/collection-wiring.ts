@@ -1,5 +1,4 @@
 /** Connects large collections to the rows, the coordinator and tombstone GC of a node. */
-import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { encodeMutation } from "../model/crdt/mutation.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
@@ -14,7 +13,6 @@ import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 
 export interface CollectionsDeps extends BackgroundDeps {
-  readonly deadlines: DeadlineWheel;
   readonly coordinator: () => Coordinator;
   readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;

@@ -110,8 +110,6 @@ import {
 } from "./condition.ts";
 import { partitionsWhere } from "./quorums.ts";
 
-const NEVER = Number.POSITIVE_INFINITY;
-
 export class Node {
   readonly id: NodeId;
   readonly generation: number;
@@ -206,7 +204,6 @@ export class Node {
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
     this.#collections = createCollections(deps, this.#settings.collections, {
       ...this.#backgroundDeps(),
-      deadlines: this.#deadlines,
       coordinator: () => this.#coordinator,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
@@ -246,9 +243,9 @@ export class Node {
     this.#indexes.onLayout(now);
     this.#handoff.start(now);
     this.#membership.start(now);
-    this.#antiEntropy.onLayout(now);
-    this.#tombstoneGc.onLayout(now);
-    this.#sizeLimits.onLayout(now);
+    this.#antiEntropy.start(now);
+    this.#tombstoneGc.start(now);
+    this.#sizeLimits.start(now);
     this.#collections.onLayout(now);
     this.#layouts.start(now);
     this.logs.start(now);
@@ -530,20 +527,10 @@ export class Node {
   advance(now: Instant, wallMs: number): void {
     this.#now = now;
     this.#wall.observe(wallMs);
-    if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt());
+    if (this.#isStarted) this.#load.onEventLoopLag(now, this.#deadlines.lateMs(now));
+    this.#membership.detectStall(now);
     this.#deadlines.advance(now);
-    if (this.#isStarted) this.#advanceSubsystems(now);
     this.#endInput(now);
-  }
-
-  #advanceSubsystems(now: Instant): void {
-    // Membership has its own timer wheel, because it must detect a local stall before its timers
-    // fire.
-    this.#membership.advance(now);
-    this.#antiEntropy.advance(now);
-    this.#tombstoneGc.advance(now);
-    this.#sizeLimits.advance(now);
-    this.#layouts.advance(now);
   }
 
   /** Returns what this node can do right now. */
@@ -743,23 +730,7 @@ export class Node {
 
   /** The time at which the host must call `advance` next. An earlier call is harmless. */
   get nextDeadline(): Instant | undefined {
-    if (!this.#isStarted) return this.#deadlines.earliest;
-    const background = Math.min(
-      this.#antiEntropy.nextDeadline ?? NEVER,
-      this.#tombstoneGc.nextDeadline ?? NEVER,
-      this.#sizeLimits.nextDeadline,
-      this.#layouts.nextDeadline,
-    );
-    const at = Math.min(this.#dueAt(), background);
-    return at === NEVER ? undefined : at;
-  }
-
-  /**
-   * The earliest deadline among timers that are never scheduled in the past. Event loop lag is
-   * measured against it.
-   */
-  #dueAt(): Instant {
-    return Math.min(this.#deadlines.earliest ?? NEVER, this.#membership.nextDeadline ?? NEVER);
+    return this.#deadlines.earliest;
   }
 
   get layout(): Layout {
@@ -810,6 +781,7 @@ export class Node {
       isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       isUp: (peer) => this.#peers.isConnected(peer),
       job: this.background.job("transfers"),
+      deadlines: this.#deadlines,
       hasLogs: () => this.logs.hasLogs,
       onRefilled: (now, partitions, result) => {
         for (const partition of partitions) this.#antiEntropy.onRefilled(now, partition);
@@ -833,6 +805,7 @@ export class Node {
       members: this.layout.nodes,
       removed: this.layout.removed,
       seeds: deps.seeds,
+      deadlines: this.#deadlines,
       effects: {
         send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
         contact: (address, member) => deps.effects.contact(address, member),
@@ -866,7 +839,6 @@ export class Node {
       ...deps,
       ...this.#backgroundDeps(),
       self: deps.id,
-      deadlines: this.#deadlines,
       random: deps.random.fork("journals"),
       now: () => this.#now,
       wallMs: () => this.#wall.lastReadingMs,
@@ -995,6 +967,7 @@ export class Node {
       isUp: (peer) => this.#peers.isConnected(peer),
       scheduler: this.background,
       isRefilling: (partition) => this.isRefilling(partition),
+      deadlines: this.#deadlines,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       onGcEpoch: (now, oldest) => {
@@ -1011,7 +984,6 @@ export class Node {
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.#replica,
-      deadlines: this.#deadlines,
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),

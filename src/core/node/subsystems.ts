@@ -3,6 +3,7 @@
  * storage interfaces through which they and partition transfers access rows. The subsystems do not
  * depend on each other.
  */
+import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import type { RowStore } from "../cluster/rebalance/row-store.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
@@ -41,6 +42,7 @@ export interface BackgroundDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly scheduler: BackgroundScheduler;
+  readonly deadlines: DeadlineWheel;
   readonly isRefilling: (partition: number) => boolean;
   readonly gcEpoch: () => number;
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
@@ -68,6 +70,7 @@ export function createAntiEntropy(
     },
     isUp,
     job: scheduler.job("anti-entropy"),
+    deadlines: background.deadlines,
     layout,
     gcEpoch,
     isGcEpochExpired,
@@ -89,6 +92,7 @@ export function createTombstoneGc(
     layout,
     isUp,
     job: scheduler.job("tombstone-gc"),
+    deadlines: background.deadlines,
     wallMs: keepers.wallMs,
     onGcEpoch,
     onCollectMissed,
@@ -97,7 +101,7 @@ export function createTombstoneGc(
 
 export function createSizeLimits(
   deps: NodeDeps,
-  { keepers, layout, isUp, scheduler }: BackgroundDeps,
+  { keepers, layout, isUp, scheduler, deadlines }: BackgroundDeps,
   coordinator: () => Coordinator,
 ): SizeLimits {
   return new SizeLimits({
@@ -105,6 +109,7 @@ export function createSizeLimits(
     secret: { high: deps.secret.k0Hi ^ deps.actor.high, low: deps.secret.k1Lo ^ deps.actor.low },
     rows: deps.rows,
     job: scheduler.job("scans"),
+    deadlines,
     effects: deps.effects,
     layout,
     isUp,

@@ -1,6 +1,7 @@
 /** Tests a single `Membership` instance with hand-written messages. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DeadlineWheel } from "../../base/deadlines.ts";
 import { Random } from "../../base/random.ts";
 import type { MembershipEvent } from "./events.ts";
 import type { MembershipMessage, MemberState, GossipUpdate, SenderInfo } from "./messages.ts";
@@ -19,6 +20,7 @@ class Harness {
   readonly events: MembershipEvent[] = [];
   readonly contacted: string[] = [];
   readonly membership: Membership;
+  readonly deadlines = new DeadlineWheel();
   now = 0;
 
   constructor(
@@ -38,6 +40,7 @@ class Harness {
       })),
       removed: [nodeId("gone")],
       seeds: overrides.seeds ?? [],
+      deadlines: this.deadlines,
       effects: {
         send: (to, message) => void this.sent.push({ to, message }),
         contact: (address, member) => {
@@ -66,15 +69,20 @@ class Harness {
     this.membership.receive(this.now, from, messages.sync(this.sender(), false, updates));
   }
 
+  advance(now: number): void {
+    this.membership.detectStall(now);
+    this.deadlines.advance(now);
+  }
+
   /** Fires every deadline on time. All members except `unresponsive` acknowledge probes. */
   run(ms: number, unresponsive: readonly NodeId[] = []): void {
     const until = this.now + ms;
     for (;;) {
-      const next = this.membership.nextDeadline;
+      const next = this.deadlines.earliest;
       if (next === undefined || next > until) break;
       this.now = Math.max(this.now, next);
       const from = this.sent.length;
-      this.membership.advance(this.now);
+      this.advance(this.now);
       for (const { to, message } of this.sent.slice(from)) {
         if (message.kind !== "probe" || unresponsive.includes(to)) continue;
         const ack = messages.probeAck(this.sender(), message.sequence, []);
@@ -182,11 +190,11 @@ test("a probe whose timer fired late does not cause a suspicion", () => {
     harness.run(10_000);
     const from = harness.sent.length;
     while (!harness.sent.slice(from).some(({ message }) => message.kind === "probe")) {
-      harness.now = harness.membership.nextDeadline!;
-      harness.membership.advance(harness.now);
+      harness.now = harness.deadlines.earliest!;
+      harness.advance(harness.now);
     }
-    harness.membership.advance(harness.now + 501);
-    harness.membership.advance(harness.now + endMs);
+    harness.advance(harness.now + 501);
+    harness.advance(harness.now + endMs);
     assert.equal(harness.state(A), state);
   }
 });
@@ -423,7 +431,7 @@ test("a stall discards probes, triggers a full sync and raises the awareness sco
   harness.run(5_000);
   const from = harness.sent.length;
   harness.now += 9_000;
-  harness.membership.advance(harness.now);
+  harness.advance(harness.now);
   const stall = harness.events.find(({ kind }) => kind === "stall-detected");
   assert.ok(stall?.kind === "stall-detected" && stall.lateMs > 7_000);
   assert.equal(harness.membership.awareness, 1);
@@ -492,6 +500,7 @@ test("the member table is bounded, and each ignored member is reported once", ()
     members: [],
     removed: [],
     seeds: [],
+    deadlines: new DeadlineWheel(),
     effects: { send: () => {}, contact: () => {}, emit: (event) => void events.push(event) },
   });
   const { cluster } = new Harness().self;

@@ -1,7 +1,7 @@
 /**
  * The failure detector: SWIM with the Lifeguard extensions. See docs/internals/membership.md.
  *
- *     start, receive, advance, leave     ┐                         ┌─▶ send, contact
+ *     start, receive, leave, deadlines   ┐                         ┌─▶ send, contact
  *     onConnected, onLost  (transport)   ├─▶ Prober, Gossiper,   ──┼─▶ emit
  *     onLayout             (new layout)  ┘   IndirectProbes, …     └─▶ view
  *
@@ -11,11 +11,11 @@
  * outputs.
  *
  * A node that was stalled (a stopped process or a paused machine) has no information about that
- * period. When its earliest deadline is more than two probe intervals late, it discards all pending
+ * period. When the earliest deadline is more than two probe intervals late, it discards all pending
  * probes, restarts every suspicion, and exchanges full state before it accuses any member.
  */
 import { unreachable } from "../../base/assert.ts";
-import { DeadlineWheel } from "../../base/deadlines.ts";
+import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -56,6 +56,7 @@ export interface MembershipDeps extends LocalMemberIdentity {
   /** Addresses to contact in order to find members. */
   readonly seeds: readonly string[];
   readonly effects: MembershipEffects;
+  readonly deadlines: DeadlineWheel;
 }
 
 /** This node's view of a member. */
@@ -79,14 +80,15 @@ export class Membership {
   readonly #pushPull: PushPull;
   readonly #rejoin: Rejoin;
   #startedAt: Instant = 0;
+  /** The time of the start or of the last stall. Earlier delays are not reported as a stall. */
+  #runningSince: Instant = Number.POSITIVE_INFINITY;
 
   constructor(deps: MembershipDeps) {
-    const { config, random, effects } = deps;
+    const { config, random, effects, deadlines } = deps;
     const awareness = new Awareness(config.awarenessMax, (score) =>
       effects.emit({ kind: "awareness-changed", score }),
     );
     const self = new LocalMember(deps, random.next());
-    const deadlines = new DeadlineWheel();
     const env = { config, random, effects, deadlines, self, members: new Members(), awareness };
     const gossiper = new Gossiper(env);
     const peerFilter = new PeerFilter(env, new Set(deps.removed));
@@ -107,6 +109,7 @@ export class Membership {
   start(now: Instant): void {
     const { members, self } = this.#env;
     this.#startedAt = now;
+    this.#runningSince = now;
     for (const member of members.values()) member.sinceMs = now;
     this.#gossiper.broadcast(now, self.update);
     this.#prober.start(now);
@@ -116,7 +119,7 @@ export class Membership {
   }
 
   receive(now: Instant, from: NodeId, message: MembershipMessage): void {
-    this.#detectStall(now);
+    this.detectStall(now);
     if (message.kind === "member-rejection") return this.#peerFilter.onRejectedBy(from, message);
     const { sender } = message;
     if (!this.#peerFilter.admits(from, sender)) return;
@@ -145,20 +148,17 @@ export class Membership {
     }
   }
 
-  advance(now: Instant): void {
-    this.#detectStall(now);
-    this.#env.deadlines.advance(now);
-  }
-
-  /** When to call `advance` next. Calling it early is harmless. */
-  get nextDeadline(): Instant | undefined {
-    return this.#env.deadlines.earliest;
+  /** Detects a local stall. Call this before the wheel advances, so that no late timer accuses. */
+  detectStall(now: Instant): void {
+    const { config, deadlines } = this.#env;
+    const lateMs = Math.min(deadlines.lateMs(now), now - this.#runningSince);
+    if (lateMs > LATE_INTERVALS_MAX * config.probeIntervalMs) this.#onStall(now, lateMs);
   }
 
   /**
    * Announces directly to every member that this node is leaving, so that they stop sending it
-   * requests. A member that is marked as down may have just reconnected. The node keeps gossiping
-   * while `advance` is called, but no longer probes.
+   * requests. A member that is marked as down may have just reconnected. The node keeps gossiping,
+   * but no longer probes.
    */
   leave(now: Instant): void {
     const { self, members, effects } = this.#env;
@@ -267,27 +267,17 @@ export class Membership {
     this.#memberStates.applyAll(now, from, updates, "gossip");
   }
 
-  /** Detects a local stall. It runs first on every message and timer. */
-  #detectStall(now: Instant): void {
-    const { config, deadlines } = this.#env;
-    const due = deadlines.earliest;
-    if (due === undefined) return;
-    const lateMs = now - due;
-    if (lateMs > LATE_INTERVALS_MAX * config.probeIntervalMs) this.#onStall(now, lateMs);
-  }
-
   #onStall(now: Instant, lateMs: number): void {
-    const { config, deadlines, members, awareness, effects, self } = this.#env;
+    const { config, members, awareness, effects, self } = this.#env;
+    this.#runningSince = now;
     effects.emit({ kind: "stall-detected", lateMs });
-    if (!self.hasLeft) {
-      const { suspicionMult, probeIntervalMs } = config;
-      awareness.adjust(1);
-      this.#indirectProbes.discard();
-      this.#memberStates.restartSuspicions(now);
-      const graceMs = suspicionMsMin(suspicionMult, members.clusterSize, probeIntervalMs);
-      this.#prober.discard(now, now + graceMs);
-      this.#pushPull.syncNow(INITIAL_SYNCS);
-    }
-    deadlines.advance(now);
+    if (self.hasLeft) return;
+    const { suspicionMult, probeIntervalMs } = config;
+    awareness.adjust(1);
+    this.#indirectProbes.discard();
+    this.#memberStates.restartSuspicions(now);
+    const graceMs = suspicionMsMin(suspicionMult, members.clusterSize, probeIntervalMs);
+    this.#prober.discard(now, now + graceMs);
+    this.#pushPull.syncNow(INITIAL_SYNCS);
   }
 }

@@ -35,6 +35,7 @@ export class PushPull {
     onDeadline: (now) => this.#onPendingTimer(now),
   });
   readonly #waiting: Set<NodeId> = new Set();
+  #isStarted = false;
 
   constructor(env: MembershipEnv) {
     this.#env = env;
@@ -42,6 +43,8 @@ export class PushPull {
 
   start(now: Instant): void {
     this.#env.deadlines.set(this.#roundTimer, now + this.#env.random.fraction() * this.#intervalMs);
+    this.#isStarted = true;
+    for (const id of this.#waiting) this.schedule(now, id);
   }
 
   stop(): void {
@@ -53,9 +56,8 @@ export class PushPull {
   /** Schedules a sync with a member in the near future. */
   schedule(now: Instant, id: NodeId): void {
     const { config, random, deadlines } = this.#env;
-    if (this.#waiting.size >= WAITING_MAX) return;
-    this.#waiting.add(id);
-    if (this.#pendingTimer.isSet) return;
+    if (this.#waiting.size < WAITING_MAX) this.#waiting.add(id);
+    if (this.#pendingTimer.isSet || !this.#isStarted) return;
     deadlines.set(this.#pendingTimer, now + random.fraction() * config.gossipIntervalMs);
   }
 

@@ -11,8 +11,10 @@
  */
 import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
 import { copyTransient } from "../../base/bytes.ts";
+import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import { WorkTimer } from "../../base/work-timer.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -71,6 +73,7 @@ export interface ClusterLayoutDeps {
   readonly isUp: (peer: NodeId) => boolean;
   /** Schedules transfers and partition cleanup. */
   readonly job: BackgroundJob;
+  readonly deadlines: DeadlineWheel;
   /** See `RefillDeps`. */
   readonly onRefilled: RefillDeps["onRefilled"];
   readonly hasLogs: RefillDeps["hasLogs"];
@@ -115,9 +118,10 @@ export class ClusterLayout {
   readonly #register: LayoutRegister;
   readonly #leader: RebalanceLeader;
   readonly #progressReporter: ProgressReporter;
+  readonly #timer: WorkTimer;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Until this time, a peer counts as being refilled from this node. */
-  #servesRefillUntil: Instant = Number.NEGATIVE_INFINITY;
+  #servesRefillUntil: Instant | undefined = undefined;
   /** Fence requests for a later layout. They get a response once that layout is adopted. */
   #earlyFences: { readonly from: NodeId; readonly request: FenceRequest }[] = [];
   /** Messages to this node itself, handled after the current input. */
@@ -128,6 +132,10 @@ export class ClusterLayout {
     this.#progressReporter = new ProgressReporter(config.repeatMs);
     const isUp = (node: NodeId): boolean => node === self || deps.isUp(node);
     this.#deps = deps;
+    this.#timer = new WorkTimer(deps.deadlines, {
+      dueAt: () => this.#dueAt(),
+      run: (now) => this.#run(now),
+    });
     this.#systemRows = new SystemRows(rows, deps.actor);
     const downtime = (this.#downtime = new DowntimeTracker(config.downTimeoutMs, isUp));
     this.#persisted = new PersistedLayout(deps.layout, this.#systemRows, (now, before) => {
@@ -217,6 +225,7 @@ export class ClusterLayout {
   /** See `Refill.repeat`. */
   refillAgain(now: Instant, partition: number): void {
     this.#refill.repeat(now, partition);
+    this.#timer.update(now);
   }
 
   /** Whether this node knows of a later layout than the one that it has adopted. */
@@ -242,6 +251,7 @@ export class ClusterLayout {
     this.#receiver.onLayout(now, this.current);
     this.#leader.start(now);
     this.#progressReporter.scheduleNow(now);
+    this.#timer.start(now);
   }
 
   /**
@@ -257,7 +267,7 @@ export class ClusterLayout {
       if (agreement.kind === "agreed") this.#onAgreed(agreement.layout);
       done(at, agreement);
     });
-    this.#drainLoopback(now);
+    this.#endInput(now);
   }
 
   /** Called with the layout or partition epoch seen in a peer's message. */
@@ -266,6 +276,7 @@ export class ClusterLayout {
     if (peer === this.#deps.self) return;
     if (this.#freshness.observeEpoch(now, peer, epoch)) this.#progressReporter.scheduleNow(now);
     if (this.#persisted.shouldRequest(now, epoch)) this.#deps.effects.send(peer, LAYOUT_REQUEST);
+    this.#timer.update(now);
   }
 
   /**
@@ -277,6 +288,7 @@ export class ClusterLayout {
     this.onPeerEpoch(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
     this.#refill.onConnected(now, peer);
+    this.#endInput(now);
     const { latest } = this.#persisted;
     if (latest === this.current || epoch >= latest.epoch) return;
     this.#deps.effects.send(peer, layoutResponse(latest));
@@ -288,45 +300,47 @@ export class ClusterLayout {
     this.#receiver.onPeerLost(peer);
     this.#cleanup.onPeerLost(peer);
     this.#register.onPeerLost(now, peer);
-    this.#drainLoopback(now);
+    this.#endInput(now);
   }
 
   onLayoutReceived(now: Instant, layout: Layout): void {
     if (layout.epoch === this.current.epoch) this.#progressReporter.scheduleRepeat(now);
     else this.#persisted.offer(layout);
+    this.#timer.update(now);
   }
 
   receive(now: Instant, from: NodeId, message: LayoutMessage): void {
     this.#handle(now, from, message);
-    this.#drainLoopback(now);
+    this.#endInput(now);
   }
 
   completed(now: Instant, token: number, result: DiskWriteResult): void {
     this.#systemRows.completed(now, token, result);
-    this.#drainLoopback(now);
+    this.#endInput(now);
   }
 
   /** Called when a full disk rejected a write, so that transferred rows may be missing. */
   onWriteRejected(now: Instant): void {
     this.#receiver.onWriteRejected(now);
+    this.#timer.update(now);
   }
 
-  advance(now: Instant): void {
+  #run(now: Instant): void {
     this.#freshness.advance(now);
     this.#register.advance(now);
     this.#refill.advance(now);
-    this.#reportBacklog(now);
     this.#pages.advance(now);
     this.#receiver.advance(now);
     this.#pageRequests.advance(now);
     this.#cleanup.advance(now);
     this.#leader.advance(now);
     if (now >= this.#progressReporter.nextAt) this.#reportProgress(now);
-    this.#drainLoopback(now);
+    this.#endInput(now);
   }
 
-  get nextDeadline(): Instant {
+  #dueAt(): Instant {
     return Math.min(
+      this.#freshness.nextDeadline,
       this.#register.nextDeadline,
       this.#refill.nextDeadline,
       this.#receiver.nextDeadline,
@@ -335,6 +349,7 @@ export class ClusterLayout {
       this.#cleanup.nextDeadline,
       this.#leader.nextDeadline,
       this.#progressReporter.nextAt,
+      this.#servesRefillUntil ?? Number.POSITIVE_INFINITY,
     );
   }
 
@@ -349,11 +364,13 @@ export class ClusterLayout {
     return { epoch, isChanging: change !== undefined, stages, waits, transfers, hasVote };
   }
 
-  #drainLoopback(now: Instant): void {
+  #endInput(now: Instant): void {
     const { self } = this.#deps;
     for (let next = this.#loopback.shift(); next !== undefined; next = this.#loopback.shift()) {
       this.#handle(now, self, next);
     }
+    this.#reportBacklog(now);
+    this.#timer.update(now);
   }
 
   #handle(now: Instant, from: NodeId, message: LayoutMessage): void {
@@ -436,7 +453,8 @@ export class ClusterLayout {
 
   /** A refill is urgent on both sides, because its partitions lack a replica until it ends. */
   #reportBacklog(now: Instant): void {
-    const isUrgent = this.#receiver.hasRefills || now < this.#servesRefillUntil;
+    if (now >= (this.#servesRefillUntil ?? now)) this.#servesRefillUntil = undefined;
+    const isUrgent = this.#receiver.hasRefills || this.#servesRefillUntil !== undefined;
     this.#deps.job.setBacklog(isUrgent ? BACKLOG_URGENT : 0);
   }
 

@@ -80,7 +80,10 @@ export class LayoutFreshness {
     return true;
   }
 
-  /** Needs no deadline of its own, because a voter wakes every second to report its progress. */
+  get nextDeadline(): Instant {
+    return this.#stampAt;
+  }
+
   advance(now: Instant): void {
     if (now < this.#stampAt) return;
     this.#stampAt = NEVER;

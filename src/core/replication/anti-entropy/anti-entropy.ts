@@ -15,8 +15,10 @@
  */
 import { unreachable } from "../../base/assert.ts";
 import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
+import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import { WorkTimer } from "../../base/work-timer.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -47,6 +49,7 @@ export interface AntiEntropyDeps {
   readonly effects: AntiEntropyEffects;
   readonly isUp: (peer: NodeId) => boolean;
   readonly job: BackgroundJob;
+  readonly deadlines: DeadlineWheel;
   /** A partition is not compared while it is refilled, because that would send its rows twice. */
   readonly isRefilling: (partition: number) => boolean;
   readonly layout: () => Layout;
@@ -72,6 +75,7 @@ export class AntiEntropy {
   readonly #recentLeaves: RecentWrites;
   readonly #schedule: RepairSchedule;
   readonly #responder: AntiEntropyResponder;
+  readonly #timer: WorkTimer;
   #round: AntiEntropyRound | undefined = undefined;
   #nextId: number;
   /** The round-robin position among the active scans. */
@@ -80,6 +84,10 @@ export class AntiEntropy {
   constructor(deps: AntiEntropyDeps) {
     const { config, random, store, effects } = deps;
     this.#deps = deps;
+    this.#timer = new WorkTimer(deps.deadlines, {
+      dueAt: () => this.#dueAt(),
+      run: (now) => this.#run(now),
+    });
     this.#nextId = random.integer(ID_START_MAX);
     this.#schedule = new RepairSchedule(config, random, deps.isUp);
     this.#recentKeys = new RecentWrites(config.recentMs);
@@ -111,7 +119,11 @@ export class AntiEntropy {
     this.#recentLeaves.onWrite(now, partition * LEAVES + leafOf(hash));
   }
 
-  /** Call this at startup, and after every layout change. */
+  start(now: Instant): void {
+    this.onLayout(now);
+    this.#timer.start(now);
+  }
+
   onLayout(now: Instant): void {
     const layout = this.#deps.layout();
     const pairs: Pair[] = [];
@@ -125,6 +137,7 @@ export class AntiEntropy {
     if (round !== undefined && round.epoch !== layout.epochOf(round.partition)) {
       this.#endRound(now, "moved");
     }
+    this.#timer.update(now);
   }
 
   /**
@@ -137,15 +150,18 @@ export class AntiEntropy {
   /** Handles a peer becoming reachable, for the first time or after an outage. */
   onPeerUp(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerUp(now, peer);
+    this.#timer.update(now);
   }
 
   /** Discards the results for a peer that has lost its rows. */
   onPeerRefilling(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerRefilling(now, peer);
+    this.#timer.update(now);
   }
 
   onRefilled(now: Instant, partition: number): void {
     this.#schedule.onRefilled(now, partition);
+    this.#timer.update(now);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -155,6 +171,11 @@ export class AntiEntropy {
 
   receive(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
     this.#chargeFor(now, message);
+    this.#handle(now, from, message);
+    this.#timer.update(now);
+  }
+
+  #handle(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
     switch (message.kind) {
       case "root-request":
       case "leaves-request":
@@ -175,27 +196,26 @@ export class AntiEntropy {
     }
   }
 
-  advance(now: Instant): void {
+  #run(now: Instant): void {
     this.#responder.advance(now);
     const { readyAt } = this.#deps.job;
     this.#round?.advance(now, readyAt);
     this.#finishRound(now);
     if (now < readyAt) return;
-    if (this.#round === undefined) this.#start(now);
+    if (this.#round === undefined) this.#startRound(now);
     if (now >= this.#nextSlice()) this.#slice(now);
   }
 
   onIntervalShortened(now: Instant): void {
     this.#schedule.onIntervalShortened(now);
+    this.#timer.update(now);
   }
 
-  /** When to call `advance` next. An early call is harmless. */
-  get nextDeadline(): Instant | undefined {
+  #dueAt(): Instant {
     const { readyAt } = this.#deps.job;
     const own = this.#round?.nextDeadline ?? Math.max(this.#schedule.nextDue, readyAt);
     const background = Math.max(this.#nextSlice(), readyAt);
-    const at = Math.min(own, this.#responder.nextDeadline, background);
-    return at === NEVER ? undefined : at;
+    return Math.min(own, this.#responder.nextDeadline, background);
   }
 
   /** The rounds in progress, as initiator or responder. Zero when the node is idle. */
@@ -205,7 +225,9 @@ export class AntiEntropy {
 
   /** Schedules one partition, or all, for immediate comparison. Returns the number of pairs. */
   requestRepair(now: Instant, partition?: number): number {
-    return this.#schedule.request(now, partition);
+    const count = this.#schedule.request(now, partition);
+    this.#timer.update(now);
+    return count;
   }
 
   /** Executes an admin command and returns the resulting status. */
@@ -238,6 +260,7 @@ export class AntiEntropy {
   /** Compares all partitions with the peer soon, because it may lack a write that has no hint. */
   onWriteMissed(now: Instant, peer: NodeId): void {
     this.#schedule.onWriteMissed(now, peer);
+    this.#timer.update(now);
   }
 
   #nextSlice(): Instant {
@@ -258,7 +281,7 @@ export class AntiEntropy {
     this.#deps.job.charge(now, MESSAGE_ROWS + records.length * RECORD_ROWS, bytes);
   }
 
-  #start(now: Instant): void {
+  #startRound(now: Instant): void {
     const { effects, layout } = this.#deps;
     const pair = this.#schedule.take(now);
     if (pair === undefined) return;
@@ -309,6 +332,7 @@ export class AntiEntropy {
   #endRound(now: Instant, result: AntiEntropyResult): void {
     this.#round?.end(result);
     this.#finishRound(now);
+    this.#timer.update(now);
   }
 
   #finishRound(now: Instant): void {

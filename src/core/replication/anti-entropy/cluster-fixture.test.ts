@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DeadlineWheel } from "../../base/deadlines.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { Heap } from "../../base/heap.ts";
 import { Random } from "../../base/random.ts";
@@ -91,6 +92,7 @@ export class TestReplica implements AntiEntropyStore {
   readonly rows: Map<Key, Uint8Array | typeof DAMAGED> = new Map();
   readonly events: AntiEntropyEvent[] = [];
   readonly repair: AntiEntropy;
+  readonly deadlines: DeadlineWheel = new DeadlineWheel();
   readonly #tree: MerkleTree = new MerkleTree();
   readonly #cluster: Cluster;
   readonly #actor: ActorId;
@@ -116,6 +118,7 @@ export class TestReplica implements AntiEntropyStore {
       config: cluster.config,
       random: cluster.random.fork(this.id),
       store: this,
+      deadlines: this.deadlines,
       isRefilling: () => false,
       effects: {
         send: (to, message) => cluster.send(this.id, to, message),
@@ -272,7 +275,7 @@ export class Cluster {
   }
 
   start(): void {
-    for (const { repair } of this.owners) repair.onLayout(this.now);
+    for (const { repair } of this.owners) repair.start(this.now);
   }
 
   setLayout(epoch: number): void {
@@ -305,15 +308,13 @@ export class Cluster {
     const end = this.now + forMs;
     for (;;) {
       let next = this.#inFlight.peek()?.at ?? Infinity;
-      for (const { repair } of this.owners) {
-        next = Math.min(next, repair.nextDeadline ?? Infinity);
+      for (const { deadlines } of this.owners) {
+        next = Math.min(next, deadlines.earliest ?? Infinity);
       }
       if (next > end) break;
       this.now = Math.max(this.now, next);
       while ((this.#inFlight.peek()?.at ?? Infinity) <= this.now) this.#deliver();
-      for (const { repair } of this.owners) {
-        if ((repair.nextDeadline ?? Infinity) <= this.now) repair.advance(this.now);
-      }
+      for (const { deadlines } of this.owners) deadlines.advance(this.now);
     }
     this.now = end;
   }

@@ -1,5 +1,6 @@
 /** The interface through which size limits use the rest of the node. */
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
@@ -18,6 +19,7 @@ export interface SizeLimitDeps {
   readonly rows: Pick<RowScanner, "scan">;
   /** Paces the scan that builds the index. Eviction is part of a write's cost, and is not paced. */
   readonly job: BackgroundJob;
+  readonly deadlines: DeadlineWheel;
   readonly effects: Pick<Effects<SizeLimitEnvelope, KeyEvicted>, "send" | "emit">;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;

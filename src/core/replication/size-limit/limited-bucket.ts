@@ -6,6 +6,7 @@
  *     lru      keys are evicted                writes that add data wait, in order, for eviction
  */
 import type { Instant } from "../../base/instant.ts";
+import type { WorkTimer } from "../../base/work-timer.ts";
 import type { BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -34,12 +35,11 @@ const PASS_MS = 2;
 const UNREPORTED_RATIO = 0.02;
 const REPORT_MS = { changed: 100, idle: 2_000 };
 
-/** Values over all buckets of a node. Each bucket updates them, so that requests need no loop. */
-export interface BucketTotals {
+/** The state that all buckets of a node share. Each one updates it, so requests need no loop. */
+export interface SharedBucketState {
   /** The memory of the indexes. */
   memoryBytes: number;
-  /** The earliest `dueAt`. */
-  dueAt: Instant;
+  readonly timer: WorkTimer;
 }
 
 export class LimitedBucket {
@@ -48,7 +48,7 @@ export class LimitedBucket {
   readonly #deps: SizeLimitDeps;
   readonly #name: string;
   readonly #coordinators: Coordinators;
-  readonly #totals: BucketTotals;
+  readonly #shared: SharedBucketState;
   #maxKeys = NEVER;
   #maxBytes = NEVER;
   #isLru = false;
@@ -70,8 +70,13 @@ export class LimitedBucket {
   /** The number of waiting writes of each key. */
   readonly #waitingByKey: Map<Key, number> = new Map();
 
-  constructor(deps: SizeLimitDeps, name: string, coordinators: Coordinators, totals: BucketTotals) {
-    this.#totals = totals;
+  constructor(
+    deps: SizeLimitDeps,
+    name: string,
+    coordinators: Coordinators,
+    shared: SharedBucketState,
+  ) {
+    this.#shared = shared;
     this.#deps = deps;
     this.#name = name;
     this.#coordinators = coordinators;
@@ -83,9 +88,10 @@ export class LimitedBucket {
     return this.#isLru;
   }
 
-  /** The time of the next pass, report or sweep. */
+  /** The time of the next pass, report, sweep or slice of the count. */
   get dueAt(): Instant {
-    return Math.min(this.#passAt, this.#reportAt, this.#sweepAt);
+    const scanAt = this.usage.isCounted ? NEVER : this.#deps.job.readyAt;
+    return Math.min(this.#passAt, this.#reportAt, this.#sweepAt, scanAt);
   }
 
   get isStalled(): boolean {
@@ -175,7 +181,7 @@ export class LimitedBucket {
     usage.onRow(now, partition, key, row);
     this.evictor.onRow(key);
     this.#scheduleSweep(now);
-    this.#totals.memoryBytes += usage.index.memoryBytes - memoryBefore;
+    this.#shared.memoryBytes += usage.index.memoryBytes - memoryBefore;
     if (this.#coordinators.of(partition) === this.#deps.self) {
       this.#onChange(now, Math.abs(this.#fill - before));
     }
@@ -228,7 +234,7 @@ export class LimitedBucket {
   #scheduleSweep(now: Instant): void {
     if (this.#sweepAt !== NEVER || !this.usage.index.hasExpiries) return;
     this.#sweepAt = now + SWEEP_MS;
-    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#sweepAt);
+    this.#shared.timer.fireBy(now, this.#sweepAt);
   }
 
   /**
@@ -249,7 +255,7 @@ export class LimitedBucket {
     if (!this.#isOver && this.#waiting.size === 0) return;
     const at = Math.max(now, this.#firstPassAt, this.#lastPassAt + waitMs);
     this.#passAt = Math.min(this.#passAt, at);
-    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#passAt);
+    this.#shared.timer.fireBy(now, this.#passAt);
   }
 
   #runPass(now: Instant): void {
@@ -292,7 +298,7 @@ export class LimitedBucket {
     this.#unreported += fraction;
     const isLarge = this.#unreported * this.#deps.layout().nodes.length >= UNREPORTED_RATIO;
     this.#reportAt = Math.min(this.#reportAt, isLarge ? now : now + REPORT_MS.changed);
-    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#reportAt);
+    this.#shared.timer.fireBy(now, this.#reportAt);
   }
 
   #report(now: Instant): void {

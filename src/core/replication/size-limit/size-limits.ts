@@ -5,13 +5,14 @@
  * While no bucket has a limit, each method returns after one comparison.
  */
 import type { Instant } from "../../base/instant.ts";
+import { WorkTimer } from "../../base/work-timer.ts";
 import { hasSizeLimit } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
-import { type BucketTotals, LimitedBucket } from "./limited-bucket.ts";
+import { LimitedBucket, type SharedBucketState } from "./limited-bucket.ts";
 import { type SizeLimitMessage, sizeLimitEnvelope, USED_KEYS_MAX } from "./messages.ts";
 import type { BucketUsageReport } from "./admin.ts";
 
@@ -26,26 +27,23 @@ export class SizeLimits {
   readonly #coordinators: Coordinators;
   readonly #buckets: Map<string, LimitedBucket> = new Map();
   readonly #usedKeys: Map<NodeId, Set<Key>> = new Map();
-  readonly #totals: BucketTotals = { memoryBytes: 0, dueAt: NEVER };
-  /** Whether the rows of any bucket are still being counted. */
-  #isScanning = false;
+  readonly #shared: SharedBucketState;
   #sendUsedAt: Instant = NEVER;
   #recountAt: Instant = NEVER;
 
   constructor(deps: SizeLimitDeps) {
     this.#deps = deps;
     this.#coordinators = new Coordinators(deps);
-  }
-
-  get nextDeadline(): Instant {
-    if (this.#buckets.size === 0) return NEVER;
-    const scanAt = this.#isScanning ? this.#deps.job.readyAt : NEVER;
-    return Math.min(this.#sendUsedAt, this.#recountAt, this.#totals.dueAt, scanAt);
+    const timer = new WorkTimer(deps.deadlines, {
+      dueAt: () => this.#dueAt(),
+      run: (now) => this.#run(now),
+    });
+    this.#shared = { memoryBytes: 0, timer };
   }
 
   /** The memory of the indexes. */
   get memoryBytes(): number {
-    return this.#totals.memoryBytes;
+    return this.#shared.memoryBytes;
   }
 
   /** Returns the key's bucket if it has a limit. */
@@ -53,7 +51,12 @@ export class SizeLimits {
     return this.#buckets.size === 0 ? undefined : this.#buckets.get(bucketOf(key));
   }
 
-  /** Call this at startup, and whenever partitions may have other coordinators. */
+  start(now: Instant): void {
+    this.onLayout(now);
+    this.#shared.timer.start(now);
+  }
+
+  /** Call this whenever partitions may have other coordinators. */
   onLayout(now: Instant): void {
     const { catalogue } = this.#deps.layout();
     this.#coordinators.onLayout();
@@ -67,11 +70,12 @@ export class SizeLimits {
       if (this.#buckets.size === 0) this.#coordinators.expectReports(now);
       const bucket =
         this.#buckets.get(name) ??
-        new LimitedBucket(this.#deps, name, this.#coordinators, this.#totals);
+        new LimitedBucket(this.#deps, name, this.#coordinators, this.#shared);
       this.#buckets.set(name, bucket);
       bucket.configure(now, settings);
     }
-    this.#computeTotals();
+    this.#countMemory();
+    this.#shared.timer.update(now);
   }
 
   /** Reports at once, so that the peer learns whether it is behind. */
@@ -104,11 +108,13 @@ export class SizeLimits {
     this.#usedKeys.set(coordinator, keys.add(key));
     if (keys.size === USED_KEYS_MAX) this.#sendUsed(coordinator, keys);
     else this.#sendUsedAt = Math.min(this.#sendUsedAt, now + USED_KEYS_DELAY_MS);
+    this.#shared.timer.fireBy(now, this.#sendUsedAt);
   }
 
   /** A row is counted before the disk accepts it, so a rejected write leaves the count wrong. */
   onWriteRejected(now: Instant): void {
     if (this.#buckets.size > 0) this.#recountAt = now + RECOUNT_DELAY_MS;
+    this.#shared.timer.fireBy(now, this.#recountAt);
   }
 
   receive(now: Instant, from: NodeId, message: SizeLimitMessage): void {
@@ -120,8 +126,13 @@ export class SizeLimits {
     for (const key of message.keys) this.of(key)?.touch(now, partitioner.of(key), key);
   }
 
-  advance(now: Instant): void {
-    if (now < this.nextDeadline) return;
+  #dueAt(): Instant {
+    let at = Math.min(this.#sendUsedAt, this.#recountAt);
+    for (const { dueAt } of this.#buckets.values()) at = Math.min(at, dueAt);
+    return at;
+  }
+
+  #run(now: Instant): void {
     if (now >= this.#sendUsedAt) {
       this.#sendUsedAt = NEVER;
       for (const [to, keys] of this.#usedKeys) this.#sendUsed(to, keys);
@@ -131,7 +142,7 @@ export class SizeLimits {
       for (const { usage } of this.#buckets.values()) usage.recount();
     }
     for (const bucket of this.#buckets.values()) bucket.advance(now);
-    this.#computeTotals();
+    this.#countMemory();
   }
 
   report(): readonly BucketUsageReport[] {
@@ -140,16 +151,10 @@ export class SizeLimits {
     });
   }
 
-  #computeTotals(): void {
-    const totals = this.#totals;
-    totals.memoryBytes = 0;
-    totals.dueAt = NEVER;
-    this.#isScanning = false;
-    for (const { usage, dueAt } of this.#buckets.values()) {
-      totals.memoryBytes += usage.index.memoryBytes;
-      totals.dueAt = Math.min(totals.dueAt, dueAt);
-      this.#isScanning ||= !usage.isCounted;
-    }
+  #countMemory(): void {
+    const shared = this.#shared;
+    shared.memoryBytes = 0;
+    for (const { usage } of this.#buckets.values()) shared.memoryBytes += usage.index.memoryBytes;
   }
 
   #sendUsed(to: NodeId, keys: ReadonlySet<Key>): void {

@@ -102,6 +102,8 @@ const ROUND_BYTES_MAX: number = 64 * 1024;
 /** A member counts as unresponsive in the status after this many resends. */
 const UNRESPONSIVE_RESENDS = 5;
 const RATE_WINDOW_MS = 30_000;
+/** How often the leader looks for a jump of the wall clock, and reports the backlog of rounds. */
+const CHECK_MS = { idle: 1_000, busy: 100 };
 
 export class GcLeader {
   readonly #deps: GcLeaderDeps;
@@ -126,6 +128,7 @@ export class GcLeader {
   /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
   #allUpSince: Instant = NEVER;
   #checkMembersAt: Instant = Number.NEGATIVE_INFINITY;
+  #checkedAt: Instant = Number.NEGATIVE_INFINITY;
   #collected = 0;
   /** The number of tombstones that were collected in each recent second. */
   #recent: { readonly at: Instant; count: number }[] = [];
@@ -146,14 +149,15 @@ export class GcLeader {
     });
   }
 
-  /** When to resend a request, poll the members or give up. */
+  /** When to resend a request, poll the members, give up, or make the periodic checks. */
   get timerAt(): Instant {
-    let at = Math.min(this.#barrier.nextDeadline, this.#timeoutAt());
+    const checkMs = this.#rounds.size > 0 ? CHECK_MS.busy : CHECK_MS.idle;
+    let at = Math.min(this.#barrier.nextDeadline, this.#timeoutAt(), this.#checkedAt + checkMs);
     for (const { resendAt } of this.#requests.values()) at = Math.min(at, resendAt);
     return at;
   }
 
-  /** When the next slice of work may run. This is cheap, because it is read after every input. */
+  /** When the next slice of work may run. This is cheap, because it is read after every write. */
   get sliceAt(): Instant {
     return Math.max(this.#workAt(), this.#deps.job.readyAt);
   }
@@ -203,6 +207,7 @@ export class GcLeader {
   }
 
   advance(now: Instant): void {
+    this.#checkedAt = now;
     this.#index.observeWall(now, this.#deps.wallMs());
     if (now >= this.#timeoutAt()) this.#abortAll(now, "unresponsive", this.#unresponsive(now)[0]);
     for (const request of this.#requests.values()) {

@@ -9,8 +9,10 @@
  */
 import { unreachable } from "../../base/assert.ts";
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import { WorkTimer } from "../../base/work-timer.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -30,6 +32,7 @@ export interface TombstoneGcDeps {
   readonly random: Random;
   readonly store: TombstoneGcStore;
   readonly job: BackgroundJob;
+  readonly deadlines: DeadlineWheel;
   readonly effects: Pick<Effects<GcEnvelope, GcEvent>, "send" | "emit">;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
@@ -52,8 +55,7 @@ export class TombstoneGc {
   readonly #gcEpochs: GcEpochs;
   readonly #participant: GcParticipant;
   readonly #leader: GcLeader;
-  /** The earliest timer of the leader and the participant, as of the last input. */
-  #timerAt: Instant = NEVER;
+  readonly #timer: WorkTimer;
   /** When to retry persisting the current GC epoch, for example after the disk was full. */
   #persistGcEpochAt: Instant = NEVER;
   /** Messages from this node to itself. They are handled at the end of the current input. */
@@ -61,6 +63,10 @@ export class TombstoneGc {
 
   constructor(deps: TombstoneGcDeps) {
     this.#deps = deps;
+    this.#timer = new WorkTimer(deps.deadlines, {
+      dueAt: () => this.#dueAt(),
+      run: (now) => this.#run(now),
+    });
     this.#gcEpochs = new GcEpochs(deps.store);
     const shared = {
       ...deps,
@@ -93,10 +99,15 @@ export class TombstoneGc {
     return true;
   }
 
-  /** Call this at startup and after every layout change. */
+  start(now: Instant): void {
+    this.onLayout(now);
+    this.#timer.start(now);
+  }
+
   onLayout(now: Instant): void {
     this.#participant.endAllRounds();
     this.#leader.onLayout(now);
+    this.#timer.update(now);
   }
 
   /** Handles a row that is written or removed. */
@@ -109,6 +120,7 @@ export class TombstoneGc {
   ): void {
     this.#participant.onChange(partition, key);
     this.#leader.onRow(now, partition, key, before, row);
+    this.#timer.fireBy(now, this.#leader.sliceAt);
   }
 
   /** Handles a delta that is stored outside the rows: in a hint, or in a commit log. */
@@ -134,7 +146,7 @@ export class TombstoneGc {
     this.#endInput(now);
   }
 
-  advance(now: Instant): void {
+  #run(now: Instant): void {
     if (now >= this.#persistGcEpochAt) {
       this.#persistGcEpochAt = NEVER;
       if (!this.#gcEpochs.isDurable) this.#participant.persistGcEpoch();
@@ -144,10 +156,9 @@ export class TombstoneGc {
     this.#endInput(now);
   }
 
-  /** When to call `advance` next. An early call is harmless. */
-  get nextDeadline(): Instant | undefined {
-    const at = Math.min(this.#timerAt, this.#persistGcEpochAt, this.#leader.sliceAt);
-    return at === NEVER ? undefined : at;
+  #dueAt(): Instant {
+    const { timerAt, sliceAt } = this.#leader;
+    return Math.min(timerAt, sliceAt, this.#participant.nextDeadline, this.#persistGcEpochAt);
   }
 
   report(now: Instant): TombstoneGcReport {
@@ -159,7 +170,7 @@ export class TombstoneGc {
     for (let next = this.#loopback.shift(); next !== undefined; next = this.#loopback.shift()) {
       this.#handle(now, self, next);
     }
-    this.#timerAt = Math.min(this.#leader.timerAt, this.#participant.nextDeadline);
+    this.#timer.update(now);
   }
 
   #handle(now: Instant, from: NodeId, message: GcMessage): void {
