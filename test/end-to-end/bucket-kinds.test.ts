@@ -32,7 +32,10 @@ const CHECKS: Record<string, Check> = {
 
   async conditions(bucket, { mode }) {
     const first = await bucket.put("lock", "a", { ifAbsent: true });
-    await assert.rejects(bucket.put("lock", "b", { ifAbsent: true }), { code: "CONFLICT" });
+    await assert.rejects(bucket.put("lock", "b", { ifAbsent: true }), {
+      code: "CONFLICT",
+      message: /put failed, the key already exists/,
+    });
     assert.equal((await bucket.getVersioned("lock")).version, first.version);
     const second = await bucket.put("lock", "c", { ifVersion: first.version! });
     await assert.rejects(bucket.delete("lock", { ifVersion: first.version! }), {

@@ -198,7 +198,7 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
   const numbers = hasNumbers && isQuorum ? `needed ${needed}, got ${got}: ` : "";
   const repetition =
     throttleReason === "retry-budget" ? "; not retried because the retry budget is empty" : "";
-  return new GrammeError(code, `${request.operation} failed, ${numbers}${detail}${repetition}`, {
+  return new GrammeError(code, `${nameOf(request)} failed, ${numbers}${detail}${repetition}`, {
     retryable: isRetryable(code, request),
     ...(hasNumbers ? { needed, got } : {}),
     ...(retryAfterMs === 0 ? {} : { retryAfterMs }),
@@ -206,6 +206,12 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
     key: request.key,
     ...(code === "CONFLICT" ? conflictDetails(failure, request) : {}),
   });
+}
+
+/** A conditional put or delete is sent as a batch of one item, but its caller has sent no batch. */
+function nameOf({ operation, value }: ClientRequest): string {
+  const items = operation === "batch" ? decodeAtomicBatch(value)?.items : undefined;
+  return items?.length === 1 ? items[0]!.operation : operation;
 }
 
 /** Returns the key and the current version of the first check that has failed. */

@@ -161,9 +161,12 @@ export class BatchPlan implements Plan {
     }
     if (failedChecks.length === 0) return undefined;
     const { index } = failedChecks[0]!;
-    const subject = isRangeCheck(checks[index]!) ? "range" : "key";
+    const check = checks[index]!;
+    const subject = isRangeCheck(check) ? "range" : "key";
     const which = checks.length === 1 ? "" : ` of check ${index}`;
-    const detail = `the ${subject}${which} does not have the expected version; nothing was written`;
+    const mustBeAbsent = !isRangeCheck(check) && isSameVersion(check.version, ABSENT_VERSION);
+    const problem = mustBeAbsent ? "already exists" : "does not have the expected version";
+    const detail = `the ${subject}${which} ${problem}; nothing was written`;
     return failed("CONFLICT", detail, { context: encodeConflict(failedChecks) });
   }
 
