@@ -47,7 +47,7 @@ function formatRow(setting: Setting): string {
     `\`${name}\``,
     sentences.filter(Boolean).join(" "),
     formatDefault(setting) ?? "none",
-    allowed.replace(/, as a number of .*/, "").replace(/srv:\S+|\S+\*\d/g, "`$&`"),
+    allowed.replace(/, as a number of .*/, "").replace(/srv:[^\s,]+|\S+\*\d/g, "`$&`"),
     sources.map((source) => `\`${source}\``).join(", "),
   ];
   return `| ${cells.join(" | ")} |`;

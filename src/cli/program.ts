@@ -58,7 +58,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "atomic-batch",
-      summary: "Write several tuple keys, all or none",
+      summary: "Write several keys of one partition, all or none",
       load: async () => (await import("./kv/atomic-batch.ts")).defineAtomicBatch,
     },
     {
@@ -164,7 +164,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
   "Backups and storage": [
     {
       name: "backup",
-      summary: "Back up a running cluster to a directory",
+      summary: "Back up a running cluster to a directory or to S3",
       load: async () => (await import("./backup/backup.ts")).defineBackup,
     },
     {
@@ -196,7 +196,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "tokens",
-      summary: "Manage access tokens for the HTTP, gRPC and Redis gateways",
+      summary: "Manage access tokens",
       load: async () => (await import("./security/tokens.ts")).defineTokens,
     },
   ],

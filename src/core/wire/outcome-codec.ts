@@ -9,13 +9,15 @@
  *     5 parts      │ receipt │ context │ answer (`model/crdt/answer.ts`)
  *     6 result     │ receipt │ context │ result
  *
- *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings
+ *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings ·
+ *                  sequence
  *
  * Example: a write in epoch 1 that needed two replicas. Replicas 0 and 1 responded and stored it,
  * there is one sibling, and it has neither a context nor a version.
  *
- *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 00 | 01 | 00 | 00
- *     stored, "n1", epoch, needed, answered, stored, hinted, siblings, context length, hasVersion
+ *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 00 | 01 | 00 | 00 | 00
+ *     stored, "n1", epoch, needed, answered, stored, hinted, siblings, sequence, context length,
+ *     hasVersion
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";

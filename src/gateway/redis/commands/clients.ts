@@ -128,7 +128,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 3,
     flags: [],
     keys: NO_KEYS,
-    summary: "Has no effect, because accesses to keys are not tracked.",
+    summary: "Has no effect, so reads still count as uses in a cache.",
     run: (_session, args) => {
       parseSwitch(args[2], "ON", "OFF");
       return OK;

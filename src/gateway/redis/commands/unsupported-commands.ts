@@ -41,7 +41,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
     "save bgsave lastsave bgrewriteaof dump restore",
     "Gramme does not use the RDB or AOF formats; see gramme backup",
   ],
-  ["config|rewrite", "settings cannot change while a node runs; see gramme config"],
+  ["config|rewrite", "a node does not write its configuration file; see gramme config"],
   ["acl command|getkeysandflags", "access is controlled by tokens; see gramme tokens"],
   [
     "shutdown debug",
