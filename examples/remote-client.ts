@@ -2,8 +2,8 @@
  * A client for a remote cluster. It fetches the layout from any node, then sends each request
  * directly to a replica of the key.
  *
- *     gramme dev                                in one terminal
- *     node remote-client.js 127.0.0.1:7400      in another
+ *     gramme dev                                            in one terminal
+ *     node dist/examples/remote-client.js 127.0.0.1:7400    in another
  */
 import { connect, json } from "gramme/client";
 
