@@ -24,10 +24,10 @@ import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-l
 import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
-import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/system-rows.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import {
@@ -49,11 +49,7 @@ import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
-import {
-  type LoadReport,
-  LoadMonitor,
-  withDiskMonitoring,
-} from "../replication/admission/load-monitor.ts";
+import { type LoadReport, LoadMonitor } from "../replication/admission/load-monitor.ts";
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
@@ -61,7 +57,7 @@ import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
-import { Journals, JOURNAL_TOKENS_MIN } from "../replication/journal/journals.ts";
+import { Journals } from "../replication/journal/journals.ts";
 import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
 import { Replica, type ReplicaWriteResult } from "../replication/replica/replica.ts";
@@ -69,7 +65,6 @@ import { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
 import type { IndexQuery, IndexResult } from "../protocol/index-page.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
-import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
 import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
 import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
 import {
@@ -98,7 +93,6 @@ import { type HeldInput, RowLoader } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
-import { LOG_TOKENS_MIN } from "../consensus/commit-log/log-store.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 import { checkSpace } from "./check-space.ts";
 import {
@@ -118,6 +112,7 @@ export class Node {
   readonly #effects: Effects<Message, CoreEvent>;
   readonly #outbox: Outbox;
   readonly #deadlines: DeadlineWheel = new DeadlineWheel();
+  readonly #completions: Completions = new Completions();
   readonly #membership: Membership;
   readonly #peers: Reachability;
   readonly #antiEntropy: AntiEntropy;
@@ -142,6 +137,9 @@ export class Node {
   readonly #layouts: ClusterLayout;
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
+    persist: (write, onCompleted) => {
+      this.#effects.persist([write], this.#completions.tokenFor({ onCompleted }));
+    },
     load: (keys) => this.#loader.load(keys),
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
@@ -502,22 +500,9 @@ export class Node {
   }
 
   #onCompleted(now: Instant, token: number, answer: DiskWriteResult): void {
-    this.#journals.completed(token, answer);
-    if (token > JOURNAL_TOKENS_MIN) return;
-    // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
-    if (token < 0) this.#handoff.completed(now, token, answer);
-    else if (token > LOG_TOKENS_MIN) this.logs.completed(now, token, answer);
-    else if (token > LAYOUT_TOKENS_MIN) this.#layouts.completed(now, token, answer);
-    else if (token > GC_TOKENS_MIN) this.#tombstoneGc.completed(now, token, answer);
-    else {
-      this.#load.disk.onDurable(now, token);
-      if (answer === "full") {
-        this.#layouts.onWriteRejected(now);
-        this.#sizeLimits.onWriteRejected(now);
-        this.#collections.onDiskFull();
-      }
-      this.#replica.completed(now, token, answer);
-    }
+    this.#journals.completed(token);
+    this.#load.disk.onDurable(now, token);
+    this.#completions.deliver(now, token, answer);
   }
 
   /**
@@ -839,6 +824,7 @@ export class Node {
       ...deps,
       ...this.#backgroundDeps(),
       self: deps.id,
+      completions: this.#completions,
       random: deps.random.fork("journals"),
       now: () => this.#now,
       wallMs: () => this.#wall.lastReadingMs,
@@ -892,18 +878,21 @@ export class Node {
   }
 
   #createReplica(deps: NodeDeps): Replica {
-    const monitored = withDiskMonitoring(
-      deps.effects,
-      () => this.#now,
-      () => this.#load.disk,
-    );
     return new Replica({
       identity: deps.actor,
       epochs: deps.epochs,
       rows: deps.rows,
       effects: {
-        ...monitored,
-        persist: (writes, token) => monitored.persist(this.#indexes.withIndexRows(writes), token),
+        emit: (event) => deps.effects.emit(event),
+        persist: (writes, token) =>
+          deps.effects.persist(this.#indexes.withIndexRows(writes), token),
+      },
+      completions: this.#completions,
+      onAwaited: (token) => this.#load.disk.onSubmitted(this.#now, token),
+      onRejected: (now) => {
+        this.#layouts.onWriteRejected(now);
+        this.#sizeLimits.onWriteRejected(now);
+        this.#collections.onDiskFull();
       },
       journals: this.#journals,
       acknowledger: this,
@@ -950,6 +939,7 @@ export class Node {
       repairedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
       onWriteMissed: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
       onHintStored: (key) => this.#tombstoneGc.onHeld(this.layout.partitioner.of(key), key),
+      completions: this.#completions,
       job: this.background.job("hints"),
       journals: this.#journals,
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
@@ -984,6 +974,7 @@ export class Node {
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.#replica,
+      completions: this.#completions,
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),

@@ -12,6 +12,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel } from "../model/ring/level.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { type BackgroundScheduler } from "../base/background-scheduler.ts";
+import type { OnCompleted } from "../protocol/completions.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
@@ -30,7 +31,7 @@ import { indexBytesOf } from "../replication/secondary-index/local-indexes.ts";
 import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
-import { DAMAGED } from "../storage/engine.ts";
+import { DAMAGED, type RowWrite } from "../storage/engine.ts";
 import type { KeyLoader } from "../storage/row-cache.ts";
 import type { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
@@ -152,6 +153,8 @@ export function createSizeLimits(
  */
 export interface RowAccess extends KeyLoader {
   readonly replica: () => Replica;
+  /** Writes a row that has no record. */
+  readonly persist: (write: RowWrite, onCompleted: OnCompleted) => void;
   readonly hasHint: (partition: number, key: Key) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
   /** Merges the record of a single other node. */
@@ -183,7 +186,7 @@ export function expiryCutoffMs(wallMs: number): number {
 }
 
 function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
-  const { rows, effects } = deps;
+  const { rows } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, wallMs } = access;
   const cutoffMs = (): number => expiryCutoffMs(wallMs());
@@ -204,13 +207,13 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     hasHint,
     collect: (partition, key, digest, kind, isConfirmed) =>
       replica().collect({ partition, key }, digest, kind, isConfirmed),
-    persist: (write, token) => effects.persist([write], token),
+    persist: access.persist,
   };
 }
 
 export function transferStore(
-  { rows, effects }: NodeDeps,
-  { replica, mergeCopy }: RowAccess,
+  { rows }: NodeDeps,
+  { replica, mergeCopy, persist }: RowAccess,
 ): RowStore {
   return {
     get: (partition, key) => rows.get(partition, key),
@@ -223,6 +226,6 @@ export function transferStore(
       return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);
     },
     erase: (partition, key) => replica().erase({ partition, key }),
-    persist: (write, token) => effects.persist([write], token),
+    persist,
   };
 }

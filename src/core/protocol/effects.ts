@@ -22,7 +22,7 @@ export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
   /**
    * Writes rows, which are visible to reads immediately. The host calls `Node.completed` with the
    * token once all of them are durable. Returns false if there is no space. Nothing changes in that
-   * case, and the token completes as `full`.
+   * case, and the token completes as `full`. Tokens come from `Completions`.
    */
   persist(writes: readonly RowWrite[], token: number): boolean;
   /** Responds to a client request. It is called exactly once per request. */

@@ -46,7 +46,6 @@ import type { WatchAction } from "../../core/replication/key-watch/key-watches.t
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
-import { GC_TOKENS_MIN } from "../../core/replication/tombstone-gc/participant.ts";
 import {
   type DiskWriteResult,
   JOURNAL_PARTITION,
@@ -147,6 +146,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #node: Node | undefined = undefined;
   /** The newest generation of each peer seen during this boot. */
   readonly #generations: Map<NodeId, number> = new Map();
+  /** The tokens of the pending writes of replica rows, which the checkers observe. */
+  readonly #rowTokens: Set<number> = new Set();
   /** Incremented when the process ends, so that events from an earlier boot are ignored. */
   #bootId = 0;
   #originMs = 0;
@@ -427,6 +428,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       if (isStored) for (const write of writes) this.#recorder.hint(this.id, write);
       return;
     }
+    this.#rowTokens.add(token);
     if (isStored) return this.#recorder.persist(this.id, writes, token);
     this.#hadRejectedWrite = true;
     for (const write of writes) this.#recorder.rejected(this.id, write);
@@ -491,6 +493,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
     this.#wallMs = 0;
+    this.#rowTokens.clear();
     this.#node = new Node({
       id: this.id,
       address: `${this.id}:1`,
@@ -517,7 +520,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   #onCompleted(token: number, answer: DiskWriteResult): void {
     const isDurable = answer === "durable";
-    const isRowWrite = token >= 0 && token < GC_TOKENS_MIN;
+    const isRowWrite = this.#rowTokens.delete(token);
     if (isDurable && isRowWrite) this.#recorder.durable(this.id, token);
     this.#input(isDurable ? COMPLETE : DISK_FULL, -1, token, undefined, undefined);
   }

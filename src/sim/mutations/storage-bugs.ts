@@ -7,7 +7,7 @@
  */
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
-import { Replica } from "../../core/replication/replica/replica.ts";
+import { Node } from "../../core/node/node.ts";
 import { LogWriter } from "../../core/storage/log/log-writer.ts";
 import { RowCache } from "../../core/storage/row-cache.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -246,14 +246,11 @@ function stopsWithFullDisks(base: RunOptions): RunOptions {
 
 /** A replica acknowledges a write that its full disk rejected. */
 function ackOnFullDisk(): Undo {
-  return patchMethod(
-    Replica.prototype,
-    "completed",
-    (original) =>
-      function (this: Replica, now, token, _answer) {
-        original.call(this, now, token, "durable");
-      },
-  );
+  return patchMethod(Node.prototype, "onStored", (original) => {
+    return function (this: Node, now, to, id, result) {
+      original.call(this, now, to, id, result === "full" ? "durable" : result);
+    };
+  });
 }
 
 /**

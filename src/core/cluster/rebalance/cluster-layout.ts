@@ -20,7 +20,6 @@ import type { ActorId } from "../../model/causality/actor.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { DiskWriteResult } from "../../storage/engine.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
@@ -132,11 +131,8 @@ export class ClusterLayout {
     this.#progressReporter = new ProgressReporter(config.repeatMs);
     const isUp = (node: NodeId): boolean => node === self || deps.isUp(node);
     this.#deps = deps;
-    this.#timer = new WorkTimer(deps.deadlines, {
-      dueAt: () => this.#dueAt(),
-      run: (now) => this.#run(now),
-    });
-    this.#systemRows = new SystemRows(rows, deps.actor);
+    this.#timer = this.#createTimer();
+    this.#systemRows = this.#createSystemRows();
     const downtime = (this.#downtime = new DowntimeTracker(config.downTimeoutMs, isUp));
     this.#persisted = new PersistedLayout(deps.layout, this.#systemRows, (now, before) => {
       this.#onAdopted(now, before);
@@ -314,11 +310,6 @@ export class ClusterLayout {
     this.#endInput(now);
   }
 
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    this.#systemRows.completed(now, token, result);
-    this.#endInput(now);
-  }
-
   /** Called when a full disk rejected a write, so that transferred rows may be missing. */
   onWriteRejected(now: Instant): void {
     this.#receiver.onWriteRejected(now);
@@ -362,6 +353,22 @@ export class ClusterLayout {
     const { hasVote } = this.#register;
     const transfers = this.#receiver.report();
     return { epoch, isChanging: change !== undefined, stages, waits, transfers, hasVote };
+  }
+
+  #createTimer(): WorkTimer {
+    const work = { dueAt: () => this.#dueAt(), run: (now: Instant) => this.#run(now) };
+    return new WorkTimer(this.#deps.deadlines, work);
+  }
+
+  #createSystemRows(): SystemRows {
+    const { rows, actor } = this.#deps;
+    const persist: RowStore["persist"] = (write, onCompleted) => {
+      rows.persist(write, (now, result) => {
+        onCompleted(now, result);
+        this.#endInput(now);
+      });
+    };
+    return new SystemRows({ ...rows, persist }, actor);
   }
 
   #endInput(now: Instant): void {

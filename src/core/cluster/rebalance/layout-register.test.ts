@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import { Random } from "../../base/random.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { encodeAcceptorState } from "../../consensus/paxos/acceptor-state.ts";
@@ -23,9 +24,9 @@ function voterWith(stamped: Uint8Array | undefined) {
     nodes: ["a", "b", "c"].map((id) => ({ id: nodeId(id), address: "", weight: 1, zone: "" })),
   });
   assert.ok(layout instanceof Layout);
-  const tokens: number[] = [];
+  const writes: OnCompleted[] = [];
   const systemRows = new SystemRows(
-    { get: () => stamped, persist: (_, token) => void tokens.push(token) },
+    { get: () => stamped, persist: (_, done) => void writes.push(done) },
     { high: 0, low: 1 },
   );
   const sent: PaxosMessage[] = [];
@@ -40,7 +41,7 @@ function voterWith(stamped: Uint8Array | undefined) {
     onLost: () => {},
     send: (_to, message) => sent.push(message),
   });
-  return { register, systemRows, tokens, sent };
+  return { register, writes, sent };
 }
 
 test("layout register: a repeated accept is not acknowledged until it is durable after a full disk", () => {
@@ -50,27 +51,27 @@ test("layout register: a repeated accept is not acknowledged until it is durable
     value: new Uint8Array(0),
   });
   const stamped = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
-  const { register, systemRows, tokens, sent } = voterWith(stamped);
+  const { register, writes, sent } = voterWith(stamped);
   const ballot = { counter: 3, proposer: 7 };
   const value = Uint8Array.of(1);
   const accept: Accept = { kind: "accept", id: 5, epoch: 1, ballot, value };
   register.receive(0, nodeId("b"), accept);
-  systemRows.completed(1, tokens.shift()!, "full");
+  writes.shift()!(1, "full");
   register.receive(2, nodeId("b"), accept);
   assert.deepEqual(sent, []);
-  systemRows.completed(3, tokens.shift()!, "durable");
+  writes.shift()!(3, "durable");
   assert.deepEqual(sent, [{ kind: "accepted", id: 5, ballot }]);
 });
 
 test("layout register: a voter that lost its disk before the first accept keeps its promise", () => {
-  const { register, systemRows, tokens, sent } = voterWith(undefined);
+  const { register, writes, sent } = voterWith(undefined);
   register.start(0);
   register.advance(0);
   const empty = { kind: "promised", id: 0, accepted: NO_BALLOT, value: new Uint8Array(0) } as const;
   const [earlier, later] = [1, 2].map((counter) => ({ counter, proposer: 7 }));
   register.receive(1, nodeId("b"), { ...empty, ballot: earlier! });
   register.receive(1, nodeId("c"), { ...empty, ballot: later! });
-  systemRows.completed(2, tokens.shift()!, "durable");
+  writes.shift()!(2, "durable");
   assert.ok(register.hasVote);
   const value = Uint8Array.of(1);
   register.receive(3, nodeId("b"), { kind: "accept", id: 5, epoch: 1, ballot: earlier!, value });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
 import { withVoters } from "../../model/ring/change-steps.ts";
 import { Layout } from "../../model/ring/layout.ts";
@@ -22,34 +23,34 @@ function planned(epoch: number, partitionCount: number): Layout {
 }
 
 test("persisted layout: adopts a later layout once durable, but never another partition count", () => {
-  const tokens: number[] = [];
+  const writes: OnCompleted[] = [];
   const systemRows = new SystemRows(
-    { get: () => undefined, persist: (_, token) => void tokens.push(token) },
+    { get: () => undefined, persist: (_, done) => void writes.push(done) },
     { high: 0, low: 1 },
   );
   const persisted = new PersistedLayout(planned(1, 16), systemRows, () => {});
   persisted.offer(planned(3, 32));
   persisted.offer(planned(2, 16));
   assert.equal(persisted.current.epoch, 1);
-  for (const token of tokens) systemRows.completed(0, token, "durable");
+  for (const done of writes) done(0, "durable");
   assert.equal(persisted.current.epoch, 2);
 });
 
 test("persisted layout: a restored disk has no vote and has seen no election", () => {
   const rows = new Map<string, Uint8Array | undefined>();
-  const tokens: number[] = [];
+  const writes: OnCompleted[] = [];
   const store: Pick<RowStore, "get" | "persist"> = {
     get: (_, key) => rows.get(key),
-    persist: ({ key, row }, token) => {
+    persist: ({ key, row }, done) => {
       rows.set(key, row);
-      tokens.push(token);
+      writes.push(done);
     },
   };
   const systemRows = new SystemRows(store, { high: -1, low: 1 });
   const firstElectionOf = (boot: SystemRows, received: Layout): number => {
     const persisted = new PersistedLayout(planned(1, 16), boot, () => {});
     persisted.offer(received);
-    for (const token of tokens.splice(0)) boot.completed(0, token, "durable");
+    for (const done of writes.splice(0)) done(0, "durable");
     return persisted.firstElection;
   };
   const elected = (epoch: number): Layout => withVoters(planned(epoch - 1, 16), [[nodeId("a")]]);

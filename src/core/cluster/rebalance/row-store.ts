@@ -1,5 +1,6 @@
 /** The access to this node's rows that partition transfers and cleanup need. */
 import type { Key } from "../../model/ring/key.ts";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 
@@ -12,7 +13,7 @@ export interface RowStore extends RowReader, RowScanner {
   dominates(partition: number, key: Key, metadata: Uint8Array): boolean;
   /** Deletes a local row that other nodes hold, without leaving a tombstone. */
   erase(partition: number, key: Key): void;
-  persist(write: RowWrite, token: number): void;
+  persist(write: RowWrite, onCompleted: OnCompleted): void;
 }
 
 /** Whether the partition has any row, readable or not. */

@@ -15,16 +15,13 @@
  * may be outdated.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
-import type { Instant } from "../../base/instant.ts";
-import { IdTable } from "../../base/id-table.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import {
-  type DiskWriteResult,
   type Engine,
   type EngineStats,
-  type RowWrite,
   DAMAGED,
   INDEX_PARTITION,
   JOURNAL_PARTITION,
@@ -33,8 +30,6 @@ import type { RowStore } from "./row-store.ts";
 import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
 
 const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
-/** The first write token of this module. Tombstone GC uses the range below it. */
-export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
@@ -51,12 +46,9 @@ export function statsWithoutSystemRows(engine: Pick<Engine, "keyspaces" | "stats
   return { keys, bytes };
 }
 
-type Done = (now: Instant, result: DiskWriteResult) => void;
-
 export class SystemRows {
   readonly #store: Pick<RowStore, "get" | "persist">;
   readonly #actor: ActorId;
-  readonly #waiting: IdTable<Done> = new IdTable(LAYOUT_TOKENS_MIN);
 
   constructor(store: Pick<RowStore, "get" | "persist">, actor: ActorId) {
     this.#store = store;
@@ -80,7 +72,7 @@ export class SystemRows {
   }
 
   /** Like `putVital`, but stamps the row with this node's actor ID. */
-  putStamped(name: StampedRowName, row: Uint8Array, done: Done): void {
+  putStamped(name: StampedRowName, row: Uint8Array, done: OnCompleted): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);
     writer.u32(this.#actor.low);
@@ -89,25 +81,18 @@ export class SystemRows {
   }
 
   /** Writes a row. When it is durable, all earlier writes are durable too. */
-  put(name: string, row: Uint8Array, done: Done): void {
-    this.#write({ partition: LAYOUT_PARTITION, key: name as Key, row }, done);
+  put(name: string, row: Uint8Array, done: OnCompleted): void {
+    this.#store.persist({ partition: LAYOUT_PARTITION, key: name as Key, row }, done);
   }
 
   /**
    * Like `put`, but may use the reserve of a full disk. A member that could not adopt the next
    * layout would block every change, including one that adds capacity.
    */
-  putVital(name: string, row: Uint8Array, done: Done): void {
-    this.#write({ partition: LAYOUT_PARTITION, key: name as Key, row, canUseReserve: true }, done);
-  }
-
-  #write(write: RowWrite, done: Done): void {
-    const token = this.#waiting.nextId();
-    this.#waiting.set(token, done);
-    this.#store.persist(write, token);
-  }
-
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    this.#waiting.take(token)?.(now, result);
+  putVital(name: string, row: Uint8Array, done: OnCompleted): void {
+    this.#store.persist(
+      { partition: LAYOUT_PARTITION, key: name as Key, row, canUseReserve: true },
+      done,
+    );
   }
 }

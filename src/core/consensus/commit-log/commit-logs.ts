@@ -17,10 +17,11 @@ import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
+import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
-import type { DiskWriteResult, RowReader } from "../../storage/engine.ts";
+import type { RowReader } from "../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
@@ -52,6 +53,7 @@ export interface CommitLogsDeps {
   readonly replica: ChosenRows;
   readonly effects: Pick<Effects<LogEnvelope>, "send" | "persist">;
   readonly deadlines: DeadlineWheel;
+  readonly completions: Completions;
   readonly random: Random;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
@@ -79,8 +81,8 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
   #fullUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CommitLogsDeps) {
-    const { self, random, layout } = deps;
-    const store = new LogStore(deps.rows, deps.effects, deps.actor, layout().partitionCount);
+    const { self, random, layout, effects, completions, actor } = deps;
+    const store = new LogStore(deps.rows, effects, completions, actor, layout().partitionCount);
     const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
     this.#deps = deps;
     this.#env = {
@@ -189,10 +191,6 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
     for (const message of messages) {
       if (message.partition < partitionCount) this.#handle(now, from, message);
     }
-  }
-
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    this.#env.store.completed(now, token, result);
   }
 
   /** Call this at the end of every input. It starts the due rounds, and sends the messages. */

@@ -13,7 +13,6 @@
  * may have forgotten votes.
  */
 import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -25,6 +24,7 @@ import {
   readBallot,
   writeBallot,
 } from "../../protocol/ballot.ts";
+import { type Completions, NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import {
@@ -36,8 +36,6 @@ import {
 import { type LogEntry, type LogTail, rowBytes } from "./messages.ts";
 
 export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
-/** The first write token of this module. Layout rows use the range below it. */
-export const LOG_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50;
 
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
@@ -71,9 +69,9 @@ type Done = (now: Instant) => void;
 export class LogStore {
   readonly #rows: RowReader;
   readonly #effects: Pick<Effects, "persist">;
+  readonly #completions: Completions;
   readonly #actor: ActorId;
   readonly #logs: (PartitionLog | undefined)[] = [];
-  readonly #pending: IdTable<Done> = new IdTable(LOG_TOKENS_MIN);
   readonly #intact: Uint8Array;
   #hasLogs: boolean;
   /** The number of writes of the `intact` row that are in flight. */
@@ -82,11 +80,13 @@ export class LogStore {
   constructor(
     rows: RowReader,
     effects: Pick<Effects, "persist">,
+    completions: Completions,
     actor: ActorId,
     partitionCount: number,
   ) {
     this.#rows = rows;
     this.#effects = effects;
+    this.#completions = completions;
     this.#actor = actor;
     this.#hasLogs = rows.get(LOG_PARTITION, USED_KEY) !== undefined;
     this.#intact = new Uint8Array(Math.ceil(partitionCount / 8));
@@ -171,11 +171,6 @@ export class LogStore {
     this.#logs[partition] = new PartitionLog(partition);
   }
 
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    const done = this.#pending.take(token);
-    if (result === "durable") done?.(now);
-  }
-
   #storeTail(
     partition: number,
     { ballot, sequence, entry, previous }: LogTail,
@@ -215,8 +210,7 @@ export class LogStore {
   }
 
   #write(writes: readonly RowWrite[], done?: Done): boolean {
-    const token = this.#pending.nextId();
-    if (done !== undefined) this.#pending.set(token, done);
+    const token = done === undefined ? NO_TOKEN : this.#completions.tokenFor({ onCompleted, done });
     return this.#effects.persist(writes, token);
   }
 
@@ -284,4 +278,8 @@ function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
     rows.push({ key: reader.binary() as Key, delta: reader.blob() });
   }
   return { ballot, sequence, entry: { origin, rows } };
+}
+
+function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {
+  if (result === "durable") done(now);
 }

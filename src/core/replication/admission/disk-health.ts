@@ -14,6 +14,7 @@
 import { type DeadlineTarget, Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { type DiskHealthMessage, diskHealthMessage } from "../../protocol/messages.ts";
 
@@ -149,7 +150,6 @@ export class DiskHealth implements DeadlineTarget {
 
 const SAMPLE_WEIGHT = 0.125;
 const SAMPLE_STALE_AFTER_MS = 10_000;
-const NO_TOKEN = 0;
 
 /**
  * Tracks the recent latency of durable writes on this node's disk.

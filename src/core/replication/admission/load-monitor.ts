@@ -3,7 +3,6 @@
  * messages have expired, and whether the disk is degraded.
  */
 import type { Instant } from "../../base/instant.ts";
-import type { Effects } from "../../protocol/effects.ts";
 import type { BackgroundScheduler, BackgroundShare } from "../../base/background-scheduler.ts";
 import { Backlog } from "./backlog.ts";
 import { type DiskHealthDeps, type DiskReport, DiskHealth } from "./disk-health.ts";
@@ -59,24 +58,4 @@ export class LoadMonitor {
       disk,
     };
   }
-}
-
-/**
- * Wraps effects so that `DiskHealth` sees each write. `now` returns the time of the current input.
- */
-export function withDiskMonitoring<M, E>(
-  effects: Effects<M, E>,
-  now: () => Instant,
-  disk: () => DiskHealth,
-): Effects<M, E> {
-  return {
-    send: (to, message, isLowPriority) => effects.send(to, message, isLowPriority),
-    contact: (address, member) => effects.contact(address, member),
-    reply: (request, outcome, timing) => effects.reply(request, outcome, timing),
-    emit: (event) => effects.emit(event),
-    persist: (writes, token) => {
-      disk().onSubmitted(now(), token);
-      return effects.persist(writes, token);
-    },
-  };
 }

@@ -3,6 +3,7 @@
  * `me` stores the hints, and by default `a`, `b` and `c` own every key.
  */
 import assert from "node:assert/strict";
+import { Completions } from "../../protocol/completions.ts";
 import { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -63,6 +64,7 @@ export class HandoffFixture {
   ownRejection: RejectReason | undefined = undefined;
   readonly scheduler: BackgroundScheduler;
   readonly handoff: Handoff;
+  readonly #targets = new Completions();
   #completions: { readonly token: number; readonly answer: DiskWriteResult }[] = [];
   #lastId = 0;
 
@@ -72,6 +74,7 @@ export class HandoffFixture {
     this.layout = layoutOf(1, owners);
     this.scheduler = new BackgroundScheduler((config.backgroundPercentMax ?? 100) / 100);
     this.handoff = new Handoff({
+      completions: this.#targets,
       journals: journals ?? NO_JOURNALS,
       self: SELF,
       config: { ...DEFAULT_CONFIG, hintDeliveryDelayMs: 100, ...config },
@@ -136,7 +139,7 @@ export class HandoffFixture {
   complete(): void {
     while (this.#completions.length > 0) {
       for (const { token, answer: result } of this.#completions.splice(0)) {
-        this.handoff.completed(this.now, token, result);
+        this.#targets.deliver(this.now, token, result);
       }
     }
   }

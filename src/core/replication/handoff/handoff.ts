@@ -25,6 +25,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { MOVED } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import {
   type HintMessage,
@@ -59,6 +60,7 @@ export interface HandoffDeps {
   readonly random: Random;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
+  readonly completions: Completions;
   readonly job: BackgroundJob;
   readonly journals: JournalWriter;
   layout(): Layout;
@@ -109,6 +111,7 @@ export class Handoff implements DeadlineTarget {
       partitions: deps.layout().partitionCount,
       limits: config,
       effects,
+      completions: deps.completions,
     });
     this.#inFlight = new IdTable(random.next() * 0x1_0000 + random.integer(0x1_0000));
     this.#deliveryDeps = {
@@ -278,10 +281,6 @@ export class Handoff implements DeadlineTarget {
     const inFlight = this.#inFlight.get(id);
     inFlight?.delivery.onRejected(now, from, id, reason, inFlight);
     return inFlight !== undefined;
-  }
-
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    this.#hints.completed(now, token, result);
   }
 
   /** Continues the startup count, and schedules the deliveries when it finishes. */

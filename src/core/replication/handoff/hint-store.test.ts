@@ -1,6 +1,7 @@
 /** Tests of hint accounting and the size limits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Completions } from "../../protocol/completions.ts";
 import { Random } from "../../base/random.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
@@ -147,10 +148,10 @@ test("hint store: writes, removals and rejections during the startup count are c
     while (!hints.isCounted) {
       again.disk = random.chance(0.2) ? "full" : "durable";
       change(random, hints, again, random.integer(8));
-      if (random.chance(0.7)) complete(hints, again);
+      if (random.chance(0.7)) complete(again);
       hints.countNextSlice();
     }
-    complete(hints, again);
+    complete(again);
     for (const target of TARGETS) {
       assert.deepEqual(hints.countFor(target), counted(engine, target), `seed ${seed} ${target}`);
     }
@@ -163,10 +164,10 @@ test("hint store: resetCount has no effect while a write for the target is pendi
   world.disk = "full";
   hints.store(0, [{ key, delta: SMALL }], a, () => {});
   hints.resetCount(a);
-  complete(hints, world);
+  complete(world);
   world.disk = "durable";
   hints.store(0, [{ key, delta: SMALL }], a, () => {});
-  complete(hints, world);
+  complete(world);
   assert.deepEqual(hints.countFor(a), counted(engine, a));
 });
 
@@ -227,13 +228,13 @@ test("hint store: a reset before a full disk rejects a write does not hide later
   );
   hints.resetCount(target!);
   for (const { token, answer: result } of world.completions.splice(0)) {
-    hints.completed(0, token, result);
+    world.targets.deliver(0, token, result);
   }
   world.disk = "durable";
   hints.store(0, [{ key: KEYS[1]!, delta: SMALL }], target!, () => {});
   assert.equal(hints.countFor(target!).keys, 1, "otherwise the hint would never be delivered");
   for (const { token, answer: result } of world.completions.splice(0)) {
-    hints.completed(0, token, result);
+    world.targets.deliver(0, token, result);
   }
   assert.equal(hints.mayHaveHintsFor(target!), true);
 });
@@ -242,6 +243,7 @@ const TARGETS = ["a", "b", "c"].map(nodeId);
 const KEYS = Array.from({ length: 40 }, (_, i) => keyOf("b", `k${i}`));
 
 interface World {
+  readonly targets: Completions;
   disk: DiskWriteResult;
   completions: { readonly token: number; readonly answer: DiskWriteResult }[];
 }
@@ -252,8 +254,9 @@ function smallHints(
     { high: 1, low: 2 },
   ),
 ): { readonly hints: HintStore; readonly engine: MemoryEngine; readonly world: World } {
-  const world: World = { disk: "durable", completions: [] };
+  const world: World = { disk: "durable", completions: [], targets: new Completions() };
   const hints = new HintStore({
+    completions: world.targets,
     rows: engine,
     partitions: PARTITIONS,
     limits: { hintBytesMax: 1e9, hintBytesPerTargetMax: 1e9 },
@@ -289,13 +292,13 @@ function change(random: Random, hints: HintStore, world: World, count: number): 
       const more = other !== undefined && index % 3 === 0 ? [{ key: other, delta }] : [];
       hints.store(partition, [{ key, delta }, ...more], target, () => {});
     }
-    if (random.chance(0.3)) complete(hints, world);
+    if (random.chance(0.3)) complete(world);
   }
 }
 
-function complete(hints: HintStore, world: World): void {
+function complete(world: World): void {
   for (const { token, answer: result } of world.completions.splice(0)) {
-    hints.completed(1, token, result);
+    world.targets.deliver(1, token, result);
   }
 }
 

@@ -11,12 +11,12 @@
  * anti-entropy repairs the replica later.
  */
 import { SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
+import type { Completions, CompletionTarget, OnCompleted } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import {
@@ -40,9 +40,8 @@ export interface HintStoreDeps {
   readonly partitions: number;
   readonly limits: HintLimits;
   readonly effects: Effects;
+  readonly completions: Completions;
 }
-
-type OnStored = (now: Instant, result: DiskWriteResult) => void;
 
 interface HintChange {
   readonly key: Key;
@@ -51,14 +50,14 @@ interface HintChange {
 }
 
 /** An atomic write that is not durable yet. */
-interface Pending {
+interface Pending extends CompletionTarget {
   readonly partition: number;
   readonly changes: readonly HintChange[];
   /**
    * Whether the usage includes the changes. If not, the startup count will find the resulting rows.
    */
   readonly isCounted: boolean;
-  readonly stored: OnStored;
+  readonly stored: OnCompleted;
 }
 
 /** Why a hint was rejected. */
@@ -75,8 +74,6 @@ export class HintStore {
   readonly #countCursor: PartitionCursor;
   /** The keys already counted in the partition that `#countCursor` is scanning. */
   readonly #countedKeys: Set<Key> = new Set();
-  /** The pending writes. Their tokens are negated, because `Replica` uses the positive ones. */
-  readonly #pending: IdTable<Pending> = new IdTable();
   /** Whether some row was unreadable. It may become readable again, and its targets are unknown. */
   #hasUnreadable = false;
   /** The targets without a count that were found in a row that has become readable again. */
@@ -143,7 +140,7 @@ export class HintStore {
     partition: number,
     rows: readonly RowDelta[],
     target: NodeId,
-    stored: OnStored,
+    stored: OnCompleted,
     effects?: Pick<Effects, "persist">,
   ): HintRejectReason | undefined {
     const changes: HintChange[] = [];
@@ -204,7 +201,7 @@ export class HintStore {
     key: Key,
     target: NodeId,
     isUnchanged: (record: Uint8Array) => boolean,
-    stored: OnStored,
+    stored: OnCompleted,
   ): boolean {
     const before = this.#read(partition, key);
     if (before === undefined || !before.targets.includes(target)) return false;
@@ -218,19 +215,18 @@ export class HintStore {
     return true;
   }
 
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    const { partition, changes, isCounted, stored } = this.#pending.take(-token)!;
+  readonly #onCompleted = (now: Instant, result: DiskWriteResult, pending: Pending): void => {
+    const { partition, changes, isCounted, stored } = pending;
     if (result === "full" && isCounted) {
       for (const { key, before, after } of changes) this.#recount(partition, key, after, before);
     }
     stored(now, result);
-  }
+  };
 
   #isPendingFor(target: NodeId): boolean {
-    return this.#pending.ids().some((number) => {
-      const hints = this.#pending
-        .get(number)!
-        .changes.flatMap(({ before, after }) => [before, after]);
+    return this.#deps.completions.pending().some((write) => {
+      if (write.onCompleted !== this.#onCompleted) return false;
+      const hints = (write as Pending).changes.flatMap(({ before, after }) => [before, after]);
       return hints.some((hint) => hint?.targets.includes(target) === true);
     });
   }
@@ -265,7 +261,7 @@ export class HintStore {
   #replace(
     partition: number,
     changes: readonly HintChange[],
-    stored: OnStored,
+    stored: OnCompleted,
     effects: Pick<Effects, "persist"> = this.#deps.effects,
   ): void {
     let isCounted = false;
@@ -275,9 +271,8 @@ export class HintStore {
       const row = after === undefined ? undefined : encodeHintRow(after);
       writes.push({ partition: HINT_PARTITIONS + partition, key, row });
     }
-    const number = this.#pending.nextId();
-    this.#pending.set(number, { partition, changes, isCounted, stored });
-    effects.persist(writes, -number);
+    const pending = { onCompleted: this.#onCompleted, partition, changes, isCounted, stored };
+    effects.persist(writes, this.#deps.completions.tokenFor(pending));
   }
 
   /**

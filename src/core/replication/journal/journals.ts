@@ -11,7 +11,6 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
@@ -22,8 +21,9 @@ import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { regionsOf } from "../../model/ring/regions.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
+import { type Completions, NO_TOKEN, type OnCompleted } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type DiskWriteResult, JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
+import { JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
 import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
 import {
   ALL_BUCKETS,
@@ -38,8 +38,6 @@ import { Journal, journalId, type JournalRows } from "./journal.ts";
 import type { JournalMessage, JournalPart } from "./messages.ts";
 import { FROM_NOW, type JournalQuery, type JournalReport, type JournalResult } from "./reads.ts";
 
-/** The first write token of this module. The commit logs use the range below it. */
-export const JOURNAL_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50 + 2 ** 49;
 /** The stamp of a write that this member is coordinating right now. */
 export const OWN_STAMP: number = Number.POSITIVE_INFINITY;
 
@@ -50,6 +48,7 @@ export interface JournalsDeps {
   readonly rows: JournalRows;
   readonly effects: Pick<Effects<JournalMessage>, "send" | "persist">;
   readonly deadlines: DeadlineWheel;
+  readonly completions: Completions;
   readonly random: Random;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
@@ -80,6 +79,8 @@ const CONSUMER_SAVE_MS = 5_000;
 /** A consumer that is this far behind is no longer reported. */
 const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
+/** The target of an entry that needs a token only to be found in `#unsynced`. */
+const UNAWAITED = { onCompleted: (): void => {} };
 
 export class Journals implements DeadlineTarget {
   readonly clock: ClusterClock = new ClusterClock();
@@ -92,7 +93,6 @@ export class Journals implements DeadlineTarget {
   /** The own journals that are on, by name. */
   readonly #on: Map<string, Journal> = new Map();
   readonly #deadline: Deadline = new Deadline(this);
-  readonly #pending: IdTable<(result: DiskWriteResult) => void> = new IdTable(JOURNAL_TOKENS_MIN);
   /** The tokens and times of the entries that are not durable yet, from `#unsyncedAt` on. */
   #unsynced: number[] = [];
   #unsyncedAt = 0;
@@ -156,7 +156,7 @@ export class Journals implements DeadlineTarget {
 
   /**
    * Stores the writes and their journal entry atomically, through `effects`. `token` must not be
-   * in use. The entry may use the disk's reserve, so that it never decides whether a write fits.
+   * `NO_TOKEN`. The entry may use the disk's reserve, so it never decides whether a write fits.
    */
   persist(
     effects: Pick<Effects, "persist">,
@@ -181,12 +181,12 @@ export class Journals implements DeadlineTarget {
 
   /** Stores an entry whose rows the caller writes next. Returns false if there is no space. */
   append(write: JournaledWrite, canUseReserve: boolean): boolean {
-    return this.persist(this.#deps.effects, [], this.#token(ignore), write, canUseReserve);
+    const { effects, completions } = this.#deps;
+    return this.persist(effects, [], completions.tokenFor(UNAWAITED), write, canUseReserve);
   }
 
   /** Call this for every completed write, whoever has started it. */
-  completed(token: number, result: DiskWriteResult): void {
-    if (token > JOURNAL_TOKENS_MIN) this.#pending.take(token)?.(result);
+  completed(token: number): void {
     // An engine completes the writes that it has accepted in their order.
     if (this.#unsynced[this.#unsyncedAt] !== token) return;
     this.version++;
@@ -407,7 +407,7 @@ export class Journals implements DeadlineTarget {
     reserved.requested = until;
     const row = writer.finish();
     const write = { partition: JOURNAL_PARTITION, key: RESERVED_KEY, row, canUseReserve: true };
-    this.#write([write], (result) => {
+    this.#write([write], (_now, result) => {
       if (result === "durable") reserved.durable = until;
     });
   }
@@ -436,7 +436,7 @@ export class Journals implements DeadlineTarget {
     journal.head.end = Math.max(journal.head.end, end);
     journal.last = Math.max(journal.last, floor, end, time ?? 0);
     const pages = time === undefined ? [] : [journal.pageWrite(time, entries.slice())];
-    const isStored = this.#write([...pages, journal.headWrite()], (result) => {
+    const isStored = this.#write([...pages, journal.headWrite()], (_now, result) => {
       const ack = { kind: "journal-part-ack", id, isStored: result === "durable" } as const;
       this.#deps.effects.send(from, ack);
     });
@@ -452,18 +452,11 @@ export class Journals implements DeadlineTarget {
     return true;
   }
 
-  #write(writes: readonly RowWrite[], done: (result: DiskWriteResult) => void = ignore): boolean {
-    return this.#deps.effects.persist(writes, this.#token(done));
-  }
-
-  #token(done: (result: DiskWriteResult) => void): number {
-    const token = this.#pending.nextId();
-    this.#pending.set(token, done);
-    return token;
+  #write(writes: readonly RowWrite[], onCompleted?: OnCompleted): boolean {
+    const { effects, completions } = this.#deps;
+    return effects.persist(writes, onCompleted ? completions.tokenFor({ onCompleted }) : NO_TOKEN);
   }
 }
-
-function ignore(): void {}
 
 /** An inherited journal is complete once its last part has arrived. */
 function isComplete({ author, head }: Journal): boolean {

@@ -5,6 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Completions } from "../../protocol/completions.ts";
 import { Random } from "../../base/random.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { deleteDelta, EMPTY_RECORD, putDelta, REGISTER } from "../../model/causality/record.ts";
@@ -47,6 +48,7 @@ class Site {
   past: RowRead[] = [undefined];
   replica!: Replica;
   #lastToken = 0;
+  #completions = new Completions();
   #leaseEnd = 1;
   #floor = 0;
   #lastReason: EpochReason | undefined = undefined;
@@ -75,7 +77,9 @@ class Site {
     const next = this.#leaseEnd;
     this.#leaseEnd += LEASE;
     const lease = new EpochLease({ next, end: this.#leaseEnd, bootFloor: this.#floor });
+    this.#completions = new Completions();
     this.replica = new Replica({
+      completions: this.#completions,
       journals: NO_JOURNALS,
       recordBytesMax: 100,
       hasLostKeys: () => false,
@@ -86,9 +90,6 @@ class Site {
       onRow: () => {},
       onWritten: () => {},
       effects: {
-        send: () => {},
-        reply: () => {},
-        contact: () => {},
         emit: (event) => {
           if (event.kind === "epoch-allocated") this.#lastReason = event.reason;
           if (lease.end === this.#leaseEnd) lease.extend((this.#leaseEnd += LEASE));
@@ -104,7 +105,7 @@ class Site {
 
   /** Makes the last write durable. In this model that happens before any other step. */
   complete(): void {
-    this.replica.completed(0, this.#lastToken, "durable");
+    this.#completions.deliver(0, this.#lastToken, "durable");
   }
 
   record(): CausalRecord | undefined {

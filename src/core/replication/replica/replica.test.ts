@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Completions } from "../../protocol/completions.ts";
 import { type CausalContext, EMPTY_CONTEXT, createEntry } from "../../model/causality/context.ts";
 import { digestOf, encodeRecord } from "../../model/causality/record-codec.ts";
 import {
@@ -34,8 +35,10 @@ class Fixture {
   lease: EpochLease;
   replica!: Replica;
   isFull = false;
+  rejections = 0;
   readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
+  readonly completions = new Completions();
   readonly acks: [to: string, id: number, answer: ReplicaWriteResult][] = [];
 
   constructor(lease = new EpochLease({ next: 1, end: 100, bootFloor: 0 })) {
@@ -59,6 +62,8 @@ class Fixture {
       },
     };
     this.replica = new Replica({
+      completions: this.completions,
+      onRejected: () => this.rejections++,
       journals: NO_JOURNALS,
       recordBytesMax: 100,
       hasLostKeys: () => false,
@@ -255,15 +260,15 @@ test("replica: every apply is persisted and acknowledged when durable, even if i
   fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("x"), id: 1 });
   fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("y"), id: 2 });
   assert.equal(fixture.tokens.length, 2);
-  assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 2]);
-  fixture.replica.completed(0, fixture.tokens[1]!, "full");
-  fixture.replica.completed(0, fixture.tokens[0]!, "durable");
-  fixture.replica.completed(0, fixture.tokens[0]!, "durable");
+  assert.deepEqual([fixture.acks, fixture.completions.pending().length], [[], 2]);
+  fixture.completions.deliver(0, fixture.tokens[1]!, "full");
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
   assert.deepEqual(fixture.acks, [
     ["y", 2, "full"],
     ["x", 1, "durable"],
   ]);
-  assert.equal(fixture.replica.waitingCount, 0);
+  assert.equal(fixture.completions.pending().length, 0);
 });
 
 test("replica: a repair is written only if it changes the row, and is never acknowledged", () => {
@@ -271,9 +276,18 @@ test("replica: a repair is written only if it changes the row, and is never ackn
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
   fixture.replica.repair(ROW_ID, encoded(EMPTY_RECORD));
-  assert.deepEqual(fixture.tokens, [0]);
-  fixture.replica.completed(0, 0, "durable");
-  assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 0]);
+  assert.equal(fixture.tokens.length, 1);
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
+  assert.deepEqual([fixture.acks, fixture.completions.pending().length], [[], 0]);
+});
+
+test("replica: reports a rejected write, even if no request waits for it", () => {
+  const fixture = new Fixture();
+  fixture.isFull = true;
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
+  for (const token of fixture.tokens) fixture.completions.deliver(0, token, "full");
+  assert.equal(fixture.rejections, 2);
 });
 
 test("replica: a dot that a full disk rejected and a peer returns needs no new epoch", () => {
@@ -283,7 +297,7 @@ test("replica: a dot that a full disk rejected and a peer returns needs no new e
   const { epoch, n } = fixture.put();
   const rejected = putDelta(fixture.stored.record.context, ownDot(epoch, n));
   fixture.isFull = false;
-  fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
   fixture.replica.apply(ROW_ID, rejected, WAITER);
   assert.deepEqual(fixture.put(), dot(epoch, n + 1));
   assert.deepEqual(fixture.reasons, ["first"]);
@@ -295,7 +309,7 @@ test("replica: at the limit of unpersisted dots, other keys get no dot until one
   fixture.isFull = true;
   for (let i = 0; i < UNPERSISTED_MAX; i++) {
     fixture.putUnder(keyOf("b", `${i}`));
-    fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
+    fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
   }
   assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
   assert.ok(fixture.replica.nextDot(keyOf("b", "0"), EMPTY_ROW, undefined) !== undefined);
@@ -304,7 +318,7 @@ test("replica: at the limit of unpersisted dots, other keys get no dot until one
   const first = encoded(putDelta(EMPTY_CONTEXT, ownDot(1, 1)));
   fixture.replica.repair({ ...ROW_ID, key: keyOf("b", "0") }, first);
   assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
-  fixture.replica.completed(0, fixture.tokens.at(-1)!, "durable");
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "durable");
   assert.ok(fixture.replica.nextDot(other, EMPTY_ROW, undefined) !== undefined);
   assert.equal(fixture.acks.length, acks, "the repair is not acknowledged");
 });

@@ -14,14 +14,13 @@
  *                     is reserved now and used by the next put
  *     damaged         the row was unreadable and was replaced by a peer's record
  *
- * A write is acknowledged only from `completed`, once it is durable.
+ * A write is acknowledged only from its completion, once it is durable.
  *
  * In this file, "epoch" means an actor epoch. The node takes new ones from an `EpochLease`, a block
  * of numbers that it has reserved on disk ("leased").
  */
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { type CausalContext, highestDotOf } from "../../model/causality/context.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
@@ -46,6 +45,7 @@ import {
 } from "../../model/causality/simple-overwrite.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Completions, CompletionTarget } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
 import type { RejectReason, RowDelta } from "../../protocol/messages.ts";
@@ -94,13 +94,18 @@ export interface ReplicaDeps {
   readonly identity: ActorId;
   readonly epochs: EpochLease;
   readonly rows: RowReader & RangeReader;
-  readonly effects: Effects;
+  readonly effects: Pick<Effects, "persist" | "emit">;
+  readonly completions: Completions;
   readonly journals: JournalWriter;
   readonly acknowledger: Acknowledger;
   /** Limits the existing records that a write of several rows loads. */
   readonly recordBytesMax: number;
   /** Whether the partition may lack rows with unknown keys, which its engine has lost. */
   readonly hasLostKeys: (partition: number) => boolean;
+  /** Called before a write whose completion is awaited. */
+  readonly onAwaited?: (token: number) => void;
+  /** Called when any write completes as `full`, before its waiter learns that. */
+  readonly onRejected?: (now: Instant) => void;
   /** Called when a row turns out to be unreadable. */
   readonly onDamaged?: (partition: number, key: Key) => void;
   /** Called before the repair of a damaged row into which a log entry could not be merged. */
@@ -134,10 +139,9 @@ interface Waiter {
 }
 
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
-/** The token of writes whose completion needs no action. */
-const NO_TOKEN = 0;
+
 /** A write that is not durable yet, with its waiter and the unpersisted dot that it contains. */
-interface Pending {
+interface Pending extends CompletionTarget {
   readonly waiter: Waiter | undefined;
   readonly key: Key;
   readonly dot: LocalDot | undefined;
@@ -160,18 +164,26 @@ export class Replica {
   readonly #identity: ActorId;
   readonly #epochs: EpochLease;
   readonly #rows: RowReader & RangeReader;
-  readonly #effects: Effects;
+  readonly #effects: ReplicaDeps["effects"];
+  readonly #completions: Completions;
   readonly #journals: JournalWriter;
   readonly #acknowledger: Acknowledger;
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
+  readonly #onAwaited: ReplicaDeps["onAwaited"];
+  readonly #onRejected: ReplicaDeps["onRejected"];
   readonly #onDamaged: ReplicaDeps["onDamaged"];
   readonly #onRowLost: ReplicaDeps["onRowLost"];
   /** The damaged rows that lack a log entry. A repair that was read before it lacks it too. */
   readonly #rowsWithoutEntry: Set<Key> = new Set();
-  readonly #pending: IdTable<Pending> = new IdTable();
+  /** The target of all writes that have no waiter, dot or journal entry. */
+  readonly #unawaited: CompletionTarget = {
+    onCompleted: (now, result) => {
+      if (result === "full") this.#onRejected?.(now);
+    },
+  };
   readonly #unpersisted: UnpersistedDots;
   /** The keys whose next dot is in a commit log, and not in the row yet. */
   readonly #reserved: Set<Key> = new Set();
@@ -190,19 +202,17 @@ export class Replica {
     this.#rows = deps.rows;
     this.damagedRows = new DamagedRows(deps.rows);
     this.#effects = deps.effects;
+    this.#completions = deps.completions;
     this.#journals = deps.journals;
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
+    this.#onAwaited = deps.onAwaited;
+    this.#onRejected = deps.onRejected;
     this.#onDamaged = deps.onDamaged;
     this.#onRowLost = deps.onRowLost;
-  }
-
-  /** The number of pending writes whose completion needs action. */
-  get waitingCount(): number {
-    return this.#pending.size;
   }
 
   /** See `RowReader.prefetch`. */
@@ -577,9 +587,14 @@ export class Replica {
     this.#persist(rowId, undefined, undefined, undefined);
   }
 
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    const pending = this.#pending.take(token);
-    if (pending === undefined) return;
+  #tokenFor(pending: Pending): number {
+    const token = this.#completions.tokenFor(pending);
+    this.#onAwaited?.(token);
+    return token;
+  }
+
+  readonly #onCompleted = (now: Instant, result: DiskWriteResult, pending: Pending): void => {
+    if (result === "full") this.#onRejected?.(now);
     const { waiter, key, dot, more } = pending;
     if (dot !== undefined && result === "durable") this.#unpersisted.onDurable(key, dot);
     if (more !== undefined && result === "durable") {
@@ -588,7 +603,7 @@ export class Replica {
     if (waiter === undefined) return;
     const isConflict = waiter.hasConflict === true && result === "durable";
     this.#acknowledger.onStored(now, waiter.to, waiter.id, isConflict ? "conflict" : result);
-  }
+  };
 
   #mergeRows(
     partition: number,
@@ -661,8 +676,8 @@ export class Replica {
     this.#lastRow = undefined;
     this.#lastKey = undefined;
     const [first, ...more] = rows.map(({ key, dot }) => ({ key, dot }));
-    const token = this.#pending.nextId();
-    this.#pending.set(token, { waiter, key: first!.key, dot: first!.dot, more });
+    const onCompleted = this.#onCompleted;
+    const token = this.#tokenFor({ onCompleted, waiter, key: first!.key, dot: first!.dot, more });
     const writes = rows.map(({ key, row }) => {
       // A full replica that lacks a chunk must not block the delete that would free space.
       const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
@@ -768,8 +783,9 @@ export class Replica {
     this.#lastKey = undefined;
     this.#onRow(rowId, before, row);
     const isAwaited = waiter !== undefined || dot !== undefined || entry !== undefined;
-    const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
-    if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
+    const token = isAwaited
+      ? this.#tokenFor({ onCompleted: this.#onCompleted, waiter, key, dot, more: undefined })
+      : this.#completions.tokenFor(this.#unawaited);
     const write = canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
     const isStored = this.#store([write], token, entry);
     this.#onWritten(rowId, before, isStored ? row : before);

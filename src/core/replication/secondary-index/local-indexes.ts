@@ -28,6 +28,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
+import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { COMPLETE, type IndexQuery, type IndexResult } from "../../protocol/index-page.ts";
 import type { IndexEntry, RowDelta } from "../../protocol/messages.ts";
@@ -75,8 +76,6 @@ const UNINDEXED_KEYS_MAX = 256;
 /** The coordinator reads each possible holder of a unique entry. */
 const HOLDERS_MAX = 256;
 const RETRY_MS = 1_000;
-/** No completion needs action, so all writes have one token, above those of other subsystems. */
-const TOKEN = Number.MAX_SAFE_INTEGER;
 const NO_OBJECTS: RowObjects = [];
 
 export class LocalIndexes implements DeadlineTarget {
@@ -351,7 +350,7 @@ export class LocalIndexes implements DeadlineTarget {
   }
 
   #write(writes: readonly RowWrite[]): boolean {
-    return this.#deps.effects.persist(writes, TOKEN);
+    return this.#deps.effects.persist(writes, NO_TOKEN);
   }
 }
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import { Random } from "../../base/random.ts";
 import { type Key, keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
@@ -29,7 +30,7 @@ const LAYOUT = new Layout({
 
 class Fixture {
   readonly sent: GcMessage[] = [];
-  readonly persisted: { readonly write: RowWrite; readonly token: number }[] = [];
+  readonly persisted: { readonly write: RowWrite; readonly done: OnCompleted }[] = [];
   readonly kinds = new Map<Key, Collectable>(ROWS.map(({ key }) => [key, "tombstone"]));
   readonly hints = new Set<Key>();
   readonly confirmed: boolean[] = [];
@@ -45,9 +46,10 @@ class Fixture {
       match: (_partition, key) => this.kinds.get(key),
       hasHint: (_partition, key) => this.hints.has(key),
       collect: (_partition, _key, _digest, _kind, isConfirmed) => this.confirmed.push(isConfirmed),
-      persist: (write, token) => this.persisted.push({ write, token }),
+      persist: (write, done) => this.persisted.push({ write, done }),
     },
     layout: () => LAYOUT,
+    onPersisted: () => {},
     send: (_to, message) => {
       if (message.kind === "gc-response") this.watches.set(message.id, message.watch);
       this.sent.push(message);
@@ -80,7 +82,7 @@ class Fixture {
   }
 
   complete(result: DiskWriteResult): unknown[] {
-    for (const { token } of this.persisted.splice(0)) this.participant.completed(token, result);
+    for (const { done } of this.persisted.splice(0)) done(0, result);
     return this.responses();
   }
 

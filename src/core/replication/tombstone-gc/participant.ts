@@ -12,12 +12,10 @@
  * its memory limit. `round.ts` describes the steps.
  */
 import type { Instant } from "../../base/instant.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { DiskWriteResult } from "../../storage/engine.ts";
 import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import type { GcEpochs } from "./gc-epochs.ts";
 import {
@@ -39,6 +37,8 @@ export interface GcParticipantDeps {
   readonly store: Pick<TombstoneGcStore, "get" | "match" | "hasHint" | "collect" | "persist">;
   readonly layout: () => Layout;
   readonly send: (to: NodeId, message: GcMessage) => void;
+  /** Called after the completion of each write of the GC epoch has been handled. */
+  readonly onPersisted: (now: Instant) => void;
 }
 
 interface WatchedRound {
@@ -52,17 +52,6 @@ interface WatchedRound {
   state: "persisting" | "watching" | "confirmed";
 }
 
-interface Pending {
-  readonly gcEpoch: number;
-  readonly onCompleted: ((isDurable: boolean) => void) | undefined;
-}
-
-/**
- * The first token that tombstone GC passes to `Effects.persist`. `Replica` counts up from zero, and
- * hints count down.
- */
-export const GC_TOKENS_MIN: number = 2 ** 52;
-
 const WATCH_MAX: number = 2 ** 32;
 
 export class GcParticipant {
@@ -74,7 +63,6 @@ export class GcParticipant {
    * map never pauses the node for long.
    */
   readonly #watched: (Map<Key, WatchedRound> | undefined)[] = [];
-  readonly #pending: IdTable<Pending> = new IdTable(GC_TOKENS_MIN);
   #bytes = 0;
 
   constructor(deps: GcParticipantDeps) {
@@ -178,16 +166,12 @@ export class GcParticipant {
   /** Persists the current GC epoch. Once it is durable, all earlier writes are durable too. */
   persistGcEpoch(onCompleted?: (isDurable: boolean) => void): void {
     const { store, gcEpochs } = this.#deps;
-    const token = this.#pending.nextId();
-    this.#pending.set(token, { gcEpoch: gcEpochs.current, onCompleted });
-    store.persist(gcEpochs.row(), token);
-  }
-
-  completed(token: number, result: DiskWriteResult): void {
-    const pending = this.#pending.take(token);
-    if (pending === undefined) return;
-    if (result === "durable") this.#deps.gcEpochs.onDurable(pending.gcEpoch);
-    pending.onCompleted?.(result === "durable");
+    const gcEpoch = gcEpochs.current;
+    store.persist(gcEpochs.row(), (now, result) => {
+      if (result === "durable") gcEpochs.onDurable(gcEpoch);
+      onCompleted?.(result === "durable");
+      this.#deps.onPersisted(now);
+    });
   }
 
   get #oldest(): WatchedRound | undefined {

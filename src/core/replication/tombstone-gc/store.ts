@@ -1,6 +1,7 @@
 /** The interface through which tombstone GC accesses this node's rows and hints. */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
+import type { OnCompleted } from "../../protocol/completions.ts";
 import type { IndexReader, RowReader, RowWrite } from "../../storage/engine.ts";
 import type { KeyLoader } from "../../storage/row-cache.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
@@ -33,5 +34,5 @@ export interface TombstoneGcStore extends RowReader, Pick<IndexReader, "scanDue"
     kind: Collectable,
     isConfirmed: boolean,
   ): void;
-  persist(write: RowWrite, token: number): void;
+  persist(write: RowWrite, onCompleted: OnCompleted): void;
 }

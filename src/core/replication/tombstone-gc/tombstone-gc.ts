@@ -17,7 +17,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { DiskWriteResult, RowRead } from "../../storage/engine.ts";
+import type { RowRead } from "../../storage/engine.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { GcEvent } from "./events.ts";
 import { GcEpochs } from "./gc-epochs.ts";
@@ -73,7 +73,10 @@ export class TombstoneGc {
       gcEpochs: this.#gcEpochs,
       send: (to: NodeId, message: GcMessage) => this.#send(to, message),
     };
-    this.#participant = new GcParticipant(shared);
+    this.#participant = new GcParticipant({
+      ...shared,
+      onPersisted: (now) => this.#onPersisted(now),
+    });
     this.#leader = new GcLeader({
       ...shared,
       participant: this.#participant,
@@ -138,8 +141,7 @@ export class TombstoneGc {
     this.#endInput(now);
   }
 
-  completed(now: Instant, token: number, result: DiskWriteResult): void {
-    this.#participant.completed(token, result);
+  #onPersisted(now: Instant): void {
     // Retry a failed write of the GC epoch. New work carries the old epoch until the current one is
     // durable, and peers may reject it.
     if (!this.#gcEpochs.isDurable) this.#persistGcEpochAt = now + this.#deps.config.resendMs;
