@@ -180,7 +180,7 @@ export class MemberCluster extends EventLoop {
     this.#removed.add(this.id(index));
     const { members, removed } = this.#bootOf(index);
     for (const process of this.processes) {
-      process.run(this.now, (now) => process.membership.onLayout(now, members, removed));
+      process.run(this.now, (now) => process.membership.onLayout(now, { nodes: members, removed }));
     }
   }
 
@@ -282,7 +282,7 @@ export class MemberCluster extends EventLoop {
       receiver.run(this.now, (now) => {
         receiver.membership.onAddress(id, generation, address);
         if (this.#areConnected(one.index, other.index)) {
-          receiver.membership.onConnected(now, id, generation);
+          receiver.membership.onConnected(now, id, { generation });
         }
       });
     }

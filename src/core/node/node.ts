@@ -45,6 +45,7 @@ import {
   forwarded,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
+import type { Subsystem } from "../protocol/subsystem.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
@@ -135,6 +136,7 @@ export class Node {
   readonly #peerEvents: PeerEventDispatcher;
   readonly #wall: WallTime = new WallTime();
   readonly #layouts: ClusterLayout;
+  readonly #subsystems: readonly Subsystem[];
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
     persist: (write, onCompleted) => {
@@ -217,19 +219,28 @@ export class Node {
       members: () => this.layout.nodes.map(({ id }) => id),
       isConnected: (node) => this.#peers.isConnected(node),
     });
+    // The order matters twice. The recovery of the commit logs needs the refill, which starts with
+    // the layouts. The coordinator retries operations when a layout or a peer changes, so the
+    // members, journals, indexes and logs that they use must have handled that change.
+    this.#subsystems = [
+      this.#membership,
+      this.#journals,
+      this.#indexes,
+      this.#layouts,
+      this.logs,
+      this.#coordinator,
+      this.#handoff,
+      this.#antiEntropy,
+      this.#tombstoneGc,
+      this.#sizeLimits,
+      this.#collections,
+      this.#keyWatches,
+    ];
     this.#peerEvents = new PeerEventDispatcher({
-      sizeLimits: this.#sizeLimits,
       effects: deps.effects,
       membership: this.#membership,
       peers: this.#peers,
-      coordinator: this.#coordinator,
-      collections: this.#collections,
-      handoff: this.#handoff,
-      antiEntropy: this.#antiEntropy,
-      tombstoneGc: this.#tombstoneGc,
-      layouts: this.#layouts,
-      logs: this.logs,
-      keyWatches: this.#keyWatches,
+      subsystems: this.#subsystems,
     });
   }
 
@@ -237,16 +248,7 @@ export class Node {
   start(now: Instant): void {
     this.#isStarted = true;
     this.#now = now;
-    this.#journals.start(now);
-    this.#indexes.onLayout(now);
-    this.#handoff.start(now);
-    this.#membership.start(now);
-    this.#antiEntropy.start(now);
-    this.#tombstoneGc.start(now);
-    this.#sizeLimits.start(now);
-    this.#collections.onLayout(now);
-    this.#layouts.start(now);
-    this.logs.start(now);
+    for (const subsystem of this.#subsystems) subsystem.start?.(now);
     this.logs.flush(now);
   }
 
@@ -890,9 +892,7 @@ export class Node {
       completions: this.#completions,
       onAwaited: (token) => this.#load.disk.onSubmitted(this.#now, token),
       onRejected: (now) => {
-        this.#layouts.onWriteRejected(now);
-        this.#sizeLimits.onWriteRejected(now);
-        this.#collections.onDiskFull();
+        for (const subsystem of this.#subsystems) subsystem.onWriteRejected?.(now);
       },
       journals: this.#journals,
       acknowledger: this,
@@ -1051,17 +1051,7 @@ export class Node {
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
   #onLayout(now: Instant, layout: Layout, before: Layout): void {
     this.background.setMemberCount(layout.nodes.length);
-    this.#membership.onLayout(now, layout.nodes, layout.removed);
-    this.#journals.onLayout(now);
-    this.#indexes.onLayout(now);
-    this.logs.onLayout(now, before);
-    this.#coordinator.onLayout(now);
-    this.#handoff.onLayout(now);
-    this.#antiEntropy.onLayout(now);
-    this.#tombstoneGc.onLayout(now);
-    this.#sizeLimits.onLayout(now);
-    this.#collections.onLayout(now);
-    this.#keyWatches.reroute(now);
+    for (const subsystem of this.#subsystems) subsystem.onLayout?.(now, layout, before);
     for (const { from, message } of this.#handler.onLayout()) this.#admit(now, from, message);
   }
 

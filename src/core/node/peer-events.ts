@@ -6,34 +6,18 @@ import type { Instant } from "../base/instant.ts";
 import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { Membership } from "../cluster/membership/membership.ts";
 import type { Reachability } from "../cluster/membership/reachability.ts";
-import type { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import { type Hello, ping } from "../protocol/messages.ts";
-import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
-import type { Collections } from "../replication/collections/collections.ts";
-import type { Coordinator } from "../replication/coordinator/coordinator.ts";
-import type { Handoff } from "../replication/handoff/handoff.ts";
-import type { KeyWatches } from "../replication/key-watch/key-watches.ts";
-import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
-import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
+import type { Subsystem } from "../protocol/subsystem.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
-import type { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 
-export interface PeerEventListeners {
+export interface PeerEventDeps {
   readonly effects: Effects<Message, CoreEvent>;
   readonly membership: Membership;
   readonly peers: Reachability;
-  readonly coordinator: Coordinator;
-  readonly collections: Collections;
-  readonly handoff: Handoff;
-  readonly antiEntropy: AntiEntropy;
-  readonly tombstoneGc: TombstoneGc;
-  readonly sizeLimits: SizeLimits;
-  readonly layouts: ClusterLayout;
-  readonly logs: CommitLogs;
-  readonly keyWatches: KeyWatches;
+  readonly subsystems: readonly Subsystem[];
 }
 
 /** A removed node may still exchange these messages, so that it can learn of its removal. */
@@ -49,12 +33,12 @@ const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
 const LEAVE_PING_ID = 0;
 
 export class PeerEventDispatcher {
-  readonly #listeners: PeerEventListeners;
+  readonly #deps: PeerEventDeps;
   /** Peers that may have sent requests before they learned that this node is shutting down. */
   readonly #leaveUnacked: Set<NodeId> = new Set();
 
-  constructor(listeners: PeerEventListeners) {
-    this.#listeners = listeners;
+  constructor(deps: PeerEventDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -62,33 +46,26 @@ export class PeerEventDispatcher {
    * longer waits for that node and its rows or hints could resurrect deleted keys.
    */
   accepts(from: NodeId, { kind }: Message): boolean {
-    return !this.#listeners.membership.hasRemoved(from) || ALLOWED_FROM_REMOVED.has(kind);
+    return !this.#deps.membership.hasRemoved(from) || ALLOWED_FROM_REMOVED.has(kind);
   }
 
   /**
    * Handles a new connection. Returns false if it comes from an older boot of the peer than one
    * already seen.
    */
-  onHello(now: Instant, from: NodeId, { generation, layoutEpoch, gcEpoch }: Hello): boolean {
-    const { effects, membership, peers, handoff, antiEntropy, tombstoneGc } = this.#listeners;
-    const { layouts, sizeLimits } = this.#listeners;
+  onHello(now: Instant, from: NodeId, hello: Hello): boolean {
+    const { effects, peers, subsystems } = this.#deps;
+    const { generation } = hello;
     if (!peers.onConnected(from, generation)) return false;
     peers.onConfirmed(from, now);
     effects.emit({ kind: "peer-connected", peer: from, generation });
-    membership.onConnected(now, from, generation);
-    handoff.onConnected(now, from);
-    antiEntropy.onPeerUp(now, from);
-    tombstoneGc.onPeerUp(now, gcEpoch);
-    layouts.onConnected(now, from, layoutEpoch);
-    this.#listeners.logs.onPeerLost(from);
-    this.#listeners.logs.recovery.schedule(now);
-    sizeLimits.onConnected(now, from);
-    this.#listeners.keyWatches.reroute(now);
+    for (const subsystem of subsystems) subsystem.onConnected?.(now, from, hello);
+    this.#onUp(now, from);
     return true;
   }
 
   onGoodbye(now: Instant, from: NodeId): void {
-    const { effects, membership, peers } = this.#listeners;
+    const { effects, membership, peers } = this.#deps;
     peers.onLost(from);
     effects.emit({ kind: "peer-lost", peer: from });
     membership.onLost(from);
@@ -100,7 +77,7 @@ export class PeerEventDispatcher {
    * open.
    */
   onMemberEvent(now: Instant, event: MembershipEvent): void {
-    const { effects, peers, handoff, antiEntropy, sizeLimits } = this.#listeners;
+    const { effects, peers } = this.#deps;
     effects.emit(event);
     if (event.kind !== "member-changed") return;
     const { member, state, before } = event;
@@ -112,10 +89,7 @@ export class PeerEventDispatcher {
     // it disconnects.
     if (state === "left" && peers.hasConnection(member)) return undefined;
     if (isGone) return this.#onLost(now, member);
-    if (before !== "dead" && before !== "left") return;
-    handoff.onConnected(now, member);
-    antiEntropy.onPeerUp(now, member);
-    sizeLimits.onConnected(now, member);
+    if (before === "dead" || before === "left") this.#onUp(now, member);
   }
 
   /**
@@ -123,7 +97,7 @@ export class PeerEventDispatcher {
    * peer sent before it saw the announcement.
    */
   leave(now: Instant): void {
-    const { membership, peers, effects } = this.#listeners;
+    const { membership, peers, effects } = this.#deps;
     membership.leave(now);
     for (const peer of membership.members()) {
       if (!peers.isConnected(peer) || !peers.isResponsive(peer)) continue;
@@ -138,18 +112,15 @@ export class PeerEventDispatcher {
 
   /** The number of connected peers that have not yet acknowledged this node's shutdown. */
   get leaveUnackedCount(): number {
-    const { peers } = this.#listeners;
+    const { peers } = this.#deps;
     return [...this.#leaveUnacked].filter((peer) => peers.hasConnection(peer)).length;
   }
 
+  #onUp(now: Instant, peer: NodeId): void {
+    for (const subsystem of this.#deps.subsystems) subsystem.onPeerUp?.(now, peer);
+  }
+
   #onLost(now: Instant, peer: NodeId): void {
-    const { coordinator, handoff, antiEntropy, layouts } = this.#listeners;
-    this.#listeners.logs.onPeerLost(peer);
-    coordinator.onPeerLost(now, peer);
-    this.#listeners.collections.onPeerLost(now, peer);
-    layouts.onPeerLost(now, peer);
-    handoff.onLost(now, peer);
-    antiEntropy.onPeerLost(now, peer);
-    this.#listeners.keyWatches.reroute(now);
+    for (const subsystem of this.#deps.subsystems) subsystem.onPeerLost?.(now, peer);
   }
 }

@@ -319,7 +319,7 @@ test("a seed is contacted until a live member is known at its address", () => {
   harness.run(95_000);
   assert.deepEqual([...new Set(harness.contacted)], ["a:1"]);
   assert.ok(harness.contacted.length >= 4);
-  harness.membership.onConnected(harness.now, A, 1);
+  harness.membership.onConnected(harness.now, A, { generation: 1 });
   harness.run(1_000);
   assert.ok(harness.sent.some(({ to, message }) => to === A && message.kind === "sync"));
   harness.gossip(A, [{ ...stateUpdate(A, "alive"), address: "a:1" }]);
@@ -411,8 +411,8 @@ test("a known node that joins the layout is contacted at its known address", () 
   harness.gossip(A, [{ ...stateUpdate(B, "alive"), address: "b:2" }]);
   const { length } = harness.contacted;
   const ring = [A, B].map((id) => ({ id, address: "" }));
-  harness.membership.onLayout(harness.now, ring, []);
-  harness.membership.onLayout(harness.now, ring, []);
+  harness.membership.onLayout(harness.now, { nodes: ring, removed: [] });
+  harness.membership.onLayout(harness.now, { nodes: ring, removed: [] });
   assert.deepEqual(harness.contacted.slice(length), ["b at b:2"]);
 });
 
@@ -473,14 +473,14 @@ test("a leave is also announced to a member that is marked as down, or connects 
   harness.membership.leave(harness.now);
   assert.ok(receiversSince(beforeLeave).includes(A));
   const beforeConnection = harness.sent.length;
-  harness.membership.onConnected(harness.now, A, 2);
+  harness.membership.onConnected(harness.now, A, { generation: 2 });
   assert.deepEqual(receiversSince(beforeConnection), [A]);
 });
 
 test("a member that the layout removed is dropped, and gossip about it is ignored", () => {
   const harness = new Harness();
   harness.gossip(B, [stateUpdate(A, "alive")]);
-  harness.membership.onLayout(harness.now, [{ id: B, address: "b:2" }], [A]);
+  harness.membership.onLayout(harness.now, { nodes: [{ id: B, address: "b:2" }], removed: [A] });
   harness.gossip(B, [stateUpdate(A, "alive", 1)]);
   assert.equal(harness.state(A), undefined);
   assert.equal(harness.state(B), "alive");

@@ -19,6 +19,8 @@ import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Hello } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import { Awareness } from "./awareness.ts";
 import { Gossiper } from "./gossiper.ts";
 import { IndirectProbes } from "./indirect-probes.ts";
@@ -59,6 +61,12 @@ export interface MembershipDeps extends LocalMemberIdentity {
   readonly deadlines: DeadlineWheel;
 }
 
+/** The current members of a layout, and the IDs that it has permanently removed. */
+interface LayoutMembers {
+  readonly nodes: readonly MemberAddress[];
+  readonly removed: readonly NodeId[];
+}
+
 /** This node's view of a member. */
 export interface MemberView {
   readonly state: MemberState;
@@ -70,7 +78,7 @@ export interface MemberView {
   readonly sinceMs: Instant;
 }
 
-export class Membership {
+export class Membership implements Subsystem {
   readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
   readonly #peerFilter: PeerFilter;
@@ -103,7 +111,7 @@ export class Membership {
     this.#indirectProbes = new IndirectProbes(env, gossiper);
     this.#pushPull = new PushPull(env);
     this.#rejoin = new Rejoin(env, deps.seeds, gossiper, peerFilter);
-    this.onLayout(0, deps.members, deps.removed);
+    this.onLayout(0, { nodes: deps.members, removed: deps.removed });
   }
 
   start(now: Instant): void {
@@ -170,8 +178,7 @@ export class Membership {
     for (const { id } of members.values()) effects.send(id, gossip(self.sender, [self.update]));
   }
 
-  /** Called when the transport has completed a handshake with a peer. */
-  onConnected(now: Instant, id: NodeId, generation: number): void {
+  onConnected(now: Instant, id: NodeId, { generation }: Pick<Hello, "generation">): void {
     const { members, self, effects } = this.#env;
     if (id === self.id || this.#peerFilter.isRemoved(id)) return;
     if (self.hasLeft) return effects.send(id, gossip(self.sender, [self.update]));
@@ -195,11 +202,10 @@ export class Membership {
     return this.#peerFilter.isRemoved(id);
   }
 
-  /** Applies a new layout: its current members and the IDs that it has permanently removed. */
-  onLayout(now: Instant, ring: readonly MemberAddress[], removed: readonly NodeId[]): void {
+  onLayout(now: Instant, { nodes, removed }: LayoutMembers): void {
     const { members, self, effects } = this.#env;
     this.#peerFilter.removed = new Set(removed);
-    this.#memberStates.regions = new Map(ring.map(({ id, region }) => [id, region]));
+    this.#memberStates.regions = new Map(nodes.map(({ id, region }) => [id, region]));
     for (const id of removed) {
       const member = members.get(id);
       if (member !== undefined) members.remove(member);
@@ -210,7 +216,7 @@ export class Membership {
       if (member.isInLayout) former.add(member.id);
       member.isInLayout = false;
     }
-    for (const named of ring) {
+    for (const named of nodes) {
       if (named.id === self.id || this.#peerFilter.isRemoved(named.id)) continue;
       const known = members.get(named.id);
       const member = known ?? members.add(now, named, true);

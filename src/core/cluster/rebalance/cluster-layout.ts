@@ -20,6 +20,8 @@ import type { ActorId } from "../../model/causality/actor.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { Hello } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
@@ -102,7 +104,7 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
 /** The maximum number of buffered fence requests. Senders retry those that are dropped. */
 const FENCES_MAX = 1_024;
 
-export class ClusterLayout {
+export class ClusterLayout implements Subsystem {
   readonly #deps: ClusterLayoutDeps;
   readonly #systemRows: SystemRows;
   readonly #downtime: DowntimeTracker;
@@ -280,7 +282,7 @@ export class ClusterLayout {
    * voters their agreed layout. If the local disk is slow, this node may be the only one that knows
    * that layout without having adopted it yet, so it sends the layout to the peer.
    */
-  onConnected(now: Instant, peer: NodeId, epoch: number): void {
+  onConnected(now: Instant, peer: NodeId, { layoutEpoch: epoch }: Hello): void {
     this.onPeerEpoch(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
     this.#refill.onConnected(now, peer);

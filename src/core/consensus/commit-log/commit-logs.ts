@@ -21,6 +21,7 @@ import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowReader } from "../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
@@ -67,7 +68,7 @@ export interface CommitLogsDeps {
   readonly onLogged: (partition: number, key: Key) => void;
 }
 
-export class CommitLogs implements LocalLogs, DeadlineTarget {
+export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly recovery: LogRecovery;
   readonly #deps: CommitLogsDeps;
   readonly #env: LogEnv;
@@ -202,7 +203,7 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
     if (this.#outbox.size > 0) for (const peer of this.#outbox.keys()) this.#sendEnvelope(peer);
   }
 
-  onLayout(now: Instant, before: Layout): void {
+  onLayout(now: Instant, _layout: Layout, before: Layout): void {
     const { layout, self, store } = this.#env;
     for (const leader of this.#leaders.values()) leader.onLayout(now);
     for (let partition = 0; this.hasLogs && partition < before.partitionCount; partition++) {
@@ -218,8 +219,13 @@ export class CommitLogs implements LocalLogs, DeadlineTarget {
     this.recovery.abortBefore(gcEpoch);
   }
 
-  /** Call this when the connection to a peer closes, or is replaced. */
-  onPeerLost(peer: NodeId): void {
+  /** The new connection may replace one whose messages are lost. */
+  onConnected(now: Instant, peer: NodeId): void {
+    this.onPeerLost(now, peer);
+    this.recovery.schedule(now);
+  }
+
+  onPeerLost(_now: Instant, peer: NodeId): void {
     for (const leader of this.#leaders.values()) leader.onPeerLost(peer);
   }
 

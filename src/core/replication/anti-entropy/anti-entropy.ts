@@ -22,6 +22,7 @@ import { WorkTimer } from "../../base/work-timer.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RepairCommand, RepairReport } from "./admin.ts";
 import type { AntiEntropyResult, AntiEntropyEvent } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
@@ -67,7 +68,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 const MESSAGE_ROWS = 16;
 const ID_START_MAX: number = 2 ** 48;
 
-export class AntiEntropy {
+export class AntiEntropy implements Subsystem {
   readonly #deps: AntiEntropyDeps;
   readonly #node: AntiEntropyEnv;
   /** Indexed by the second word of the key hash, because the first selects the leaf. */
@@ -147,7 +148,6 @@ export class AntiEntropy {
     if (this.#round?.hasRecordsBefore(gcEpoch) === true) this.#endRound(now, "late");
   }
 
-  /** Handles a peer becoming reachable, for the first time or after an outage. */
   onPeerUp(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerUp(now, peer);
     this.#timer.update(now);

@@ -11,6 +11,7 @@ import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
 import { chunkNumberOf } from "../../model/ring/collection-row.ts";
 import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
 import { LiveChunks } from "./live-chunks.ts";
@@ -25,7 +26,7 @@ const IN_USE_MS = 1_000;
 const DROPS_PER_SLICE = 256;
 const ID_START_MAX: number = 2 ** 48;
 
-export class Collections implements SyncRegistry {
+export class Collections implements Subsystem, SyncRegistry {
   readonly #env: CollectionsEnv;
   readonly #responder: SyncResponder;
   readonly #liveChunks: LiveChunks;
@@ -129,12 +130,15 @@ export class Collections implements SyncRegistry {
     this.#markers.schedule(now, partition, headerKeyOf(key));
   }
 
-  /** Call this at startup and after every layout change. */
+  start(now: Instant): void {
+    this.onLayout(now);
+  }
+
   onLayout(now: Instant): void {
     this.#markers.onLayout(now);
   }
 
-  onDiskFull(): void {
+  onWriteRejected(): void {
     this.#liveChunks.reset();
     for (const collection of this.#loaded.values()) collection.invalidate();
   }

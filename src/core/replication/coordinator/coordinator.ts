@@ -84,6 +84,7 @@ import { UniquePlan } from "./unique-plan.ts";
 import { ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
 import { ReadPlan } from "./read-plan.ts";
 
@@ -112,7 +113,7 @@ export interface CoordinatorDeps extends Omit<
 /** The burst size of the hedge budget: the hedges available when a replica starts to stall. */
 const HEDGES_MAX = 20;
 
-export class Coordinator implements CoordinatorEnv {
+export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly self: NodeId;
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;

@@ -113,12 +113,12 @@ export class HandoffFixture {
 
   connect(name: string): void {
     this.connected.add(name);
-    this.handoff.onConnected(this.now, nodeId(name));
+    this.handoff.onPeerUp(this.now, nodeId(name));
   }
 
   disconnect(name: string): void {
     this.connected.delete(name);
-    this.handoff.onLost(this.now, nodeId(name));
+    this.handoff.onPeerLost(this.now, nodeId(name));
   }
 
   follow(owners: readonly string[], names: readonly string[] = owners): void {

@@ -37,7 +37,7 @@ test("handoff: downtime counts from the first of several disconnects", () => {
   fixture.disconnect("a");
   assert.equal(fixture.hintsFor("a")?.downMs, 5_000);
   // Membership reports the node as alive, but there is no connection yet.
-  fixture.handoff.onConnected(fixture.now, nodeId("a"));
+  fixture.handoff.onPeerUp(fixture.now, nodeId("a"));
   assert.equal(fixture.hintsFor("a")?.downMs, 5_000);
   fixture.connect("a");
   assert.equal(fixture.hintsFor("a")?.downMs, undefined);

@@ -33,6 +33,7 @@ import {
   type RowDelta,
   rowsOf,
 } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import { NO_STAMP } from "../journal/entry.ts";
@@ -83,7 +84,7 @@ export interface HandoffDeps {
 
 const BURST_MS = 1_000;
 
-export class Handoff implements DeadlineTarget {
+export class Handoff implements Subsystem, DeadlineTarget {
   readonly #deps: HandoffDeps;
   readonly #hints: HintStore;
   readonly #deliveries: Map<NodeId, HintDelivery> = new Map();
@@ -241,7 +242,7 @@ export class Handoff implements DeadlineTarget {
     return this.#hints.hasHint(partition, key);
   }
 
-  onConnected(now: Instant, peer: NodeId): void {
+  onPeerUp(now: Instant, peer: NodeId): void {
     if (!this.#deps.isConnected(peer)) return;
     this.#downSince.delete(peer);
     this.#expired.delete(peer);
@@ -250,7 +251,7 @@ export class Handoff implements DeadlineTarget {
     if (this.#hints.mayHaveHintsFor(peer)) this.#scheduleDelivery(now, peer);
   }
 
-  onLost(now: Instant, peer: NodeId): void {
+  onPeerLost(now: Instant, peer: NodeId): void {
     this.#markDown(now, peer);
     this.#deliveries.get(peer)?.stop();
     if (this.#hints.countFor(peer).keys > 0) this.#scheduleDelivery(now, peer);

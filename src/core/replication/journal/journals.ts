@@ -23,6 +23,7 @@ import { regionsOf } from "../../model/ring/regions.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import { type Completions, NO_TOKEN, type OnCompleted } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import { JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
 import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
 import {
@@ -82,7 +83,7 @@ const PART_OVERHEAD_BYTES = 1024 * 1024;
 /** The target of an entry that needs a token only to be found in `#unsynced`. */
 const UNAWAITED = { onCompleted: (): void => {} };
 
-export class Journals implements DeadlineTarget {
+export class Journals implements Subsystem, DeadlineTarget {
   readonly clock: ClusterClock = new ClusterClock();
   readonly handover: JournalHandover;
   /** Grows whenever entries become readable. */

@@ -16,6 +16,7 @@ import type { Random } from "../../base/random.ts";
 import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { WatchedKeyChanged } from "./events.ts";
 import type { KeyWatchEnvelope, KeyWatchMessage } from "./messages.ts";
 
@@ -52,7 +53,7 @@ const RENEW_MS = 1_000;
 const LEASE_MS = 5_000;
 const RECHECK_MS = 200;
 
-export class KeyWatches {
+export class KeyWatches implements Subsystem {
   readonly #deps: KeyWatchesDeps;
   readonly #watches: Map<Key, Watch> = new Map();
   readonly #leases: Map<Key, Lease> = new Map();
@@ -96,8 +97,20 @@ export class KeyWatches {
     if (this.#wake(key, watch)) this.#renew(now, key, watch);
   }
 
-  /** Moves the watches whose coordinator has changed, after the loss of a peer or a new layout. */
-  reroute(now: Instant): void {
+  onLayout(now: Instant): void {
+    this.#reroute(now);
+  }
+
+  onConnected(now: Instant): void {
+    this.#reroute(now);
+  }
+
+  onPeerLost(now: Instant): void {
+    this.#reroute(now);
+  }
+
+  /** Moves the watches whose coordinator has changed. */
+  #reroute(now: Instant): void {
     for (const [key, watch] of this.#watches) {
       if (watch.coordinator !== this.#deps.coordinatorOf(key)) this.#renew(now, key, watch);
     }

@@ -32,6 +32,7 @@ import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { COMPLETE, type IndexQuery, type IndexResult } from "../../protocol/index-page.ts";
 import type { IndexEntry, RowDelta } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import {
   DAMAGED,
   type EngineReader,
@@ -78,7 +79,7 @@ const HOLDERS_MAX = 256;
 const RETRY_MS = 1_000;
 const NO_OBJECTS: RowObjects = [];
 
-export class LocalIndexes implements DeadlineTarget {
+export class LocalIndexes implements Subsystem, DeadlineTarget {
   readonly #deps: LocalIndexesDeps;
   readonly #deadline: Deadline = new Deadline(this);
   #byBucket: ReadonlyMap<string, readonly LocalIndex[]> = new Map();
@@ -105,7 +106,10 @@ export class LocalIndexes implements DeadlineTarget {
     this.#setAll(loaded);
   }
 
-  /** Call this at startup too. */
+  start(now: Instant): void {
+    this.onLayout(now);
+  }
+
   onLayout(now: Instant): void {
     if (this.#lastNumber === 0 && !this.#deps.layout().catalogue.hasIndexes) return;
     this.#isOutdated = !this.#applyCatalogue();

@@ -10,6 +10,7 @@ import { hasSizeLimit } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import { LimitedBucket, type SharedBucketState } from "./limited-bucket.ts";
@@ -22,7 +23,7 @@ const USED_KEYS_DELAY_MS = 10;
 /** The rows are counted again once the disk has rejected no write for this long. */
 const RECOUNT_DELAY_MS = 2_000;
 
-export class SizeLimits {
+export class SizeLimits implements Subsystem {
   readonly #deps: SizeLimitDeps;
   readonly #coordinators: Coordinators;
   readonly #buckets: Map<string, LimitedBucket> = new Map();
@@ -79,7 +80,7 @@ export class SizeLimits {
   }
 
   /** Reports at once, so that the peer learns whether it is behind. */
-  onConnected(now: Instant, peer: NodeId): void {
+  onPeerUp(now: Instant, peer: NodeId): void {
     this.#coordinators.onConnected(now, peer);
     if (this.#buckets.size > 0) this.onLayout(now);
   }

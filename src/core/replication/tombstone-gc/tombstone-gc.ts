@@ -17,6 +17,8 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { Hello } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { GcEvent } from "./events.ts";
@@ -50,7 +52,7 @@ export interface TombstoneGcReport extends GcLeaderReport {
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-export class TombstoneGc {
+export class TombstoneGc implements Subsystem {
   readonly #deps: TombstoneGcDeps;
   readonly #gcEpochs: GcEpochs;
   readonly #participant: GcParticipant;
@@ -132,7 +134,7 @@ export class TombstoneGc {
   }
 
   /** Adopts the GC epoch from a peer's handshake, if it is newer. */
-  onPeerUp(now: Instant, gcEpoch: number): void {
+  onConnected(now: Instant, _peer: NodeId, { gcEpoch }: Hello): void {
     this.#advanceGcEpoch(now, gcEpoch);
   }
 

@@ -1,0 +1,23 @@
+/**
+ * The events in the life of a node that concern several subsystems. `Node` keeps its subsystems in
+ * one list, and calls each hook on those that have it, in the order of that list.
+ */
+import type { Instant } from "../base/instant.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import type { Hello } from "./messages.ts";
+
+export interface Subsystem {
+  /** Starts the background work. The other hooks may be called earlier. */
+  start?(now: Instant): void;
+  /** A new layout is durable and takes effect. This is not called for the first layout. */
+  onLayout?(now: Instant, layout: Layout, before: Layout): void;
+  /** A connection to the peer has opened, or has replaced another one. `onPeerUp` follows. */
+  onConnected?(now: Instant, peer: NodeId, hello: Hello): void;
+  /** The peer has connected, or the failure detector no longer considers it dead or left. */
+  onPeerUp?(now: Instant, peer: NodeId): void;
+  /** The peer has disconnected, or the failure detector has declared it dead. */
+  onPeerLost?(now: Instant, peer: NodeId): void;
+  /** A full disk has rejected a write of the replica's rows. */
+  onWriteRejected?(now: Instant): void;
+}
