@@ -185,7 +185,7 @@ test("remote client: a write in progress when the node stops has an unknown outc
   const key = keyCoordinatedBy(client, "n1");
   cluster.proxies[1]!.goDead();
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
-  await until("the write has started", () => cluster.nodes[0]!.host.openRequests > 0);
+  await until("the write has started", () => cluster.nodes[0]!.host.node.openRequests > 0);
   await cluster.nodes[0]!.stop();
   const outcome = await write;
   assert.equal(outcome.kind === "failed" && outcome.code, "OUTCOME_UNKNOWN");

@@ -235,8 +235,8 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   raw.send((writer) => {
     for (let id = 0; id < 200; id++) encodeMessage(writer, getOf("large", id));
   });
-  await until("request sent", () => host.openRequests > 0);
-  await until("response", () => host.openRequests === 0);
+  await until("request sent", () => host.node.openRequests > 0);
+  await until("response", () => host.node.openRequests === 0);
   raw.socket.resume();
   await until("every request gets a response", () => outcomesOf(raw).length === 200);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
@@ -335,7 +335,7 @@ test("untrusted input: the node stops reading from a client with too many open r
     const request = clientRequest({ operation: "put", key, value: BYTES, id });
     raw.send((writer) => encodeMessage(writer, forwardRequest(request)));
     await new Promise((resolve) => setTimeout(resolve, 2));
-    highest = Math.max(highest, host.openRequests);
+    highest = Math.max(highest, host.node.openRequests);
   }
   assert.equal(highest, 10);
   await until("every request eventually gets a response", () => outcomesOf(raw).length === 50);
@@ -351,9 +351,12 @@ test("untrusted input: the requests of a disconnected client release their permi
   raw.send((writer) => {
     for (let id = 0; id < 20; id++) encodeMessage(writer, getOf("a", id));
   });
-  await until("the client reaches its in-flight limit", () => host.load().inFlight === 5);
+  await until(
+    "the client reaches its in-flight limit",
+    () => host.node.load(performance.now()).inFlight === 5,
+  );
   raw.close();
-  await until("the requests are canceled", () => host.load().inFlight === 0);
+  await until("the requests are canceled", () => host.node.load(performance.now()).inFlight === 0);
   await cluster.stop();
 });
 

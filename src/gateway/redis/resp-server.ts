@@ -151,7 +151,7 @@ export class RespServer implements RespServerState {
   }
 
   bucketUsage(): readonly BucketUsageReport[] {
-    return this.#node.host.bucketUsage();
+    return this.#node.host.node.bucketUsage();
   }
 
   disconnect(session: RedisSession): void {

@@ -11,7 +11,8 @@ import {
   RESULT_ITEMS_MAX,
 } from "../../net/admin-methods.ts";
 import { initialLayout, resolveSettings } from "../config/node-settings.ts";
-import type { Host } from "../runtime/host.ts";
+import type { Node } from "../../core/node/node.ts";
+import type { Host, NodeQueries } from "../runtime/host.ts";
 import { createAdminHandlers, createSuspendedAdminHandlers } from "./admin-handlers.ts";
 
 function handlersOf(host: Partial<Host>): AdminHandlers {
@@ -53,7 +54,7 @@ test("admin handlers: an upgrade is finalized only if all members support its fo
   const finalize = async (formatMax?: number, isLayoutBehind = false): Promise<string> => {
     const result = await handlersOf({
       id: nodeId("n1"),
-      isLayoutBehind,
+      node: { isLayoutBehind } as NodeQueries,
       layout: () => layout,
       formatMaxOf: () => formatMax,
       raiseFormat: (version) => raised.push(version),
@@ -72,13 +73,16 @@ test("admin handlers: an upgrade is finalized only if all members support its fo
 test("admin handlers: a minority of voters needs the layout of every other member", async () => {
   const peers = [1, 2, 3, 4].map((n) => ({ id: `n${n}`, address: `127.0.0.1:740${n}` }));
   const layout = initialLayout(resolveSettings({ id: "n3", listen: "127.0.0.1:7403", peers }));
+  const changeLayout: Node["changeLayout"] = (now, next, done) => {
+    done(now, { kind: "agreed", layout: next, isOurs: true });
+  };
   const declare = async (ids: string[], isUp: boolean, isLayoutBehind = false): Promise<string> => {
     const handlers = handlersOf({
       id: nodeId("n3"),
-      isLayoutBehind,
+      node: { isLayoutBehind } as NodeQueries,
       layout: () => layout,
       isConnected: (id) => isUp && id === "n4",
-      changeLayout: (next, done) => done({ kind: "agreed", layout: next, isOurs: true }),
+      input: (call) => call({ changeLayout } as Node, 0),
     });
     const joining = { id: nodeId("n5"), address: "127.0.0.1:7405", weight: 1, zone: "" };
     const nodes = [...layout.nodes.filter(({ id }) => !ids.includes(id)), joining];

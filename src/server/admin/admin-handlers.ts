@@ -11,6 +11,7 @@ import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-regist
 import {
   type LogRecoveryReport,
   EMPTY_LOG_RECOVERY_REPORT,
+  type LogRecoveryCommand,
 } from "../../core/consensus/commit-log/admin.ts";
 import {
   revertChange,
@@ -80,7 +81,7 @@ function createHandlers(host: Host): AdminHandlers {
       hints: truncateHints(host.hints({ kind: "list" })),
       repair: host.repair({ kind: "status", partition: undefined, from: 0 }),
       layout: truncateLayoutReport(host.layoutReport()),
-      verified: host.verifiedPartitions(),
+      verified: host.node.verifiedPartitions(performance.now()),
     }),
     "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.log.list(limit, filter),
     "history.list": ({ span }) => ({ readings: host.history.list(span) }),
@@ -107,9 +108,12 @@ function createHandlers(host: Host): AdminHandlers {
       counted(host.repair({ kind: "compare", partition, from: 0 })),
     "repair.list": ({ partition, from }) => host.repair({ kind: "list", partition, from }),
     "repair.discard": ({ partition, keyHash }) =>
-      counted({ isDiscarded: host.discardDamaged(partition, keyHash) }),
-    "log-recovery.list": () => host.logRecovery("list"),
-    "log-recovery.force": () => counted(host.logRecovery("force")),
+      counted({
+        isDiscarded:
+          host.input((node, now) => node.discardDamaged(now, partition, keyHash)) ?? false,
+      }),
+    "log-recovery.list": () => recoverLogs(host, "list"),
+    "log-recovery.force": () => counted(recoverLogs(host, "force")),
     "layout.status": () => truncateLayoutReport(host.layoutReport()),
     "layout.change": (request) => changeLayout(host, request),
     "layout.revert": ({ changeId }) => controlChange(host, "revert", changeId),
@@ -188,7 +192,7 @@ function hasAllRows(host: Host, partitions: readonly number[]): boolean {
   const layout = host.layout();
   return partitions.every((partition) => {
     if (host.rows === undefined || partition >= layout.partitionCount) return false;
-    return layout.owners(partition).includes(host.id) && !host.isRefilling(partition);
+    return layout.owners(partition).includes(host.id) && !host.node.isRefilling(partition);
   });
 }
 
@@ -221,7 +225,7 @@ function rejection(problem: string): LayoutRejection {
 /** Raises the format version if every member supports the same one. Repeating the call is safe. */
 function finalizeUpgrade(host: Host): AdminResult<"upgrade.finalize"> {
   const self = nodeName(host.id);
-  if (host.isLayoutBehind) return rejection(`${self} is still fetching a later layout`);
+  if (host.node.isLayoutBehind) return rejection(`${self} is still fetching a later layout`);
   for (const { id } of host.layout().nodes) {
     const formatMax = id === host.id ? FORMAT_MAX : host.formatMaxOf(id);
     if (formatMax === undefined) return rejection(`${self} is not connected to ${nodeName(id)}`);
@@ -262,7 +266,7 @@ function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | u
     return survivorsOf(set, lost).length < survivorsOf(set, layout.change?.lost).length;
   });
   if (!shrinksVoters) return undefined;
-  if (host.isLayoutBehind) return `${host.id} is still fetching a later layout: try again`;
+  if (host.node.isLayoutBehind) return `${host.id} is still fetching a later layout: try again`;
   const missing = layout.nodes
     .map(({ id }) => id)
     .filter((id) => id !== host.id && !lost.includes(id) && !joining.includes(id))
@@ -318,7 +322,7 @@ async function probeBucket(
     }
     return false;
   });
-  const hasRows = isStored || host.logs.holdsBucket(bucket);
+  const hasRows = isStored || host.node.logs.holdsBucket(bucket);
   const closedAt = catalogue.placements.get(bucket)?.closedAt ?? 0;
   return { kind: "probed", isSharded: catalogue.isSharded(bucket), closedAt, hasRows };
 }
@@ -348,7 +352,7 @@ async function changeCatalogue(
   plan: CataloguePlan,
   waitsForVotersUntil: number,
 ): Promise<LayoutCommandResult> {
-  if (host.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
+  if (host.node.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const next = plan(layout);
@@ -375,7 +379,7 @@ async function awaitEpoch(host: Host, epoch: number): Promise<number> {
   const until = adoptionWait(host);
   await until(() => host.layout().epoch >= epoch);
   const unmerged = (partition: number): number =>
-    host.logs.unmergedSequence(performance.now(), partition);
+    host.node.logs.unmergedSequence(performance.now(), partition);
   const entries = Array.from({ length: host.layout().partitionCount }, (_, at) => unmerged(at));
   await until(() => entries.every((sequence, at) => sequence === 0 || unmerged(at) !== sequence));
   return host.layout().epoch;
@@ -392,7 +396,9 @@ function adoptionWait(host: Host): (isDone: () => boolean) => Promise<void> {
 }
 
 async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {
-  const agreement = await new Promise<LayoutAgreement>((done) => host.changeLayout(next, done));
+  const agreement = await new Promise<LayoutAgreement>((done) => {
+    host.input((node, now) => node.changeLayout(now, next, (_at, result) => done(result)));
+  });
   switch (agreement.kind) {
     case "agreed":
       // The operator's next command must find the new layout on this node.
@@ -403,4 +409,9 @@ async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {
     case "unknown":
       return { kind: "unknown" };
   }
+}
+
+function recoverLogs(host: Host, command: LogRecoveryCommand): LogRecoveryReport {
+  const report = host.input((node, now) => node.logs.recovery.execute(now, command));
+  return report ?? EMPTY_LOG_RECOVERY_REPORT;
 }

@@ -221,7 +221,7 @@ export class BulkDataService {
       ? this.#host.layout().partitioner.of(request.key)
       : request.partition;
     const now = performance.now();
-    const sequence = this.#host.logs.unmergedSequence(now, partition);
+    const sequence = this.#host.node.logs.unmergedSequence(now, partition);
     return sequence === 0 ? undefined : { partition, sequence, until: now + MERGE_WAIT_MS_MAX };
   }
 
@@ -230,7 +230,7 @@ export class BulkDataService {
     for (const queued of this.#queue) {
       if (queued.awaited === undefined) return queued;
       const { partition, sequence, until } = queued.awaited;
-      if (now >= until || this.#host.logs.unmergedSequence(now, partition) !== sequence) {
+      if (now >= until || this.#host.node.logs.unmergedSequence(now, partition) !== sequence) {
         return queued;
       }
     }
@@ -242,7 +242,7 @@ export class BulkDataService {
     this.#isScheduled = true;
     const now = performance.now();
     const waitMs = Math.max(
-      this.#host.background.job("scans").readyAt - now,
+      this.#host.node.background.job("scans").readyAt - now,
       this.#next(now) === undefined ? LOG_POLL_MS : 0,
     );
     if (waitMs <= 0) setImmediate(this.#serve);
@@ -262,7 +262,7 @@ export class BulkDataService {
       else this.#read(request, requester);
       endedAt = performance.now();
     }
-    this.#host.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
+    this.#host.node.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
     this.#schedule();
   };
 
@@ -275,7 +275,7 @@ export class BulkDataService {
     const isOwner = isKnown && (isHinted || layout.isOwner(this.#host.id, partition));
     if (!isOwner) return this.#reject(request, requester, "not-owner");
     if (layout.epochOf(partition) > epoch) return this.#reject(request, requester, "stale-epoch");
-    if (!isHinted && this.#host.isRefilling(partition)) {
+    if (!isHinted && this.#host.node.isRefilling(partition)) {
       return this.#reject(request, requester, "refilling");
     }
     const { rows } = this.#host;
@@ -287,7 +287,7 @@ export class BulkDataService {
     const page = this.#readPage(request.id, rows, plan, from);
     if (typeof page === "string") this.#reject(request, requester, page);
     else if (request.kind === "keys-request") requester.respond(page);
-    else this.#respondOnceDurable(request, requester, page, this.#host.clusterTime);
+    else this.#respondOnceDurable(request, requester, page, this.#host.node.clusterTime);
   }
 
   /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
@@ -297,7 +297,7 @@ export class BulkDataService {
     page: BulkRowsResponse,
     time: number,
   ): void {
-    if (this.#host.isJournalDurable(time)) return requester.respond(page);
+    if (this.#host.node.isJournalDurable(time)) return requester.respond(page);
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
     setTimeout(
       () => this.#respondOnceDurable(request, requester, page, time),
@@ -314,7 +314,9 @@ export class BulkDataService {
     }
     const isOwner = layout.isOwner(this.#host.id, partition);
     if (!isOwner) return this.#reject(request, requester, "not-owner");
-    if (this.#host.isRefilling(partition)) return this.#reject(request, requester, "refilling");
+    if (this.#host.node.isRefilling(partition)) {
+      return this.#reject(request, requester, "refilling");
+    }
     // A host that has stopped would report the row as absent.
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
     const row = this.#host.row(key);
@@ -415,7 +417,7 @@ export class BulkDataService {
       this.#records.set(number, { merge, index });
       this.#host.receive(
         BULK_SENDER_ID,
-        write(number, epoch, this.#host.gcEpoch, NO_DEADLINE_MS, key, record),
+        write(number, epoch, this.#host.node.gcEpoch, NO_DEADLINE_MS, key, record),
       );
     }
   }

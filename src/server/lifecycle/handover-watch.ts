@@ -5,11 +5,13 @@
  */
 import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { Host } from "../runtime/host.ts";
+import type { Host, NodeQueries } from "../runtime/host.ts";
 
 /** Calls `onHandedOver` if the node adopts its own removal, and other members have all its data. */
 export function watchHandover(
-  host: Pick<Host, "id" | "onEvent" | "isStaleDataHandedOver">,
+  host: Pick<Host, "id" | "onEvent"> & {
+    readonly node: Pick<NodeQueries, "isStaleDataHandedOver">;
+  },
   onHandedOver: () => void,
 ): void {
   let previous: Layout | undefined;
@@ -20,6 +22,8 @@ export function watchHandover(
     if (change === undefined || !event.layout.removed.includes(host.id)) return;
     // The commit log moves with its partition, unless its majority was declared lost.
     const hasMoved = change.lost.length === 0 && change.stages.every((stage) => stage === MOVED);
-    if (hasMoved && change.leaving.includes(host.id) && host.isStaleDataHandedOver) onHandedOver();
+    if (hasMoved && change.leaving.includes(host.id) && host.node.isStaleDataHandedOver) {
+      onHandedOver();
+    }
   });
 }

@@ -28,6 +28,8 @@ class Fixture {
   members = LAYOUT;
   readonly layout = (): typeof LAYOUT => this.members;
   readonly refillReport = (): RefillReport => this.refill;
+  readonly layoutReport = (): { hasVote: boolean } => this;
+  readonly node: Fixture = this;
   readonly #readiness = new NodeReadiness({
     host: this,
     config: SETTINGS.config,

@@ -15,11 +15,14 @@ import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/quorums.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import type { Host } from "../runtime/host.ts";
+import type { Host, NodeQueries } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
-  readonly host: Pick<Host, "id" | "state" | "layout" | "refillReport" | "hasVote"> & {
-    readonly logs: { readonly recovery: Pick<Host["logs"]["recovery"], "hasAllVotes"> };
+  readonly host: Pick<Host, "id" | "state" | "layout"> & {
+    readonly node: Pick<NodeQueries, "refillReport"> & {
+      readonly logs: Pick<NodeQueries["logs"], "recovery">;
+      layoutReport(): { readonly hasVote: boolean };
+    };
   };
   readonly config: Pick<NodeConfig, "r" | "w">;
   readonly peers: () => readonly Pick<PeerStatus, "id" | "state" | "problem">[];
@@ -55,7 +58,7 @@ export class NodeReadiness {
   get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;
-    const refill = this.#deps.host.refillReport();
+    const refill = this.#deps.host.node.refillReport(performance.now());
     const reasons = waitReason === undefined ? [] : [waitReason];
     return refill.remaining === 0 ? reasons : [...reasons, formatRefill(refill)];
   }
@@ -70,7 +73,7 @@ export class NodeReadiness {
     let progress = { completed: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, waitsFor } = host.refillReport();
+      const { remaining, completed, waitsFor } = host.node.refillReport(performance.now());
       if (completed > progress.completed) progress = { completed, at: now() };
       const isRefilling = remaining > 0 && waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
@@ -88,8 +91,8 @@ export class NodeReadiness {
       return state !== "connected" && layout.nodes.some((member) => member.id === id);
     });
     if (missing.length === 0) {
-      if (!host.hasVote) return "waiting to become a layout voter";
-      return host.logs.recovery.hasAllVotes ? undefined : "waiting to vote on commit logs";
+      if (!host.node.layoutReport().hasVote) return "waiting to become a layout voter";
+      return host.node.logs.recovery.hasAllVotes ? undefined : "waiting to vote on commit logs";
     }
     const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));
     const hasQuorum = this.#hasQuorumWithout(missing.map(({ id }) => id));

@@ -39,7 +39,7 @@ export async function runRestoreCheck(
   const others = members.map(({ id }) => id).filter((id) => id !== host.id);
   const nodes = otherNodes(host.id, others);
   if (nodes.length === 0 || storage.settings.trustRestoredData) return "keep";
-  const ownGcEpoch = storage.identity.hasLaterGcEpoch ? 0 : host.gcEpoch;
+  const ownGcEpoch = storage.identity.hasLaterGcEpoch ? 0 : host.node.gcEpoch;
   const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
   const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
   let reason = `checking the restored data with ${nodes.join(", ")}`;
@@ -67,7 +67,7 @@ export async function runRestoreCheck(
       if (verdict === "keep" || verdict === "discard") return verdict;
       const newReason = formatWaitReason(verdict, check, result);
       if (newReason !== reason) {
-        host.emit({ kind: "restore-check-waiting", gcEpoch: host.gcEpoch, reason: newReason });
+        host.emit({ kind: "restore-check-waiting", gcEpoch: host.node.gcEpoch, reason: newReason });
       }
       reason = newReason;
       await waitForNextPoll(context, POLL_INTERVAL_MS);

@@ -232,7 +232,7 @@ async function checkRestoredData(
   const { host, storage } = node;
   if (storage?.isVerified !== false) return node;
   host.suspend();
-  const { gcEpoch } = host;
+  const { gcEpoch } = host.node;
   const members = (joined ?? host.layout()).nodes;
   if ((await runRestoreCheck(context, host, storage, members)) === "keep") {
     await storage.markVerified();

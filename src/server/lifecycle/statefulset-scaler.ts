@@ -190,9 +190,11 @@ export class StatefulSetScaler {
     this.#log(message + condition, level);
     if (next === undefined || this.#isProposing) return;
     this.#isProposing = true;
-    host.changeLayout(next, ({ kind }) => {
-      this.#isProposing = false;
-      this.#lacksVoters = kind === "unavailable";
+    host.input((node, now) => {
+      node.changeLayout(now, next, (_at, { kind }) => {
+        this.#isProposing = false;
+        this.#lacksVoters = kind === "unavailable";
+      });
     });
   }
 

@@ -13,22 +13,14 @@
  * input (fail stop).
  */
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
-import type { BackgroundJob, BackgroundScheduler } from "../../core/base/background-scheduler.ts";
+import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
-import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
-import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
-import {
-  EMPTY_LOG_RECOVERY_REPORT,
-  type LogRecoveryCommand,
-  type LogRecoveryReport,
-} from "../../core/consensus/commit-log/admin.ts";
 import type { CommitLogs } from "../../core/consensus/commit-log/commit-logs.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -57,17 +49,13 @@ import {
   withEnvelope,
   type OperationKind,
 } from "../../core/protocol/requests.ts";
-import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
 import {
   type RepairCommand,
   type RepairReport,
   emptyRepairReport,
 } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
-import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
-import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import {
-  type RowAddress,
   type DiskWriteResult,
   type Engine,
   type EngineEvents,
@@ -81,11 +69,7 @@ import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
-import type {
-  JournalQuery,
-  JournalReport,
-  JournalResult,
-} from "../../core/replication/journal/reads.ts";
+import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
 import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
@@ -102,7 +86,6 @@ import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate, LARGE_BYTES_MIN } from "./request-gate.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 import { TransactionWrites } from "./transaction-writes.ts";
 import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
 import type { DiskSpace } from "../../core/node/status.ts";
@@ -165,6 +148,30 @@ interface IdentityStore {
    */
   close(isClean: boolean): Promise<void>;
 }
+
+/** The members of `Node` that have no effects and set no deadline. They also work after a stop. */
+export type NodeQueries = Pick<
+  Node,
+  | "background"
+  | "bucketUsage"
+  | "clusterTime"
+  | "gcEpoch"
+  | "isJournalDurable"
+  | "isLayoutBehind"
+  | "isRefilling"
+  | "isStaleDataHandedOver"
+  | "layoutReport"
+  | "load"
+  | "openRequests"
+  | "refillReport"
+  | "regionLag"
+  | "tombstones"
+  | "verifiedPartitions"
+> & {
+  readonly logs: Pick<CommitLogs, "unmergedSequence" | "holdsBucket"> & {
+    readonly recovery: Pick<CommitLogs["recovery"], "hasAllVotes">;
+  };
+};
 
 type ProcessCondition = Pick<NodeCondition, "waitsFor" | "isWaitingToStop" | "certificate">;
 
@@ -302,10 +309,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.first = this;
     this.#drainMs = deps.drainMs;
     this.#layout = deps.layout;
-    this.#alarm = new DeadlineTimer(() => this.#onAlarm());
+    this.#alarm = new DeadlineTimer(() => this.input((node, now) => node.advance(now, Date.now())));
     this.#identityStore = deps.identityStore;
     this.#formatVersion = deps.identityStore?.formatVersion ?? FORMAT_INITIAL;
-    this.#engine = deps.engine(this, () => this.background.job("storage"));
+    this.#engine = deps.engine(this, () => this.#node.background.job("storage"));
     this.memory = new MemoryBudget(
       deps.maxMemory,
       deps.config.valueBytesMax,
@@ -395,39 +402,25 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return () => this.#fatalListeners.delete(listener);
   }
 
+  /** The node's reports. Their clock is `performance.now()`. Use `input` for everything else. */
+  get node(): NodeQueries {
+    return this.#node;
+  }
+
   layout(): Layout {
     return this.#node.layout;
-  }
-
-  /** The current GC epoch. Messages that the server injects into the node must carry it. */
-  get gcEpoch(): number {
-    return this.#node.gcEpoch;
-  }
-
-  /** See `Node.clusterTime`. */
-  get clusterTime(): number {
-    return this.#node.clusterTime;
   }
 
   /** Returns undefined unless the node is running. */
   readJournal(query: JournalQuery): JournalResult | undefined {
     if (!this.#isStarted) return undefined;
-    return this.#callNode((now) => this.#node.readJournal(now, Date.now(), query));
+    return this.input((node, now) => node.readJournal(now, Date.now(), query));
   }
 
   /** Returns undefined unless the node is running. */
   readIndex(query: IndexQuery): IndexResult | undefined {
     if (!this.#isStarted) return undefined;
-    return this.#callNode((now) => this.#node.readIndex(now, query));
-  }
-
-  /** See `Node.isJournalDurable`. */
-  isJournalDurable(time: number): boolean {
-    return this.#node.isJournalDurable(time);
-  }
-
-  journals(): readonly JournalReport[] {
-    return this.#callNode((now) => this.#node.journalReport(now)) ?? [];
+    return this.input((node, now) => node.readIndex(now, query));
   }
 
   stats(): EngineStats {
@@ -456,7 +449,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const { id, state } = this;
     const space = this.#identityStore?.measureSpace();
     this.#isDeviceFull = space !== undefined && space.freeBytes < DEVICE_FULL_BYTES;
-    const core = this.#callNode((now) => this.#node.condition(now)) ?? { id };
+    const core = this.input((node, now) => node.condition(now)) ?? { id };
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
     return {
@@ -476,73 +469,22 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return checkSafeToStop(this.layout(), this.id, conditions);
   }
 
-  /** See `Node.discardDamaged`. */
-  discardDamaged(partition: number, keyHash: number): boolean {
-    return this.#callNode((now) => this.#node.discardDamaged(now, partition, keyHash)) ?? false;
-  }
-
-  /** See `Node.damagedRows`. */
-  damagedRows(): readonly RowAddress[] {
-    return this.#callNode(() => this.#node.damagedRows()) ?? [];
-  }
-
   /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
   #rowLength(key: Key): number {
     if (this.#stopped !== undefined) return 0;
     return this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
   }
 
-  get openRequests(): number {
-    return this.#node.openRequests;
-  }
-
-  /** The state of the commit logs of linearizable buckets. */
-  get logs(): Pick<CommitLogs, "unmergedSequence" | "holdsBucket"> & {
-    readonly recovery: Pick<CommitLogs["recovery"], "hasAllVotes">;
-  } {
-    return this.#node.logs;
-  }
-
-  /** Executes a recovery command. The report is empty once the node has stopped. */
-  logRecovery(command: LogRecoveryCommand): LogRecoveryReport {
-    const report = this.#callNode((now) => this.#node.logs.recovery.execute(now, command));
-    return report ?? EMPTY_LOG_RECOVERY_REPORT;
-  }
-
-  /** Returns the progress of tombstone GC. */
-  tombstones(): TombstoneGcReport {
-    return this.#node.tombstones();
-  }
-
-  regionLag(): readonly RegionLag[] {
-    return this.#node.regionLag(performance.now());
-  }
-
-  /** Returns the size of each bucket that has a limit. */
-  bucketUsage(): readonly BucketUsageReport[] {
-    return this.#node.bucketUsage();
-  }
-
-  /** The node's scheduler for background work. Its clock is `performance.now()`. */
-  get background(): BackgroundScheduler {
-    return this.#node.background;
-  }
-
-  /** Returns the current load, and how much background work is throttled. */
-  load(): LoadReport {
-    return this.#node.load(performance.now());
-  }
-
   /** Executes a hint command. The report is empty once the node has stopped. */
   hints(command: HintCommand): HintReport {
-    const report = this.#callNode((now) => this.#node.hints(now, command));
+    const report = this.input((node, now) => node.hints(now, command));
     return report ?? { isCounted: false, targets: [] };
   }
 
   /** Executes an anti-entropy command. The report is empty once the node has stopped. */
   repair(command: RepairCommand): RepairReport {
     return (
-      this.#callNode((now) => this.#node.repair(now, command)) ?? emptyRepairReport(this.generation)
+      this.input((node, now) => node.repair(now, command)) ?? emptyRepairReport(this.generation)
     );
   }
 
@@ -553,44 +495,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       : emptyReport(this.#layout.epoch);
   }
 
-  /** Whether this node knows of a later layout than the one that it has adopted. */
-  get isLayoutBehind(): boolean {
-    return this.#node.isLayoutBehind;
-  }
-
   isConnected(peer: NodeId): boolean {
     return this.#node.isConnected(peer);
-  }
-
-  /** Whether this node owns the partition, but may lack writes that it once acknowledged. */
-  isRefilling(partition: number): boolean {
-    return this.#node.isRefilling(partition);
-  }
-
-  /** False for a layout voter whose acceptor state is or may be lost. */
-  get hasVote(): boolean {
-    return this.#node.layoutReport().hasVote;
-  }
-
-  /** See `ClusterLayout.isStaleDataHandedOver`. An event listener may read this. */
-  get isStaleDataHandedOver(): boolean {
-    return this.#node.isStaleDataHandedOver;
-  }
-
-  /** See `WorkReport.verified`. */
-  verifiedPartitions(): readonly (readonly [partition: number, ageMs: number])[] {
-    return this.#node.verifiedPartitions(performance.now());
-  }
-
-  refillReport(): RefillReport {
-    return this.#node.refillReport(performance.now());
-  }
-
-  /** Proposes the next layout to the voters. `done` is not called once the node has stopped. */
-  changeLayout(next: Layout, done: (agreement: LayoutAgreement) => void): void {
-    this.#callNode((now) =>
-      this.#node.changeLayout(now, next, (_at, agreement) => done(agreement)),
-    );
   }
 
   /** The highest format version that this node may write or send. */
@@ -625,6 +531,22 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   // Inputs
+
+  /**
+   * Gives the node an input. At the end of the tick, its effects are flushed and the timer is set
+   * again. An exception is fatal. Returns undefined once the node has stopped.
+   */
+  input<Result>(call: (node: Node, now: number) => Result): Result | undefined {
+    if (this.#stopped !== undefined) return undefined;
+    try {
+      return call(this.#node, this.#startInput());
+    } catch (error) {
+      this.#crash(error);
+      return undefined;
+    } finally {
+      this.#tick.schedule();
+    }
+  }
 
   receive(from: NodeId, message: Message): void {
     if (this.#stopped !== undefined) return;
@@ -692,11 +614,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#crash(error);
       return undefined;
     }
-  }
-
-  /** See `Node.watchKey`. */
-  watchKey(key: Key, action: WatchAction): void {
-    this.#callNode((now) => this.#node.watchKey(now, key, action));
   }
 
   cancel(id: number): void {
@@ -816,7 +733,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const version = this.#node.journalVersion;
     if (version === this.#journalVersion && this.#lastShortage === null) return;
     if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) {
-      this.#callNode((now) => this.#node.shedJournals(now, this.memory.journalBytesKept));
+      this.input((node, now) => node.shedJournals(now, this.memory.journalBytesKept));
     }
     if (version !== this.#journalVersion) this.onJournaled?.();
     this.#journalVersion = version;
@@ -968,7 +885,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       return (
         this.#checkSpace(request) ??
         hold(bytes) ??
-        this.#callNode((now) => this.#node.step(now, run, stamped)) ??
+        this.input((node, now) => node.step(now, run, stamped)) ??
         this.#rejection()
       );
     };
@@ -995,28 +912,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       );
     }
     account.close();
-    this.#callNode((now) => this.#node.endProgram(now, run, end));
+    this.input((node, now) => node.endProgram(now, run, end));
   }
 
   #take(id: number): OpenRequest | undefined {
     const open = this.#open.take(id);
     if (open !== undefined) this.#gate.finish(open);
     return open;
-  }
-
-  /**
-   * Calls the node and treats an exception as fatal. Returns undefined once the node has stopped.
-   */
-  #callNode<Result>(call: (now: number) => Result): Result | undefined {
-    if (this.#stopped !== undefined) return undefined;
-    try {
-      return call(this.#startInput());
-    } catch (error) {
-      this.#crash(error);
-      return undefined;
-    } finally {
-      this.#tick.schedule();
-    }
   }
 
   #abandon(ids: readonly number[]): void {
@@ -1027,13 +929,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     // A write takes effect even if its client disconnects right after sending it.
     this.#startBatch();
-    if (this.#stopped !== undefined) return;
-    try {
-      this.#node.abandon(this.#startInput(), new Set(ids));
-    } catch (error) {
-      this.#crash(error);
-    }
-    this.#tick.schedule();
+    this.input((node, now) => node.abandon(now, new Set(ids)));
   }
 
   /** Fails a request that never reached the node, and emits the event that the node would have. */
@@ -1090,7 +986,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const tokens = this.#loadedTokens;
     if (tokens.length === 0) return;
     this.#loadedTokens = [];
-    this.#callNode((now) => this.#node.loaded(now, Date.now(), tokens));
+    this.input((node, now) => node.loaded(now, Date.now(), tokens));
   }
 
   #drainCompletions(): void {
@@ -1107,16 +1003,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
         this.#crash(error);
       }
     }
-  }
-
-  #onAlarm(): void {
-    if (this.#stopped !== undefined) return;
-    try {
-      this.#node.advance(this.#startInput(), Date.now());
-    } catch (error) {
-      this.#crash(error);
-    }
-    this.#tick.schedule();
   }
 
   async #close(): Promise<void> {

@@ -5,7 +5,7 @@ import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { EngineReader } from "../../core/storage/engine.ts";
-import { KeySurveys, type SurveyedNode } from "./key-survey.ts";
+import { KeySurveys, type SurveyedHost } from "./key-survey.ts";
 
 /** A store whose pages each take 20 ms on the mocked clock, and never end. */
 test("key survey: under load, it reads for a short burst and then waits for its share", async (t) => {
@@ -23,7 +23,7 @@ test("key survey: under load, it reads for a short burst and then waits for its 
   const node = {
     id,
     rows: rows as EngineReader | undefined,
-    background: { job: () => ({ isThrottled: () => true }) },
+    node: { background: { job: () => ({ isThrottled: () => true }) } },
     layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
   };
   const surveys = new KeySurveys(node);
@@ -39,7 +39,7 @@ test("key survey: under load, it reads for a short burst and then waits for its 
 
 test("key survey: a count looks up each partition once, however many buckets it has", async (t) => {
   const keyspaces = t.mock.fn(() => new Map());
-  const surveys = new KeySurveys({ rows: { keyspaces } } as unknown as SurveyedNode);
+  const surveys = new KeySurveys({ rows: { keyspaces } } as unknown as SurveyedHost);
   const counts = await surveys.count(["a/", "b/", "c/"], [0, 1]);
   assert.deepEqual([counts, keyspaces.mock.callCount()], [[], 2]);
 });
@@ -60,7 +60,7 @@ test("key survey: a count is exact until the rows differ from those of the surve
   const surveys = new KeySurveys({
     id,
     rows,
-    background: { job: () => ({ isThrottled: () => false }) },
+    node: { background: { job: () => ({ isThrottled: () => false }) } },
     layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
   });
   const one = { keyspace: "b/", keys: 1, expiring: 0, ttlMs: 0 };

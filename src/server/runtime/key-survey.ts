@@ -36,11 +36,13 @@ const WAIT_MS = 100;
 /** A survey pauses if nobody has asked for its results for this long. */
 const UNWANTED_MS = 120_000;
 
-export interface SurveyedNode {
+export interface SurveyedHost {
   readonly id: NodeId;
   /** Undefined once the node has stopped. */
   readonly rows: EngineReader | undefined;
-  readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
+  readonly node: {
+    readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
+  };
   layout(): Layout;
 }
 
@@ -71,7 +73,7 @@ class TimeDebt {
 }
 
 export class KeySurveys {
-  readonly #node: SurveyedNode;
+  readonly #host: SurveyedHost;
   /** All work delays the next survey, and the work under client load delays the next slice. */
   readonly #allWork: TimeDebt = new TimeDebt();
   readonly #loadedWork: TimeDebt = new TimeDebt();
@@ -80,8 +82,8 @@ export class KeySurveys {
   #running: Promise<void> | undefined = undefined;
   #wantedUntil = 0;
 
-  constructor(node: SurveyedNode) {
-    this.#node = node;
+  constructor(host: SurveyedHost) {
+    this.#host = host;
   }
 
   async largeKeys(
@@ -108,14 +110,14 @@ export class KeySurveys {
     const wanted = keyspaces && new Set(keyspaces);
     const stored: [partition: number, keyspace: string][] = [];
     for (const partition of new Set(partitions)) {
-      for (const name of this.#node.rows?.keyspaces(partition).keys() ?? []) {
+      for (const name of this.#host.rows?.keyspaces(partition).keys() ?? []) {
         if (wanted?.has(name) ?? hasUserKeys(name)) stored.push([partition, name]);
       }
     }
     const survey = stored.length > 0 ? await this.#latest() : undefined;
     const counts = new Map<string, KeyCounts>();
     for (const [partition, keyspace] of stored) {
-      const totals = this.#node.rows?.keyspaces(partition).get(keyspace);
+      const totals = this.#host.rows?.keyspaces(partition).get(keyspace);
       if (totals === undefined) continue;
       const found = survey?.tallies.get(tallyName(partition, keyspace));
       const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
@@ -135,11 +137,11 @@ export class KeySurveys {
   /** Starts a survey if one is due. Returns the last complete one, or else the first one. */
   async #latest(): Promise<Survey | undefined> {
     const now = performance.now();
-    const { id, rows } = this.#node;
+    const { id, rows } = this.#host;
     this.#wantedUntil = now + UNWANTED_MS;
     if (rows === undefined) return undefined;
     if (this.#open === undefined && this.#allWork.waitMs(now) === 0) {
-      this.#open = new Survey(rows, ownedPartitions(this.#node.layout(), id));
+      this.#open = new Survey(rows, ownedPartitions(this.#host.layout(), id));
     }
     const open = this.#open;
     if (open === undefined) return this.#complete;
@@ -150,14 +152,14 @@ export class KeySurveys {
   }
 
   async #run(survey: Survey): Promise<void> {
-    while (this.#node.rows !== undefined && performance.now() < this.#wantedUntil) {
+    while (this.#host.rows !== undefined && performance.now() < this.#wantedUntil) {
       const startedAt = performance.now();
       let now = startedAt;
       while (survey.share < 1 && now < startedAt + SLICE_MS) {
         survey.readPage();
         now = performance.now();
       }
-      const isLoaded = this.#node.background.job("scans").isThrottled(now);
+      const isLoaded = this.#host.node.background.job("scans").isThrottled(now);
       this.#allWork.charge(now, now - startedAt);
       if (isLoaded) this.#loadedWork.charge(now, now - startedAt);
       if (survey.share === 1) {

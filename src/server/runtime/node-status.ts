@@ -43,7 +43,7 @@ export function buildNodeStatus(
   const layout = host.layout();
   const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
-  const refill = host.refillReport();
+  const refill = host.node.refillReport(performance.now());
   const { targets } = host.hints({ kind: "list" });
   const condition = host.condition();
   const { user, system } = process.cpuUsage();
@@ -59,8 +59,7 @@ export function buildNodeStatus(
     restoreCheck,
     notReady: [...condition.waitsFor, ...shortageReasons(condition.full)],
     condition,
-    damagedKeys: host
-      .damagedRows()
+    damagedKeys: (host.input((node) => node.damagedRows()) ?? [])
       .slice(0, DAMAGED_KEYS_MAX)
       .map(({ key }) => key.slice(0, KEY_LENGTH_MAX)),
     refill,
@@ -69,19 +68,19 @@ export function buildNodeStatus(
     peers,
     keys,
     bytes,
-    openRequests: host.openRequests,
+    openRequests: host.node.openRequests,
     requests: host.requests.status(),
     cpuMs: Math.round((user + system) / 1_000),
     residentBytes: process.memoryUsage.rss(),
     memory: host.memory.status(),
     hints: targets.reduce((sum, target) => sum + target.keys, 0),
-    regionLag: host.regionLag(),
+    regionLag: host.node.regionLag(performance.now()),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
-    load: host.load(),
-    tombstones: host.tombstones(),
-    buckets: host.bucketUsage(),
+    load: host.node.load(performance.now()),
+    tombstones: host.node.tombstones(),
+    buckets: host.node.bucketUsage(),
     unsharded: unshardedSizes(host),
-    journals: host.journals(),
+    journals: host.input((node, now) => node.journalReport(now)) ?? [],
     lastTransfer,
     certificateExpiresAt,
     listeners,

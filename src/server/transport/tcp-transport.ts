@@ -172,7 +172,7 @@ export class TcpTransport
   // Transport
 
   get clusterTime(): number {
-    return this.#host.clusterTime;
+    return this.#host.node.clusterTime;
   }
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
@@ -536,7 +536,7 @@ export function nodeHandshake(host: Host, address: string): HandshakeMessage {
     layoutEpoch: layout.epoch,
     layoutFingerprint: layout.fingerprint(),
     address,
-    gcEpoch: host.gcEpoch,
+    gcEpoch: host.node.gcEpoch,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
   };

@@ -59,11 +59,11 @@ export class BlockedClients {
   readonly #watched: Set<Key> = new Set();
   readonly close: () => void;
 
-  constructor(host: Pick<Host, "onEvent" | "watchKey">) {
+  constructor(host: Pick<Host, "onEvent" | "input">) {
     this.#queues = new WaitQueues((key, action) => {
       if (action === "watch") this.#watched.add(key);
       else if (action === "unwatch") this.#watched.delete(key);
-      host.watchKey(key, action);
+      host.input((node, now) => node.watchKey(now, key, action));
     });
     this.close = host.onEvent((event) => {
       if (event.kind !== "watched-key-changed") return;
