@@ -20,13 +20,7 @@ import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { Collectable } from "../model/causality/collectable.ts";
-import {
-  collectableFromMs,
-  collectableKind,
-  recordBytesOf,
-  rowDeadFromMs,
-  rowDigest,
-} from "../storage/row.ts";
+import { collectableFromMs, collectableKind, rowDeadFromMs, rowDigest } from "../storage/row.ts";
 import { indexBytesOf } from "../replication/secondary-index/local-indexes.ts";
 import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
@@ -218,7 +212,6 @@ export function transferStore(
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
-    recordIn: recordBytesOf,
     // A malformed record counts as merged: the source replica has no usable copy of it either.
     merge: (partition, key, record) => mergeCopy(partition, key, record, true) !== "rejected",
     dominates: (partition, key, metadata) => {

@@ -64,7 +64,7 @@ export class KeyspaceScanner implements RowScanner {
         ? this.#rows.scan(partition, inner, limit, name)
         : this.#seekAndScan(partition, seek(String(inner ?? name)), limit, name, seek);
     if (slice.next === undefined) return { ...slice, next: this.after(name) };
-    return { ...slice, next: `${name}${typeof slice.next === "number" ? "n" : "s"}${slice.next}` };
+    return { ...slice, next: name + formatPosition(slice.next) };
   }
 
   /** Returns the position that skips the rest of a keyspace, or undefined if it is the last. */
@@ -98,7 +98,12 @@ export class KeyspaceScanner implements RowScanner {
   }
 }
 
-function parsePosition(text: string): ScanPosition | undefined {
+export function formatPosition(position: ScanPosition): string {
+  return `${typeof position === "number" ? "n" : "s"}${position}`;
+}
+
+/** Reverses `formatPosition`. The empty text stands for the start of a scan. */
+export function parsePosition(text: string): ScanPosition | undefined {
   if (text === "") return undefined;
   return text.startsWith("n") ? Number(text.slice(1)) : text.slice(1);
 }

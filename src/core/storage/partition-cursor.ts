@@ -1,6 +1,7 @@
 /**
  * Reads one partition, or a range of partitions in ascending order, a slice at a time. The caller
  * sets the pace, and rows may change between slices (see `RowScanner.scan` for the guarantees).
+ * It serves background work within a node. Peers and clients read through `page-reader.ts`.
  */
 import { assert } from "../base/assert.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -17,7 +18,6 @@ export class PartitionCursor {
   readonly #end: number;
   #partition: number;
   #position: ScanPosition | undefined = undefined;
-  #hasGap = false;
 
   /** Covers `count` partitions, starting at `first`. */
   constructor(rows: RowScanner, first: number, count = 1) {
@@ -35,17 +35,10 @@ export class PartitionCursor {
     return this.#partition >= this.#end;
   }
 
-  /** Whether any slice so far may have omitted rows. See `ScanSlice.hasGap`. */
-  get hasGap(): boolean {
-    return this.#hasGap;
-  }
-
   /** Returns about `limit` rows of the current partition. An empty slice does not imply the end. */
   read(limit: number): CursorSlice {
     assert(!this.isDone, "the cursor has no more partitions to read");
-    const slice = this.#rows.scan(this.#partition, this.#position, limit);
-    const { entries, damaged = [], next } = slice;
-    if (slice.hasGap) this.#hasGap = true;
+    const { entries, damaged = [], next } = this.#rows.scan(this.#partition, this.#position, limit);
     this.#position = next;
     if (next === undefined) this.#partition++;
     return { entries, damaged };

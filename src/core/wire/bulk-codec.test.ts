@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { keyOf } from "../model/ring/key.ts";
 import type { BulkResponse, BulkRequest, KeyRecord } from "./bulk-codec.ts";
@@ -8,7 +9,6 @@ import {
   decodeBulkRequest,
   encodeBulk,
   MERGE_RECORDS_MAX,
-  POSITION_BYTES_MAX,
 } from "./bulk-codec.ts";
 
 const HEAD_BYTES = 5;
@@ -40,9 +40,9 @@ test("bulk codec: limits the position size in requests and responses", () => {
     return { kind: "rows-response", id: 1, next, damaged: [], records: [ROW] };
   };
   for (const frame of [request, response]) {
-    const longest = frame(new Uint8Array(POSITION_BYTES_MAX));
+    const longest = frame(new Uint8Array(CURSOR_BYTES_MAX));
     assert.deepEqual(again(longest), longest);
-    assert.equal(again(frame(new Uint8Array(POSITION_BYTES_MAX + 1))), undefined);
+    assert.equal(again(frame(new Uint8Array(CURSOR_BYTES_MAX + 1))), undefined);
   }
 });
 

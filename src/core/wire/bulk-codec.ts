@@ -6,6 +6,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { CURSOR_BYTES_MAX, DAMAGED_KEYS_MAX } from "../storage/page-reader.ts";
 import {
   type PubSubRequest,
   type PubSubResponse,
@@ -196,12 +197,10 @@ export type BulkRequestBody =
   | Omit<JournalRequest, "id">
   | Omit<PubSubRequest, "id">;
 
-export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
 export const VERSION_KEYS_MAX = 128;
-export const DAMAGED_KEYS_MAX = 4096;
 
-const position = maxLength(blob, POSITION_BYTES_MAX);
+const position = maxLength(blob, CURSOR_BYTES_MAX);
 const optionalName: WireField<string | undefined> = {
   write: (writer, value) => nameOrEmpty.write(writer, value ?? ""),
   read: (reader) => nameOrEmpty.read(reader) || undefined,

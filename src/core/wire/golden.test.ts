@@ -370,17 +370,23 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["layout-talk-fenced", rebalanceEnvelope({ kind: "fence-response", id: 7 })],
   [
     "layout-talk-rows-ask",
-    rebalanceEnvelope({ kind: "rows-request", id: 7, partition: 9, epoch: 300, page: 2 }),
+    rebalanceEnvelope({
+      kind: "rows-request",
+      id: 7,
+      partition: 9,
+      epoch: 300,
+      isDamaged: true,
+      cursor: "n2",
+    }),
   ],
   [
     "layout-talk-rows",
     rebalanceEnvelope({
       kind: "rows-response",
       id: 7,
-      page: 2,
       gcEpoch: 7,
-      isLast: true,
       isDamaged: false,
+      next: "n3",
       rows: [{ key: KEY, record: BYTES }],
     }),
   ],
@@ -402,17 +408,23 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "layout-talk-outlines-ask",
-    rebalanceEnvelope({ kind: "metadata-request", id: 7, partition: 9, epoch: 300, page: 2 }),
+    rebalanceEnvelope({
+      kind: "metadata-request",
+      id: 7,
+      partition: 9,
+      epoch: 300,
+      isDamaged: true,
+      cursor: "n2",
+    }),
   ],
   [
     "layout-talk-outlines",
     rebalanceEnvelope({
       kind: "metadata-response",
       id: 7,
-      page: 2,
       gcEpoch: 3,
-      isLast: true,
       isDamaged: false,
+      next: "n3",
       rows: [],
     }),
   ],

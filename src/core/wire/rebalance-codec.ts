@@ -5,10 +5,12 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutMessage, TransferPageResponse } from "../cluster/rebalance/messages.ts";
 import type { PaxosMessage } from "../consensus/paxos/messages.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
+import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 import {
   type WireFields,
   MessageTable,
+  binary,
   bool,
   firstFlag,
   inRange,
@@ -24,13 +26,13 @@ import {
 /** This code is followed by a whole Paxos message, which has a code of its own. */
 const PAXOS_CODE = 9;
 
-const pageRequest = { id: u64, partition: u16, epoch: varint, page: varint };
+const cursor = binary(CURSOR_BYTES_MAX);
+const pageRequest = { id: u64, partition: u16, epoch: varint, isDamaged: bool, cursor };
 const pageResponse: WireFields<TransferPageResponse> = {
   id: u64,
-  page: varint,
   gcEpoch: varint,
-  isLast: firstFlag(2),
-  isDamaged: nextFlag(1),
+  isDamaged: bool,
+  next: cursor,
   rows: restList(keyRecord, Infinity),
 };
 

@@ -42,14 +42,19 @@ import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
-import { DAMAGED, type EngineReader, type ScanPosition } from "../../core/storage/engine.ts";
+import { DAMAGED, type EngineReader } from "../../core/storage/engine.ts";
 import {
   isListed,
   type KeySeeker,
-  KeyspaceScanner,
   seekWithin,
   listedKeyspaces,
 } from "../../core/storage/key-selection.ts";
+import {
+  type PageLimits,
+  type PageRequest,
+  readRowPage,
+  type RowFilter,
+} from "../../core/storage/page-reader.ts";
 import {
   type BulkKeysRequest,
   type BulkRecordRequest,
@@ -59,9 +64,7 @@ import {
   type BulkRejectionReason,
   type BulkMergeRequest,
   type BulkMergeResult,
-  type KeyRecord,
   type BulkRowsResponse,
-  DAMAGED_KEYS_MAX,
   NO_TUPLES,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
@@ -89,11 +92,6 @@ export interface BulkRequester {
 const MIB = 1024 * 1024;
 /** Queued requests are served in the same tick until they have used this much time. */
 const TICK_BUDGET_MS = 0.5;
-/**
- * Maximum rows per engine scan. It is small because later rows may be much larger than earlier
- * ones.
- */
-const SCAN_ROWS_MAX = 32;
 const LOG_POLL_MS = 5;
 const SYNC_POLL_MS = 1;
 const QUEUE_LENGTH_MAX = 256;
@@ -280,14 +278,20 @@ export class BulkDataService {
     }
     const { rows } = this.#host;
     if (rows === undefined) return this.#reject(request, requester, "busy");
-    const plan = scanPlanFor(request, rows);
-    const isFirst = position.length === 0;
-    const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
-    if (!isFirst && from === undefined) return this.#reject(request, requester, "unknown-position");
-    const page = this.#readPage(request.id, rows, plan, from);
-    if (typeof page === "string") this.#reject(request, requester, page);
-    else if (request.kind === "keys-request") requester.respond(page);
-    else this.#respondOnceDurable(request, requester, page, this.#host.node.clusterTime);
+    const cursor = this.#cursors.open(position);
+    if (cursor === undefined) return this.#reject(request, requester, "unknown-position");
+    const page = readRowPage(rows, {
+      boot: this.#host.generation,
+      cursor,
+      ...scanOf(request, rows),
+    });
+    if (page === "unknown-cursor") return this.#reject(request, requester, "unknown-position");
+    if (page === "gap") return this.#reject(request, requester, "damaged");
+    const { damaged, records } = page;
+    const next = this.#cursors.seal(page.next);
+    const response = { kind: "rows-response", id: request.id, next, damaged, records } as const;
+    if (request.kind === "keys-request") requester.respond(response);
+    else this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
   }
 
   /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
@@ -324,72 +328,6 @@ export class BulkDataService {
       row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
     const damaged = row === DAMAGED ? [key] : [];
     requester.respond({ kind: "rows-response", id, next: EMPTY_BYTES, damaged, records });
-  }
-
-  /**
-   * Reads one page as a series of slices; a slice is the result of one engine scan. Reading can
-   * stop only between slices, so a slice that is much larger than the page allows is read again,
-   * one row at a time.
-   */
-  #readPage(
-    id: number,
-    engine: EngineReader,
-    {
-      enginePartition,
-      keyspaces,
-      seekers,
-      isFirstOnly,
-      bytesMax,
-      msMax,
-      matches,
-      extractRecord,
-    }: ScanPlan,
-    from: ScanPosition | undefined,
-  ): BulkRowsResponse | BulkRejectionReason {
-    const endsAt = performance.now() + msMax;
-    const records: KeyRecord[] = [];
-    const damaged: Key[] = [];
-    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces, seekers);
-    let position = from;
-    let rows = 0;
-    let bytes = 0;
-    let limit = 1;
-    let limitMax = SCAN_ROWS_MAX;
-    do {
-      const slice = (scanner ?? engine).scan(enginePartition, position, limit);
-      if (slice.hasGap) return "damaged";
-      let sliceBytes = 0;
-      for (const { key, row } of slice.entries) sliceBytes += key.length + row.length;
-      if (limit > 1 && bytes + sliceBytes > 2 * bytesMax) {
-        limit = limitMax = 1;
-        continue;
-      }
-      position = slice.next;
-      let isSkipping = false;
-      for (const { key, row } of slice.entries) {
-        const record = matches(key) ? extractRecord(row) : undefined;
-        if (record === undefined) continue;
-        records.push({ key, record });
-        isSkipping = isFirstOnly && hasValue(record);
-        if (!isSkipping) continue;
-        position = scanner!.after(keyspaceOf(key));
-        break;
-      }
-      for (const key of slice.damaged ?? []) if (matches(key)) damaged.push(key);
-      rows += slice.entries.length + (slice.damaged?.length ?? 0);
-      bytes += sliceBytes;
-      // Estimate how many more rows fit, from the average size so far.
-      const estimatedRows =
-        bytes === 0 ? limitMax : Math.floor(((bytesMax - bytes) * rows) / bytes);
-      limit = isSkipping ? 1 : Math.max(1, Math.min(limitMax, estimatedRows));
-    } while (
-      position !== undefined &&
-      bytes < bytesMax &&
-      damaged.length <= DAMAGED_KEYS_MAX - SCAN_ROWS_MAX &&
-      performance.now() < endsAt
-    );
-    const next = this.#cursors.seal(enginePartition, position);
-    return { kind: "rows-response", id, next, damaged, records };
   }
 
   #merge(request: BulkMergeRequest, requester: BulkRequester): void {
@@ -446,6 +384,12 @@ function toMergeResult(reason: RejectReason): BulkMergeResult {
   return reason === "late" ? "stale-epoch" : reason;
 }
 
+/** Upper bound on the page size that a client can request. A single row may exceed it. */
+const PAGE_BYTES_MAX: number = 1024 * 1024;
+const ROWS_MS_MAX = 4;
+/** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
+const KEYS_MS_MAX = 1;
+
 /**
  * Describes which rows a request reads and which part of each row it returns.
  *
@@ -453,63 +397,38 @@ function toMergeResult(reason: RejectReason): BulkMergeResult {
  *     keys-request            record metadata, filtered by prefix   scans
  *     keys-request, hinted    the same for hints
  */
-
-interface ScanPlan {
-  /** The engine partition that holds the rows. */
-  readonly enginePartition: number;
-  /** The keyspaces to read, or undefined for the whole partition. */
-  readonly keyspaces: readonly string[] | undefined;
-  readonly seekers?: ReadonlyMap<string, KeySeeker>;
-  readonly isFirstOnly: boolean;
-  /** Limit on the bytes read for one response. */
-  readonly bytesMax: number;
-  /** A page ends early after this much time. */
-  readonly msMax: number;
-  readonly matches: (key: Key) => boolean;
-  /** Returns undefined if the row cannot be decoded. */
-  readonly extractRecord: (row: Uint8Array) => Uint8Array | undefined;
-}
-
-/** Upper bound on the page size that a client can request. A single row may exceed it. */
-const PAGE_BYTES_MAX: number = 1024 * 1024;
-const ROWS_MS_MAX = 4;
-/** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
-const KEYS_MS_MAX = 1;
-
-function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineReader): ScanPlan {
-  const { partition } = request;
+function scanOf(
+  request: BulkRowsRequest | BulkKeysRequest,
+  rows: EngineReader,
+): Pick<PageRequest, "partition" | "filter" | "limits"> {
   if (request.kind === "rows-request") {
-    const { bucket } = request;
+    const { partition, bucket, bytesMax } = request;
     const kinds = ["plain", "tuple", "chunk"] as const;
-    return {
-      enginePartition: partition,
-      keyspaces: bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind)),
-      isFirstOnly: false,
-      bytesMax: Math.min(request.bytesMax, PAGE_BYTES_MAX),
-      msMax: ROWS_MS_MAX,
-      matches: () => true,
-      extractRecord: recordBytesOf,
-    };
+    const keyspaces =
+      bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind));
+    const limits = limitsOf(Math.min(bytesMax, PAGE_BYTES_MAX), ROWS_MS_MAX);
+    return { partition, filter: { keyspaces, recordOf: recordBytesOf }, limits };
   }
   const { isHinted, isFirstOnly } = request;
-  const enginePartition = isHinted ? HINT_PARTITIONS + partition : partition;
-  return {
-    enginePartition,
-    ...selectKeys(request, rows.sortsAllKeys === true, () => [
-      ...rows.keyspaces(enginePartition).keys(),
-    ]),
-    isFirstOnly,
-    bytesMax: PAGE_BYTES_MAX,
-    msMax: KEYS_MS_MAX,
-    extractRecord: isHinted ? hintMetadata : rowMetadata,
+  const partition = isHinted ? HINT_PARTITIONS + request.partition : request.partition;
+  const filter = {
+    ...selectKeys(request, rows.sortsAllKeys === true, () => [...rows.keyspaces(partition).keys()]),
+    recordOf: isHinted ? hintMetadata : rowMetadata,
+    endsKeyspace: isFirstOnly ? hasValue : undefined,
   };
+  return { partition, filter, limits: limitsOf(PAGE_BYTES_MAX, KEYS_MS_MAX) };
+}
+
+function limitsOf(bytes: number, msMax: number): PageLimits {
+  const endsAt = performance.now() + msMax;
+  return { rows: Infinity, bytes, isTimeUp: () => performance.now() >= endsAt };
 }
 
 function selectKeys(
   { prefix, tuplesFrom }: BulkKeysRequest,
   sortsAllKeys: boolean,
   storedKeyspaces: () => readonly string[],
-): Pick<ScanPlan, "keyspaces" | "seekers" | "matches"> {
+): Pick<RowFilter, "keyspaces" | "seekers" | "matches"> {
   if (kindOf(prefix) === "chunk") {
     const matches = (key: Key): boolean => key.startsWith(prefix);
     const seekers = new Map([[keyspaceOf(prefix), seekWithin(prefixBounds(prefix))]]);

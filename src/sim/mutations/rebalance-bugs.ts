@@ -2,6 +2,7 @@
 import { bitCount } from "../../core/base/bit-count.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
+import { NO_CURSOR } from "../../core/storage/page-reader.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
 import { ClusterLayout } from "../../core/cluster/rebalance/cluster-layout.ts";
 import { Refill } from "../../core/cluster/rebalance/refill.ts";
@@ -24,9 +25,9 @@ function transferTruncated(): Undo {
     TransferSender.prototype,
     "respond",
     (original) =>
-      function (this: TransferSender, from, request) {
-        const response = original.call(this, from, request);
-        return response === undefined ? undefined : { ...response, isLast: true };
+      function (this: TransferSender, request, rowsMax) {
+        const page = original.call(this, request, rowsMax);
+        return page && { ...page, response: { ...page.response, next: NO_CURSOR } };
       },
   );
 }

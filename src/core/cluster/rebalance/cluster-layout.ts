@@ -129,7 +129,7 @@ export class ClusterLayout implements Subsystem {
   readonly #loopback: LayoutMessage[] = [];
 
   constructor(deps: ClusterLayoutDeps) {
-    const { self, config, rows, effects, random } = deps;
+    const { self, config, rows, effects, random, gcEpoch } = deps;
     this.#progressReporter = new ProgressReporter(config.repeatMs);
     const isUp = (node: NodeId): boolean => node === self || deps.isUp(node);
     this.#deps = deps;
@@ -143,9 +143,9 @@ export class ClusterLayout implements Subsystem {
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, systemRows: this.#systemRows, effects, send, isUp };
     this.#freshness = new LayoutFreshness(self, this.#systemRows, layout);
-    this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch, (partition) =>
-      this.isRefilling(partition),
-    );
+    const firstId = random.integer(ID_START_MAX);
+    const isRefilling = (partition: number): boolean => this.isRefilling(partition);
+    this.#sender = new TransferSender({ ...shared, boot: firstId, layout, gcEpoch, isRefilling });
     const { isGcEpochStale, job, moveLog, onRefilled } = deps;
     this.#pageRequests = new PageQueue({
       job,
@@ -164,7 +164,6 @@ export class ClusterLayout implements Subsystem {
       }),
     });
     const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
-    const firstId = random.integer(ID_START_MAX);
     const refill = (this.#refill = new Refill({
       ...shared,
       downtime,
@@ -408,7 +407,6 @@ export class ClusterLayout implements Subsystem {
       case "stale-rows-offer":
         return this.#onStaleRowsOffer(now, from, message);
       case "stale-rows-ack":
-        this.#sender.dropScans(from, message.partition);
         return this.#cleanup.onAck(now, from, message);
       case "vote-rejected":
         // The leader resends layouts to lagging members, but no node does that for the leader.
@@ -441,16 +439,11 @@ export class ClusterLayout implements Subsystem {
     this.#reportBacklog(now);
     // A page is merged without interruption, so it is smaller while clients may be waiting.
     const isSmall = request.kind === "rows-request" && !isRefill && job.isThrottled(now);
-    const response = this.#sender.respond(
-      to,
-      request,
-      Math.max(pageRows(), isSmall ? 1 : PAGE_ROWS),
-    );
-    this.#send(to, response ?? { kind: "rows-rejected", id: request.id });
-    const rows = this.#sender.lastRows(to, request);
-    const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
-    job.charge(now, pageCost(rows.length, request.kind === "metadata-request"), bytes);
-    return rows.length;
+    const page = this.#sender.respond(request, Math.max(pageRows(), isSmall ? 1 : PAGE_ROWS));
+    this.#send(to, page?.response ?? { kind: "rows-rejected", id: request.id });
+    const rows = page?.response.rows.length ?? 0;
+    job.charge(now, pageCost(rows, request.kind === "metadata-request"), page?.bytes ?? 0);
+    return rows;
   }
 
   /** An owner reads a partition that is not moving from another owner only to refill it. */
@@ -501,7 +494,6 @@ export class ClusterLayout implements Subsystem {
     const fences = this.#earlyFences;
     this.#earlyFences = [];
     for (const { from, request } of fences) this.#onFenceRequest(now, from, request);
-    this.#sender.onLayout();
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
     this.#deps.onAdopted(now, layout, before);

@@ -4,9 +4,9 @@
  *     new owner                          old owners
  *        │── fence-request ─────────────────▶│  each stops accepting writes for the old epoch
  *        │◀───────────────── fence-response ─│
- *        │── rows-request (page 0) ─────────▶│  to the leaving owner, or to all of them
- *        │◀────────────────── rows-response ─│  one page per request
- *        │── metadata-request (page 0) ─────▶│  all pages again, without the values
+ *        │── rows-request ──────────────────▶│  to the leaving owner, or to all of them
+ *        │◀────────────────── rows-response ─│  one page, and the cursor of the next
+ *        │── metadata-request ──────────────▶│  all pages again, without the values
  *        │◀────────────── metadata-response ─│  a page with anything new is fetched in full
  *
  *     any member                         voters
@@ -43,11 +43,14 @@ export interface FenceResponse {
 
 export interface TransferPageRequest {
   readonly kind: "rows-request" | "metadata-request";
+  /** Each page has a new ID. It stays the same if the page is requested again. */
   readonly id: number;
   readonly partition: number;
   readonly epoch: number;
-  /** Counts from 0. The most recent page may be requested again, as rows or as metadata. */
-  readonly page: number;
+  /** The `isDamaged` of the previous page, or false for the first page. */
+  readonly isDamaged: boolean;
+  /** The `next` of the previous page, or `NO_CURSOR` for the first page. */
+  readonly cursor: string;
 }
 
 export interface TransferredRow {
@@ -59,18 +62,18 @@ export interface TransferredRow {
 export interface TransferPageResponse {
   readonly kind: "rows-response" | "metadata-response";
   readonly id: number;
-  readonly page: number;
   /**
    * The GC epoch in which the rows were read. If it is stale on arrival, the rows may include
    * values whose tombstones have since been collected.
    */
   readonly gcEpoch: number;
-  readonly isLast: boolean;
   /**
-   * Some rows in this or an earlier page were unreadable, or the sender is still refilling the
+   * Some rows in this or an earlier page were unreadable, or the sender was still refilling the
    * partition. The missing rows must come from another owner.
    */
   readonly isDamaged: boolean;
+  /** The cursor of the next page, or `NO_CURSOR` if this is the last one. */
+  readonly next: string;
   readonly rows: readonly TransferredRow[];
 }
 

@@ -8,16 +8,16 @@ import { PAGE_ROWS } from "./transfer-sender.ts";
 const A = nodeId("a");
 const B = nodeId("b");
 
-function request(id: number, page = 0): TransferPageRequest {
-  return { kind: "rows-request", id, partition: 3, epoch: 1, page };
+function request(id: number): TransferPageRequest {
+  return { kind: "rows-request", id, partition: 3, epoch: 1, isDamaged: false, cursor: "" };
 }
 
 test("page queue: sends one page at a time, when the scheduler allows it", () => {
   let pauseMs = 2;
   const job = { readyAt: 0 };
   const sent: string[] = [];
-  const handle = (now: number, to: string, { id, page }: TransferPageRequest): number => {
-    sent.push(`${to}${id}/${page}`);
+  const handle = (now: number, to: string, { id }: TransferPageRequest): number => {
+    sent.push(`${to}${id}`);
     job.readyAt = now + pauseMs;
     return 1;
   };
@@ -25,16 +25,16 @@ test("page queue: sends one page at a time, when the scheduler allows it", () =>
   queue.enqueue(100, A, request(1));
   queue.enqueue(100, A, request(2));
   queue.enqueue(100, B, request(1));
-  assert.deepEqual(sent, ["a1/0"]);
+  assert.deepEqual(sent, ["a1"]);
   assert.equal(queue.nextDeadline, 102);
   pauseMs = 16;
   queue.advance(102);
-  assert.deepEqual(sent, ["a1/0", "a2/0"]);
+  assert.deepEqual(sent, ["a1", "a2"]);
   assert.equal(queue.nextDeadline, 118);
   // The receiver times out and repeats its request.
   queue.enqueue(110, B, request(1));
   queue.advance(118);
-  assert.deepEqual(sent, ["a1/0", "a2/0", "b1/0"]);
+  assert.deepEqual(sent, ["a1", "a2", "b1"]);
   assert.equal(queue.nextDeadline, Number.POSITIVE_INFINITY);
 });
 

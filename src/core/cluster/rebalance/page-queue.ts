@@ -26,7 +26,7 @@ const WAITING_MAX = 1_024;
 
 export class PageQueue<Message extends { readonly id: number }> {
   readonly #deps: PageQueueDeps<Message>;
-  /** Keyed by transfer ID and sender. A repeated message replaces the queued one. */
+  /** Keyed by request ID and sender. A repeated message replaces the queued one. */
   readonly #waiting: Map<string, { readonly from: NodeId; readonly message: Message }> = new Map();
   #rowsSinceAdvance = 0;
 

@@ -5,8 +5,6 @@ import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 
 export interface RowStore extends RowReader, RowScanner {
-  /** Extracts the encoded record from a row, which is the part that is sent to other nodes. */
-  recordIn(row: Uint8Array): Uint8Array;
   /** Merges a record from another owner. Returns false if that is not possible right now. */
   merge(partition: number, key: Key, record: Uint8Array): boolean;
   /** Whether the local row is readable and includes everything in a record with this metadata. */

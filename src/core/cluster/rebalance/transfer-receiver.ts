@@ -253,8 +253,8 @@ export class TransferReceiver {
     const transfer = this.#transferById(response.id);
     if (transfer?.isWaitingFor(from, response) !== true) return;
     if (this.#awaited?.transfer === transfer) this.#awaited = undefined;
-    // Tombstones may have been collected since these rows were read, so restart the scan.
-    if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
+    // Tombstones may have been collected since these rows were read, so the request is repeated.
+    if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return;
     const { rows, job } = this.#deps;
     const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
     job.charge(now, pageCost(response.rows.length, response.kind === "metadata-response"), bytes);

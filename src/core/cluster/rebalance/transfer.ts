@@ -20,6 +20,7 @@
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { NO_CURSOR } from "../../storage/page-reader.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutMessage, TransferPageResponse } from "./messages.ts";
@@ -49,10 +50,7 @@ export interface TransferDeps {
 }
 
 export class Transfer {
-  /**
-   * The ID of the current scan. Every restarted scan gets a new one, because the pages of two scans
-   * do not line up when rows are added, removed or changed in between.
-   */
+  /** The ID of the current request. It changes with the cursor, so late pages are ignored. */
   id: number;
   readonly partition: number;
   readonly epoch: number;
@@ -69,7 +67,9 @@ export class Transfer {
   #usesFallbacks = false;
   /** Verification switches to `repairing` for one page when it finds missing rows. */
   #pass: "copying" | "verifying" | "repairing";
-  #page = 0;
+  #cursor: string = NO_CURSOR;
+  /** Whether a page of the current scan has reported missing rows. */
+  #isDamaged = false;
   #requestAt: Instant;
   /** The sources that have a damaged row for a key that this node had no row for at the time. */
   readonly damagedAt: Set<NodeId> = new Set();
@@ -149,9 +149,9 @@ export class Transfer {
     this.#startReading(now);
   }
 
-  isWaitingFor(from: NodeId, { kind, page }: TransferPageResponse): boolean {
+  isWaitingFor(from: NodeId, { kind }: TransferPageResponse): boolean {
     if ((kind === "metadata-response") !== this.isVerifying) return false;
-    return this.#state === "reading" && from === this.#remaining[0] && page === this.#page;
+    return this.#state === "reading" && from === this.#remaining[0];
   }
 
   /** Called after the expected page has been merged or verified. */
@@ -160,10 +160,10 @@ export class Transfer {
       this.rows += response.rows.length;
       for (const { key, record } of response.rows) this.bytes += key.length + record.length;
     }
-    this.#page++;
+    this.#moveTo(response.next, response.isDamaged);
     this.#requestAt = now;
     if (this.#pass === "repairing") this.#pass = "verifying";
-    if (!response.isLast) return;
+    if (response.next !== NO_CURSOR) return;
     if (response.isDamaged) this.#addFallbackSources();
     // If only the first source is copied, the next one verifies the same rows.
     const isVerifiedByNext = this.#deps.copies === "first" && this.#remaining.length > 1;
@@ -181,7 +181,7 @@ export class Transfer {
     this.#requestAt = now;
   }
 
-  /** Restarts the scan, because the source lost its position or read the rows too long ago. */
+  /** Restarts the scan, because the source rejected the cursor or the epoch. */
   onRejected(now: Instant, from: NodeId): void {
     if (this.#state !== "reading" || from !== this.#remaining[0]) return;
     this.#startScan();
@@ -239,8 +239,13 @@ export class Transfer {
   }
 
   #startScan(): void {
+    this.#moveTo(NO_CURSOR, false);
+  }
+
+  #moveTo(cursor: string, isDamaged: boolean): void {
     this.id = this.#deps.nextId();
-    this.#page = 0;
+    this.#cursor = cursor;
+    this.#isDamaged = isDamaged;
   }
 
   /** Adds all other reachable old owners as sources. */
@@ -256,8 +261,8 @@ export class Transfer {
 
   #requestPage(): void {
     const { partition, epoch, send } = this.#deps;
-    const page = this.#page;
+    const page = { id: this.id, isDamaged: this.#isDamaged, cursor: this.#cursor };
     const kind = this.isVerifying ? "metadata-request" : "rows-request";
-    send(this.#remaining[0]!, { kind, id: this.id, partition, epoch, page });
+    send(this.#remaining[0]!, { kind, partition, epoch, ...page });
   }
 }
