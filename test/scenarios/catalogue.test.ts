@@ -113,7 +113,12 @@ test("catalogue: a majority confirms a change that equals a node's settings", ()
 });
 
 test("catalogue: changes during a rebalance fail no request and are kept when it ends", () => {
-  const sim = new Simulation({ seed: 5, nodes: 5, members: 4, rebalance: { trashMs: 1_000 } });
+  const sim = new Simulation({
+    seed: 5,
+    nodes: 5,
+    members: 4,
+    rebalance: { cleanupDelayMsMax: 1_000 },
+  });
   const checkers = ALL_CHECKERS.map((factory) => factory(sim));
   for (const { observer } of checkers) if (observer) sim.observe(observer);
   sim.runFor(3_000);

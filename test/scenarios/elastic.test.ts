@@ -6,7 +6,12 @@ import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 test("elastic: growing from three to five nodes under writes preserves every value", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 5,
+    members: 3,
+    rebalance: { cleanupDelayMsMax: 1_000 },
+  });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 100; i++) client.put(`k${i}`, `v${i}`);
@@ -214,7 +219,12 @@ test("elastic: a restarted voter waits for its peers before serving alone", () =
 });
 
 test("elastic: a node can be added while a member's disk is full, and that member removed", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 5,
+    members: 3,
+    rebalance: { cleanupDelayMsMax: 1_000 },
+  });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 100; i++) client.put(`k${i}`, `v${i}`);

@@ -17,7 +17,12 @@ function written(sim: Simulation, value: string, w = 2): readonly Key[] {
 }
 
 test("copies: the old owner keeps rows while the only other copy is on a fallback that is the new owner", () => {
-  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, rebalance: { trashMs: 10 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 3,
+    replicas: 2,
+    rebalance: { cleanupDelayMsMax: 10 },
+  });
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
   const keys = written(sim, "v").filter((key) => sim.row(N3, key) && !sim.row(N2, key));
@@ -52,7 +57,12 @@ test("copies: a row corrupted on the new owner during the transfer is sent again
 });
 
 test("copies: values are transferred once, however often they are verified", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { trashMs: 10 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 4,
+    members: 3,
+    rebalance: { cleanupDelayMsMax: 10 },
+  });
   sim.runFor(2_000);
   written(sim, "v".repeat(2_000));
   let bytes = 0;
@@ -127,12 +137,13 @@ test("copies: a replica with a full disk and missing rows does not block its own
 });
 
 test("copies: a replica's confirmation no longer counts after it loses its disk", () => {
-  const rebalance = { trashMs: 20_000 };
-  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, rebalance });
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
   sim.runFor(2_000);
   const keys = written(sim, "v");
   sim.changeMembers([N1, N2, N3], N2, () => {});
-  sim.runFor(10_000);
+  // The cleanup starts when the change ends, so n3 confirms the rows of n2, and n1 does not.
+  const hasEnded = (): boolean => sim.layout.nodes.length === 3 && !sim.layout.change;
+  assert.ok(sim.runUntil(hasEnded, { within: 10_000 }));
   sim.node(N1).crash();
   sim.runFor(30_000);
   sim.node(N3).crash();

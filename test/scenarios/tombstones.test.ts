@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { GcEpochs } from "#src/core/replication/tombstone-gc/gc-epochs.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
 import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
-import type { Simulation } from "#src/sim/cluster/simulation.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 import { cluster, ID, KEY, FAST_GC } from "../support/gc-cluster.ts";
@@ -27,6 +27,19 @@ function collectsAll(sim: Simulation): boolean {
   const isCollected = (): boolean => sim.nodes.every((node) => sim.contents(node).length === 0);
   return sim.runUntil(isCollected, { within: ROUNDS_MS });
 }
+
+test("tombstones: the former replicas of a key do not block its collection after a node joins", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, tombstoneGc: FAST_GC });
+  sim.runFor(2_000);
+  const client = sim.client("c", { node: "n1" });
+  const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
+  for (const key of keys) done(sim, client.put(key, "v"));
+  sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
+  const hasJoined = (): boolean => sim.layout.nodes.length === 4 && !sim.layout.change;
+  assert.ok(sim.runUntil(hasJoined, { within: 60_000 }), sim.layoutBlockers);
+  for (const key of keys) done(sim, client.delete(key));
+  assert.ok(collectsAll(sim));
+});
 
 test("tombstones: a delete confirmed by all nodes is collected on all replicas", () => {
   const sim = cluster();

@@ -87,7 +87,7 @@ export function frequentRebalances(base: RunOptions): RunOptions {
       rebalance: {
         downTimeoutMs: 3_600_000,
         pageBytes: 64,
-        trashMs: 10,
+        cleanupDelayMsMax: 10,
         stepEveryMs: 20,
         repeatMs: 50,
       },

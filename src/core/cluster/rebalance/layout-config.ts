@@ -12,8 +12,8 @@ export interface LayoutConfig {
   readonly waitsForDamagedRows: boolean;
   /** The interval between steps of a change. Each step advances all partitions that are ready. */
   readonly stepEveryMs: number;
-  /** How long a node keeps the rows of partitions that it no longer owns. */
-  readonly trashMs: number;
+  /** The longest time for which the cleanup of a former partition waits for a change to end. */
+  readonly cleanupDelayMsMax: number;
 }
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
@@ -23,5 +23,5 @@ export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
   downTimeoutMs: 10_000,
   waitsForDamagedRows: true,
   stepEveryMs: 250,
-  trashMs: 24 * 60 * 60 * 1000,
+  cleanupDelayMsMax: 24 * 60 * 60 * 1000,
 };

@@ -27,7 +27,7 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
   let erased = 0;
   const deps = {
     self: A,
-    config: { ...DEFAULT_LAYOUT_CONFIG, trashMs: 0 },
+    config: { ...DEFAULT_LAYOUT_CONFIG, cleanupDelayMsMax: 0 },
     rows: {
       scan: (partition: number, _from: unknown, limit: number) => {
         const entries = [...rows[partition]!]

@@ -2,7 +2,7 @@
  * Erases the rows of partitions that this node no longer holds, including rows on a restored disk.
  *
  *     sent to a new owner ─────────────────┐
- *     found ──▶ offered ──owners have it──▶ kept for a day ──▶ offered again ──▶ erased
+ *     found ──▶ offered ──owners have it──▶ kept ──change ends──▶ offered again ──▶ erased
  *
  * An old owner may have the last or second-to-last copy of a write. It may have been down while the
  * partition moved, or its successor may have lost its disk or been the fallback that held the other
@@ -10,8 +10,12 @@
  * they hold all of them. A change does not wait for owners that are down, because it may be
  * replacing them.
  *
- * Rows of a partition that this node is about to receive again are not kept for a day. They may
- * hold values whose tombstones have since been collected, and would resurrect them.
+ * The rows are kept while a change is in progress, so that their cleanup does not slow down its
+ * transfers. They are kept no longer, because they take space, and tombstone GC cannot collect a
+ * key of which this node has an old row.
+ *
+ * Rows of a partition that this node is about to receive again are not kept. They may hold values
+ * whose tombstones have since been collected, and would resurrect them.
  */
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -224,7 +228,10 @@ export class PartitionCleanup {
   #eraseAt(partition: number, { state, foundAt }: StalePartition): Instant {
     if (state === "offered" || state === "erased") return NEVER;
     if (state === "erasing" || this.#willOwn(partition)) return Number.NEGATIVE_INFINITY;
-    return foundAt + this.#deps.config.trashMs;
+    const { self, config } = this.#deps;
+    // A node that has left the cluster can no longer offer its rows to the owners.
+    const isDue = this.#layout.change === undefined && this.#layout.node(self) !== undefined;
+    return isDue ? Number.NEGATIVE_INFINITY : foundAt + config.cleanupDelayMsMax;
   }
 
   /** Whether the change in progress will transfer the partition to this node again. */
