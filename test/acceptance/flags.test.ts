@@ -1,19 +1,60 @@
 /** Tests the settings and flags that no other test covers. */
 import assert from "node:assert/strict";
-import fs, { mkdtempSync, rmSync } from "node:fs";
+import fs, { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { GrammeError, open, text } from "gramme";
+import { createProgram } from "#src/cli/program.ts";
+import { exitCodeOfError } from "#src/cli/shared/failure.ts";
+import { writeTokens } from "#src/net/auth/token-file.ts";
+import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { FLAGS } from "../../scripts/commands.ts";
+import { Certificates } from "../support/certificates.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
-import { recordSettings } from "../support/usage.ts";
+import { recordCommand, recordSettings } from "../support/usage.ts";
 
 const MIB = 1024 * 1024;
+
+/** The paths of all commands that connect to a cluster, such as "layout plan". */
+const CLUSTER_COMMANDS = [...FLAGS.keys()].filter((path) => {
+  return FLAGS.get(path)!.some(({ long }) => long === "--token-file");
+});
+/** Arguments that get a command as far as its connection. Others get "x" for each required one. */
+const ARGUMENTS: Readonly<Record<string, readonly string[]>> = {
+  "atomic-batch": ["delete", "[1]"],
+  range: ["[1]"],
+  import: ["-"],
+  export: ["-"],
+  "collection change": ["x", "set.add", "x"],
+  "compare-and-set": ["x", "x", "--expect", "x"],
+  "bucket set": ["x", "--ttl", "1s"],
+  "bucket drop": ["x", "--yes"],
+  "hints drop": ["--target", "x"],
+  "finalize-upgrade": ["--yes"],
+  backup: [join(tmpdir(), "gramme-never-made")],
+};
+
+/** Runs a command that must fail. It runs in this process, because there are dozens of them. */
+async function failureOf(path: string, flags: readonly string[]): Promise<Error> {
+  const names = path.split(" ");
+  const program = await createProgram((name) => name === names[0]);
+  const command = names.reduce((parent, name) => {
+    return parent.commands.find((each) => each.name() === name)!;
+  }, program);
+  const required = command.registeredArguments.filter((each) => each.required).map(() => "x");
+  const args = [...names, ...(ARGUMENTS[path] ?? required), ...flags];
+  recordCommand(args);
+  return program.parseAsync(args, { from: "user" }).then(
+    () => assert.fail(`${path} succeeded`),
+    (error: unknown) => error as Error,
+  );
+}
 
 test("flags: request flags take effect with one of three replicas left", async () => {
   const dev = await Dev.start(["--memory"]);
@@ -40,7 +81,7 @@ test("flags: request flags take effect with one of three replicas left", async (
         ["-r 2", "-w 2", "--pr 2", "--pw 2", "--session"],
       ],
       ["get key -r 1", /^0 value/, ["-r 2", "--pr 2", "--session"]],
-      ["delete new -r 1 -w 1", /^0/, ["-r 2", "-w 2", "--pr 2", "--session"]],
+      ["delete new -r 1 -w 1", /^0/, ["-r 2", "-w 2", "--pr 2", "--pw 2", "--session"]],
     ];
     for (const [command, done, rejected] of alone) {
       assert.match(await run(command), done, command);
@@ -102,39 +143,44 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
   const silent = createServer(() => {});
   const [port = 0] = await freePorts(1);
   await new Promise<void>((resolve) => silent.listen({ host: "127.0.0.1", port }, resolve));
-  const commands = [
-    "put k v",
-    "get k",
-    "delete k",
-    "import -",
-    "export -",
-    "atomic-batch delete [1]",
-    "status",
-    "changes",
-    "watch",
-    ...["list", "show b", "set b --ttl 1s", "unset b", "count b", "drop b --yes"].map(
-      (each) => `bucket ${each}`,
-    ),
-    ...["list", "add i p", "remove i", "range i", "count i"].map((each) => `index ${each}`),
-    "ring",
-    "safe-to-stop n0",
-    "finalize-upgrade --yes",
-    ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
-    ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
-    ...["status", "force"].map((each) => `log-recovery ${each}`),
-  ];
-  const others = ["locate k", "repair", "bench", `backup ${join(tmpdir(), "gramme-never-made")}`];
   try {
-    for (const command of [...commands, ...others]) {
-      const args = [...command.split(" "), "--node", at(port), "--timeout", "50"];
-      const { code, stderr } = await gramme(args);
-      assert.equal(code, 3, `${command}: ${stderr}`);
-      assert.match(stderr, /no response in time/, command);
+    for (const path of CLUSTER_COMMANDS) {
+      const error = await failureOf(path, ["--node", at(port), "--timeout", "50"]);
+      assert.equal(exitCodeOfError(error), 3, `${path}: ${error.message}`);
+      assert.match(error.message, /no response (in time|within 50 ms)/, path);
     }
     const { stderr } = await gramme(["get", "k", "--node", at(port), "--timeout", "0"]);
     assert.match(stderr, /--timeout/);
   } finally {
     silent.close();
+  }
+});
+
+test("flags: every command presents its client certificate and its token", async (t) => {
+  const certificates = new Certificates();
+  t.after(() => certificates.remove());
+  const [tokens, tokenFile] = [join(certificates.dir, "tokens"), join(certificates.dir, "token")];
+  // The node names an expired token only after the TLS handshake, and then no command goes on.
+  const secret = generateToken("old");
+  writeTokens(tokens, [{ name: "old", hash: hashToken(secret), grants: [], expiresMs: 1 }]);
+  writeFileSync(tokenFile, `${secret}\n`);
+  const listen = at((await freePorts(1))[0]!);
+  const problems = new Set<string>();
+  await using _ = await open({
+    node: { id: "n0", listen, tokens, tls: certificates.make("node", "n0") },
+    onEvent: (event) => {
+      if (event.kind === "login-failed") problems.add(event.problem);
+    },
+  });
+  const { ca, cert, key } = certificates.make("client", "app");
+  const flags = ["--node", listen, "--timeout", "20s", "--token-file", tokenFile];
+  flags.push("--tls-ca", ca, "--tls-cert", cert, "--tls-key", key);
+  for (const path of CLUSTER_COMMANDS) {
+    problems.clear();
+    const error = await failureOf(path, flags);
+    assert.ok(GrammeError.is(error, "FORBIDDEN"), `${path}: ${error.message}`);
+    await until(`the node reports the login of ${path}`, () => problems.size > 0);
+    assert.deepEqual([...problems], ["token old has expired"], path);
   }
 });
 

@@ -152,6 +152,8 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
   assert.match(stdout, /^cache +- +- +1 +all +1 h +1 GiB +5000 +- +- +- +~?\d+ +\d/m);
+  const { buckets } = await dev.json(["bucket", "list"]);
+  assert.ok((buckets as { name: string }[]).some(({ name }) => name === "undeclared"));
   const journaled = ["bucket", "set", "orders", "--journal", "1h", "--journal-max-bytes", "1GiB"];
   const journal = { retentionMs: HOUR_MS, maxBytes: 2 ** 30 };
   assert.deepEqual((await dev.json(journaled))["settings"], { journal });

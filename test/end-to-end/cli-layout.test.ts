@@ -45,6 +45,22 @@ test("layout: plan shows the effect of each flag", async () => {
     );
     const so = await plan("--replicas 3");
     assert.deepEqual([so.isNoop, so.moved, so.epoch], [true, 0, 1]);
+
+    // The new node never starts, so this change stays in progress until it is reverted.
+    const replace = [
+      "layout",
+      "apply",
+      "--add",
+      "n3=127.0.0.1:1",
+      "--remove",
+      "n1,n2",
+      "--no-wait",
+    ];
+    assert.equal((await dev.run(replace)).code, 2, "two nodes cannot hold three replicas");
+    const { change } = await dev.json([...replace, "--force", "--placement", "ring"]);
+    assert.deepEqual(change, { ...(change as object), strategy: "ring", leaving: ["n1", "n2"] });
+    const reverted = (await dev.json(["layout", "revert", "--no-wait"]))["change"];
+    assert.deepEqual((reverted as { leaving: unknown } | null)?.leaving ?? ["n3"], ["n3"]);
   } finally {
     await dev.stop();
   }

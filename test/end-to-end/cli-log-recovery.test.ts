@@ -34,6 +34,8 @@ test("log-recovery: force requires --yes and keeps the surviving values", async 
     const calm = await gramme(["log-recovery", "force", ...at]);
     assert.equal(calm.code, 0, calm.stderr);
     assert.match(calm.stdout, /no node is recovering commit logs/);
+    const listed = await gramme(["log-recovery", "force", "--json", ...at]);
+    assert.equal((JSON.parse(listed.stdout) as { nodes: unknown[] }).nodes.length, 5);
 
     for (const index of LOST) await cluster.nodes[index]!.stop();
     for (const index of LOST) await cluster.startNode(index);

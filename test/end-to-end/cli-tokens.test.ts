@@ -21,7 +21,11 @@ test("tokens: a secret is printed once and is not stored in the token file", asy
     const days = (Date.parse(token!.expires) - Date.now()) / 86_400_000;
     assert.ok(days > 29 && days <= 30, `${days} days`);
     assert.equal((await gramme(["tokens", "create", "shop", ...allowed, ...file])).code, 2);
-    assert.equal((await gramme(["tokens", "revoke", "shop", ...file])).code, 0);
+    const revoked = await gramme(["tokens", "revoke", "shop", ...file, "--json"]);
+    assert.deepEqual(
+      [revoked.code, JSON.parse(revoked.stdout)],
+      [0, { name: "shop", revoked: true }],
+    );
     assert.equal((await gramme(["tokens", "revoke", "shop", ...file])).code, 1);
   } finally {
     rmSync(dir, { recursive: true });

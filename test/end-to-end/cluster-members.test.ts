@@ -90,9 +90,11 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     assert.match(shown.stdout, /paused while changing to 4 nodes/);
     const resumed = await cluster.layout(["resume", "--no-wait"]);
     assert.match(resumed.stdout, /is changing to 4 nodes/);
+    type Change = { readonly id: number; readonly isPaused: boolean };
+    const { id, isPaused } = (await cluster.layoutJson(["pause"]))["change"] as Change;
+    const again = (await cluster.layoutJson(["resume", "--no-wait"]))["change"] as Change;
+    assert.deepEqual([isPaused, again.isPaused], [true, false]);
     await cluster.layout(["pause"]);
-    const { change } = await cluster.layoutJson(["show"]);
-    const { id } = change as { id: number };
     await refused(["revert", "--change", `${(id + 1) >>> 0}`], 2, /has been reverted or replaced/);
     const back = await cluster.layout(["revert", "--change", `${id}`]);
     assert.match(back.stderr, /n3 will be removed/);

@@ -343,6 +343,12 @@ test("indexes: the CLI adds, lists, queries and removes them", async () => {
   assert.equal((await cli("count", "byN", "[2]")).stdout, "1\n");
   const bounds = ["--start", "[1]", "--end", "[4]", "-r", "1", "--json"];
   assert.match((await cli("count", "byN", ...bounds)).stdout, /"count"/);
+  const namesAfter = async (...args: string[]): Promise<readonly string[]> => {
+    const { indexes } = await dev.json(["index", ...args, "--bucket", "db1"]);
+    return (indexes as { name: string }[]).map(({ name }) => name).toSorted();
+  };
+  assert.deepEqual(await namesAfter("add", "byM", "m"), ["byM", "byN"]);
+  assert.deepEqual(await namesAfter("remove", "byM"), ["byN"]);
   assert.match((await cli("remove", "byN")).stdout, /has no indexes/);
   assert.equal((await cli("remove", "byN")).code, 2);
 });

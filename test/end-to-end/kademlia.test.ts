@@ -9,6 +9,7 @@ import { Certificates } from "../support/certificates.ts";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { recordSettings } from "../support/usage.ts";
 
 const PATIENT = { requestTimeoutMs: 10_000 };
 const VALUE = Uint8Array.of(0, 255, 7);
@@ -27,7 +28,9 @@ async function startNodes(
     const own = index === 0 ? { partitions: 16 } : { seeds: [addresses[index - 1]!] };
     const request = { timeoutMs: 10_000 };
     stores.push(
-      await open({ node: { id, listen, kademlia: true, request, ...own, ...settingsOf(id) } }),
+      await open({
+        node: { id, listen, kademlia: true, request, ...own, ...recordSettings(settingsOf(id)) },
+      }),
     );
   }
   await eventually(
@@ -43,7 +46,7 @@ async function startNodes(
 }
 
 test("kademlia: a client finds the owners of any key from one address, in several hops", async (t) => {
-  const overlay = { k: 3, alpha: 2, refreshIntervalMs: 1_000, rpcTimeoutMs: 10_000 };
+  const overlay = { k: 3, refreshIntervalMs: 1_000 };
   const { stores, addresses } = await startNodes(t, 7, () => ({ overlay }));
   const keys = Array.from({ length: 40 }, (_, index) => `key ${index}`);
   await eventually(

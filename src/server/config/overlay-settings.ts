@@ -2,7 +2,7 @@
 import { CONTACTS_MAX } from "../../core/kademlia/messages.ts";
 import { DEFAULT_OVERLAY, type OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import { section, setting, type ValuesOf } from "./setting.ts";
-import { DAY, duration, integer, MINUTE } from "./value-schemas.ts";
+import { DAY, duration, integer } from "./value-schemas.ts";
 
 /** The Kademlia parameters of a node. */
 export type OverlaySettings = ValuesOf<typeof OVERLAY>;
@@ -13,16 +13,6 @@ export const OVERLAY = section({
     DEFAULT_OVERLAY.bucketSize,
     "Contacts per k-bucket and per reply, and the number of nodes that store a record",
     { isClusterWide: true },
-  ),
-  alpha: setting(
-    integer(1, 32),
-    DEFAULT_OVERLAY.lookupConcurrency,
-    "Concurrent queries per lookup",
-  ),
-  rpcTimeoutMs: setting(
-    duration(5, MINUTE),
-    DEFAULT_OVERLAY.rpcTimeoutMs,
-    "Longest wait for one reply; the timeout adapts to round-trip times, down to a tenth of this",
   ),
   refreshIntervalMs: setting(
     duration(1_000, DAY),
@@ -42,12 +32,11 @@ export const OVERLAY = section({
   ),
 });
 
-export function toOverlayConfig({ k, alpha, ...others }: OverlaySettings): OverlayConfig {
+export function toOverlayConfig({ k, ...others }: OverlaySettings): OverlayConfig {
   return {
     ...DEFAULT_OVERLAY,
     ...others,
     bucketSize: k,
-    lookupConcurrency: alpha,
     neighborIntervalMs: Math.min(DEFAULT_OVERLAY.neighborIntervalMs, others.refreshIntervalMs),
     republishIntervalMs: Math.min(DEFAULT_OVERLAY.republishIntervalMs, others.recordTtlMs / 4),
   };
