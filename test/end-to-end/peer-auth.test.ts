@@ -15,18 +15,21 @@ import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { LAYOUT_QUERY, OneShotRequest } from "#src/server/transport/one-shot-request.ts";
 import { eventually } from "../support/eventually.ts";
+import { at, freePorts } from "../support/ports.ts";
 import { CLIENT, encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
 
 const SECRET = "a secret that is long enough for a cluster";
 const CHALLENGE = { kind: "challenge", nonce: new Uint8Array(32), needsToken: false } as const;
-/** A node admits an unknown peer that claims a newer layout. */
+/** A node that has other members would admit this unknown peer, because its layout is newer. */
 const INTRUDER = { ...NODE, layoutEpoch: 99 };
 
 async function start(t: TestContext, secret?: string): Promise<RunningNode> {
   const tokens = join(temporaryDirectory(t), "tokens");
   writeTokens(tokens, []);
-  const settings = { id: "n0", listen: "127.0.0.1:0", partitions: 16, tokens };
-  const node = await startNode({ ...settings, ...(secret && { secret }) });
+  const [listen] = (await freePorts(1)).map(at);
+  const settings = { id: "n0", listen: listen!, partitions: 16, tokens };
+  const peers = [{ id: "n1", address: "127.0.0.1:2" }];
+  const node = await startNode({ ...settings, ...(secret && { secret, peers }) });
   t.after(() => node.stop());
   return node;
 }
@@ -38,7 +41,7 @@ async function attack(node: RunningNode, ...parts: Uint8Array[]): Promise<string
   await eventually("the close", async () => assert.ok(raw.isClosed));
   const harmless: number[] = [FRAME_KIND.challenge, FRAME_KIND.handshake, FRAME_KIND.rejection];
   for (const { kind } of raw.frames) assert.ok(harmless.includes(kind), `received kind ${kind}`);
-  assert.deepEqual(node.status().peers, []);
+  assert.ok(node.status().peers.every(({ id }) => id !== INTRUDER.nodeId));
   const body = raw.frames.find(({ kind }) => kind === FRAME_KIND.rejection)?.body;
   return body && decodeRejection(body, 0, body.length)?.code;
 }
