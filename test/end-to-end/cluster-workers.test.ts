@@ -99,6 +99,28 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   assert.equal(n0.log.match(/^(listening|ready|stopped) n0/gm)?.length, 3, n0.log);
 });
 
+test("workers: the first node of a grown cluster stops if it has lost its data", async (t) => {
+  const base = await freeBasePort(3);
+  const [first, second] = [at(base), at(base + 2)];
+  const start = (flags: string): RunningProcess => {
+    const running = RunningProcess.watch(["start", ...flags.split(" ")]);
+    t.after(() => running.stop());
+    return running;
+  };
+  const flags = `--id n0 --listen ${first} --workers 2 ${SMALL_RING.join(" ")}`;
+  const n0 = start(flags);
+  await output(n0, /^ready /m);
+  await output(start(`--id n1 --listen ${second} --join ${first}`), /--add n1=/);
+  const added = await gramme(["layout", "apply", "--add", `n1=${second}`, "--node", first]);
+  assert.equal(added.code, 0, added.stderr);
+  assert.equal(await n0.stop(), 0);
+  for (const seeds of ["", ` --seeds ${second}`]) {
+    const alone = start(flags + seeds);
+    assert.notEqual(await alone.ended(), 0);
+    assert.match(alone.stderr, /n0 has started a cluster by itself.*--join/);
+  }
+});
+
 test("workers: settings that cannot work with several workers are rejected", async () => {
   for (const [flags, problem] of [
     ["--redis 127.0.0.1:7401", /--listen and --redis both need port 7401/],

@@ -6,10 +6,12 @@ import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 import { eventually } from "../support/eventually.ts";
+import { at, freePorts } from "../support/ports.ts";
 import { encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
 
-const SETTINGS = { id: "n0", listen: "127.0.0.1:0", partitions: 16, seeds: ["127.0.0.1:1"] };
-/** A node that has seeds admits an unknown peer that claims a newer layout. */
+const PEERS = [{ id: NODE.nodeId, address: NODE.address }];
+const SETTINGS = { id: "n0", listen: at((await freePorts(1))[0]!), partitions: 16, peers: PEERS };
+/** Its layout epoch differs from the node's, so that the handshake compares no fingerprints. */
 const PEER = { ...NODE, layoutEpoch: 99, formatVersion: FORMAT_MAX, formatMax: FORMAT_MAX + 1 };
 
 test("format: a node announces a new version to its connected peers", async (t) => {

@@ -175,11 +175,10 @@ test("kademlia: the CLI stores and finds a record, and the metrics count the req
 });
 
 test("kademlia: a first node without its data stops, and rejoins with a seed", async (t) => {
-  // The members dial a larger id at once, but probe a smaller one only every 30 seconds.
-  const { stores, addresses } = await startNodes(t, 3, (id) => (id === "n0" ? { id: "z" } : {}));
+  const { stores, addresses } = await startNodes(t, 3);
   await stores[0]!.put("key", "value", { w: "all" });
   await stores[0]!.close();
-  const node = { id: "z", listen: addresses[0]!, kademlia: true };
+  const node = { id: "n0", listen: addresses[0]!, kademlia: true };
   let failure: unknown;
   const onFatal = (error: Error): void => void (failure = error);
   const alone = await open({ node, onFatal }).catch(onFatal);

@@ -66,7 +66,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     {
       description: "dead members are never contacted",
       rule: "M1",
-      apply: () => patchMethod(Rejoin.prototype, "contactDead", () => () => {}),
+      apply: () => patchMethod(Rejoin.prototype, "contactMissing", () => () => {}),
     },
   ],
   [

@@ -17,7 +17,7 @@ import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, type NodeId, nodeName, workerOf } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -260,12 +260,12 @@ export class TcpTransport
   validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined {
     if (remote.nodeId === "") return this.#checkClientLimit(tokenName);
     const layout = this.#host.layout();
-    // Accept an unknown node that has a newer layout, because that layout may include it. A
-    // process that is alone and has no seeds decides every layout itself, so none can be newer.
-    const isAlone = this.#deps.seeds.length === 0 && layout.nodes.every(({ id }) => id === this.id);
+    // Accept an unknown node that has a newer layout, because that layout may include it. The only
+    // node of a cluster decides every layout itself, in its first worker, so none can be newer.
+    const isAlone = layout.nodes.every(({ id }) => !isOtherNode(id, this.id));
     const isNewer = remote.layoutEpoch > layout.epoch;
     if (layout.node(remote.nodeId) === undefined && (!isNewer || isAlone)) {
-      if (isNewer) void this.#stopIfMemberOf(remote.address);
+      if (isNewer && workerOf(this.id) === 0) void this.#stopIfMemberOf(remote.address);
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
       const message = `${remote.nodeId} is not among ${nodes}`;
       return { code: NOT_MEMBER, message };
@@ -498,9 +498,12 @@ export class TcpTransport
     if ("problem" in endpoint) return;
     const result = await queryNode(LAYOUT_QUERY, endpoint, this.#pollOptions(this.#closing.signal));
     if ("problem" in result || this.#host.state !== "running") return;
-    const { clusterId, nodes } = result.response;
+    const { clusterId, nodes, change } = result.response;
     const own = formatAddress(this.#deps.advertise);
     if (!nodes.some((node) => node.id === this.id && node.address === own)) return;
+    // A joining node can get the next layout from another worker before this one has stored it.
+    const isNext = change !== undefined && result.response.epoch <= this.#host.layout().epoch + 1;
+    if (isNext && this.#host.layout().nodes.length > 1) return;
     this.#host.failed(
       `${nodeName(this.id)} has started a cluster by itself, but it is a member of cluster ` +
         `${clusterId} at ${address} and has lost its data; move its data directory away, and ` +

@@ -426,6 +426,17 @@ test("three members are contacted at startup, and dead members at their last add
   assert.ok(harness.contacted.length <= 120, `${harness.contacted.length}`);
 });
 
+test("a member that is suspect or has left is contacted in every probe interval", () => {
+  for (const state of ["suspect", "left"] as const) {
+    const harness = new Harness();
+    harness.gossip(A, [stateUpdate(B, state, 0, A)]);
+    harness.contacted.length = 0;
+    harness.run(2 * LAN_MEMBERSHIP.probeIntervalMs, [B]);
+    assert.equal(harness.state(B), state);
+    assert.deepEqual(harness.contacted, ["b at b:1", "b at b:1"]);
+  }
+});
+
 test("a stall discards probes, triggers a full sync and raises the awareness score", () => {
   const harness = new Harness();
   harness.run(5_000);

@@ -4,7 +4,8 @@
  * If both sides of a network partition gave up on each other, they would stay apart. Dead layout
  * members are therefore contacted indefinitely, a few at random in every probe interval. The sides
  * merge within about one interval, and the cost does not depend on the number of dead members. A
- * dead member is sent its accusation, which it refutes if it is alive.
+ * dead member is sent its accusation, which it refutes if it is alive. Members that are suspect or
+ * have left are contacted too, because one that returns with an empty disk may know no address.
  *
  * Seeds help when no address is known. While a layout member is missing, every seed without a known
  * live member at its address is contacted with exponential backoff. An isolated node backs off
@@ -24,8 +25,8 @@ import { type ClusterMember, accusationOf, isUp } from "./members.ts";
 import { NO_UPDATES, probe } from "./messages.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
-/** The number of dead members contacted per probe interval. */
-const DEAD_CONTACTED = 2;
+/** The number of missing members contacted per probe interval. */
+const MISSING_CONTACTED = 2;
 /** The number of members contacted at their configured address at startup. */
 const FIRST_CONTACTED = 3;
 /** The maximum delay between seed contacts on an isolated node, in probe intervals. */
@@ -35,8 +36,8 @@ const JITTER = 0.25;
 
 export class Rejoin implements DeadlineTarget {
   readonly #env: MembershipEnv;
-  readonly #deadContactTimer: Deadline = new Deadline({
-    onDeadline: (now) => this.contactDead(now),
+  readonly #contactTimer: Deadline = new Deadline({
+    onDeadline: (now) => this.contactMissing(now),
   });
   readonly #seedTimer: Deadline = new Deadline({ onDeadline: (now) => this.contactSeeds(now) });
   readonly #seeds: readonly string[];
@@ -67,12 +68,12 @@ export class Rejoin implements DeadlineTarget {
     }
     this.contactSeeds(now);
     deadlines.set(this.#deadline, now + random.fraction() * config.rejoinIntervalMs);
-    deadlines.set(this.#deadContactTimer, now + random.fraction() * config.probeIntervalMs);
+    deadlines.set(this.#contactTimer, now + random.fraction() * config.probeIntervalMs);
   }
 
   stop(): void {
     this.#env.deadlines.cancel(this.#deadline);
-    this.#env.deadlines.cancel(this.#deadContactTimer);
+    this.#env.deadlines.cancel(this.#contactTimer);
     this.#env.deadlines.cancel(this.#seedTimer);
   }
 
@@ -82,14 +83,16 @@ export class Rejoin implements DeadlineTarget {
     this.#env.deadlines.set(this.#deadline, now + this.#env.config.rejoinIntervalMs);
   }
 
-  contactDead(now: Instant): void {
+  contactMissing(now: Instant): void {
     const { members, effects, self, random, config, deadlines } = this.#env;
-    deadlines.set(this.#deadContactTimer, now + config.probeIntervalMs);
-    const isDead = (member: ClusterMember): boolean => member.state === "dead" && member.isInLayout;
-    for (const member of members.pick(random, DEAD_CONTACTED, isDead)) {
-      const accusation = accusationOf(member);
-      const updates = accusation === undefined ? NO_UPDATES : [accusation];
-      effects.send(member.id, probe(self.sender, random.next(), updates));
+    deadlines.set(this.#contactTimer, now + config.probeIntervalMs);
+    const isMissing = (each: ClusterMember): boolean => each.state !== "alive" && each.isInLayout;
+    for (const member of members.pick(random, MISSING_CONTACTED, isMissing)) {
+      if (member.state === "dead") {
+        const accusation = accusationOf(member);
+        const updates = accusation === undefined ? NO_UPDATES : [accusation];
+        effects.send(member.id, probe(self.sender, random.next(), updates));
+      }
       if (member.address !== "") effects.contact(member.address, member.id);
     }
   }
