@@ -108,6 +108,10 @@ export class FinalView implements RunView {
     return 0;
   }
 
+  latestWallMs(): number {
+    return this.wallMs();
+  }
+
   /** Hints are not observable from outside the node. */
   hint(): RowRead {
     return undefined;

@@ -57,14 +57,45 @@ test("expiry: a replica that was down at expiry does not resurrect the value", (
   assert.equal(sim.nodes.flatMap((node) => sim.contents(node)).length, 0);
 });
 
-test("expiry: setting a node's clock back does not resurrect a value", () => {
+test("expiry: setting a node's clock back does not resurrect a value that is collected", () => {
   const sim = cluster();
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000 }));
   const [preferred] = sim.replicas(ID);
-  sim.runFor(6_000);
-  assert.deepEqual(read(sim, { node: preferred! }), []);
+  sim.runFor(10_000);
   sim.node(preferred!).jumpClock(-3_600_000);
+  sim.runFor(1_000);
   assert.deepEqual(read(sim, { node: preferred! }), []);
+});
+
+test("expiry: a node follows its clock again after a jump ahead has been corrected", () => {
+  const sim = cluster();
+  const node = sim.replicas(ID)[0]!;
+  const client = sim.client("c", { node, w: "all" });
+  done(sim, client.put(KEY, "for an hour", { ttlMs: 3_600_000 }));
+  sim.node(node).jumpClock(24 * 3_600_000);
+  sim.runFor(5_000);
+  assert.deepEqual(read(sim, { node }), []);
+  sim.node(node).jumpClock(-24 * 3_600_000);
+  sim.runFor(1_000);
+  assert.deepEqual(read(sim, { node }), ["for an hour"]);
+  for (const each of sim.nodes) sim.node(each).jumpClock(3_600_000);
+  sim.runFor(30_000);
+  assert.equal(sim.row(node, ID), undefined);
+});
+
+test("expiry: a new value lives for its TTL after all clocks have been corrected", () => {
+  const sim = cluster();
+  const client = sim.client("c");
+  done(sim, client.put(KEY, "old", { ttlMs: 1_000 }));
+  for (const node of sim.nodes) sim.node(node).jumpClock(24 * 3_600_000);
+  sim.runFor(30_000);
+  for (const node of sim.nodes) sim.node(node).jumpClock(-24 * 3_600_000);
+  sim.runFor(1_000);
+  done(sim, client.put(KEY, "new", { ttlMs: 60_000 }));
+  sim.runFor(55_000);
+  assert.deepEqual(read(sim), ["new"]);
+  sim.runFor(30_000);
+  for (const node of sim.replicas(ID)) assert.equal(sim.row(node, ID), undefined);
 });
 
 test("expiry: a replica with a slow clock delays collection, but not expiry on other nodes", () => {

@@ -1,23 +1,18 @@
 /**
- * A node's view of wall-clock time, which never moves backward. Otherwise expired values would
- * reappear when the clock is corrected.
+ * A node's view of wall-clock time. It moves backward only if the clock does. It must follow the
+ * clock then, or a clock that once ran ahead would expire every later value at once.
  */
 export class WallTime {
   #ms = 0;
-  #lastReadingMs = 0;
 
-  /** Records a clock reading. */
-  observe(ms: number): void {
-    this.#lastReadingMs = ms;
-    if (ms > this.#ms) this.#ms = ms;
+  /** Records a reading that the host has just taken. */
+  set(ms: number): void {
+    this.#ms = ms;
   }
 
-  /**
-   * The most recent reading, which follows a correction of the clock. It is for the commit log,
-   * where consensus keeps an expired value from reappearing.
-   */
-  get lastReadingMs(): number {
-    return this.#lastReadingMs;
+  /** Records the reading in a request, which may have waited since it was taken. */
+  observe(ms: number): void {
+    if (ms > this.#ms) this.#ms = ms;
   }
 
   get ms(): number {

@@ -31,8 +31,7 @@ export function createCollections(
     config,
     job: node.scheduler.job("scans"),
     isConnected: node.isUp,
-    expiryCutoffMs: () => expiryCutoffMs(wallMs()),
-    lastCutoffMs: () => Math.floor(expiryCutoffMs(node.coordinator().wall.lastReadingMs)),
+    expiryCutoffMs: () => Math.floor(expiryCutoffMs(wallMs())),
   };
   return new Collections(
     {

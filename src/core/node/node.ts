@@ -366,7 +366,7 @@ export class Node {
   /** Handles the loads that finished in one turn of the event loop. */
   loaded(now: Instant, wallMs: number, tokens: readonly number[]): void {
     this.#now = now;
-    this.#wall.observe(wallMs);
+    this.#wall.set(wallMs);
     this.#loader.onLoaded(now, tokens);
   }
 
@@ -513,7 +513,7 @@ export class Node {
    */
   advance(now: Instant, wallMs: number): void {
     this.#now = now;
-    this.#wall.observe(wallMs);
+    this.#wall.set(wallMs);
     if (this.#isStarted) this.#load.onEventLoopLag(now, this.#deadlines.lateMs(now));
     this.#membership.detectStall(now);
     this.#deadlines.advance(now);
@@ -583,7 +583,7 @@ export class Node {
   /** Reads this member's journal, or one that it has inherited. */
   readJournal(now: Instant, wallMs: number, query: JournalQuery): JournalResult {
     this.#now = now;
-    this.#wall.observe(wallMs);
+    this.#wall.set(wallMs);
     return this.#journals.read(query);
   }
 
@@ -809,7 +809,7 @@ export class Node {
       layout: () => this.layout,
       hasCapacity: (now, timeoutMs) => this.#coordinator.hasCapacity(now, timeoutMs),
       makeRoom: (now) => this.#coordinator.makeRoom(now),
-      wallMs: () => this.#wall.lastReadingMs,
+      wallMs: () => this.#wall.ms,
       timeoutMsOf: (request) => timeoutMsOf(request, this.#coordinator.config),
       reject: (input) => {
         if (input.kind === "message") return this.#drop(input.from, "expired");
@@ -829,7 +829,7 @@ export class Node {
       completions: this.#completions,
       random: deps.random.fork("journals"),
       now: () => this.#now,
-      wallMs: () => this.#wall.lastReadingMs,
+      wallMs: () => this.#wall.ms,
     });
   }
 
@@ -919,7 +919,7 @@ export class Node {
         }
         if (after !== before) this.#keyWatches.onWritten(key);
         if (!layout.catalogue.notifies("x") || layout.owners(partition)[0] !== this.id) return;
-        if (!dropsExpiredValue(before, after, this.#wall.lastReadingMs)) return;
+        if (!dropsExpiredValue(before, after, this.#wall.ms)) return;
         deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
       },
     });

@@ -125,7 +125,7 @@ export function createSizeLimits(
       const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
       // Eviction must keep up with writes at any level, so it needs only the local replica.
       const w = context === undefined || mode === "linearizable" ? r : "one";
-      const wallMs = coordinator().wall.lastReadingMs;
+      const wallMs = coordinator().wall.ms;
       const request = clientRequest({ operation: "delete", key, mode, r, w, wallMs });
       coordinator().requestInternal(now, request, {
         context,

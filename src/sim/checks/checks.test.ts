@@ -143,6 +143,10 @@ class ScriptedRun implements RunView {
     return 0;
   }
 
+  latestWallMs(): number {
+    return 0;
+  }
+
   /** The hint row that each node stores. */
   readonly hints: Map<NodeId, RowRead> = new Map();
 

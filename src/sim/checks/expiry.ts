@@ -3,11 +3,10 @@
  *
  * A value with a TTL has one expiry time for all replicas. It is at most the TTL after the
  * coordinator accepted the put, by that node's clock. If the clock of a read's coordinator reached
- * the expiry time before the read started, the read must not return the value, even if clocks
- * change afterwards.
+ * the expiry time before the read started, the read must not return the value.
  *
- * Applies in every bucket mode. A restart resets the latest wall time that a node has seen, so a
- * read is not checked if its coordinator restarted during the read.
+ * Applies in every bucket mode. A read is not checked if the wall time of its coordinator can have
+ * gone back during the read, because of a restart or a jump of its clock.
  */
 import { EXPIRING, type CausalRecord } from "../../core/model/causality/record.ts";
 import { expiryOf } from "../../core/model/causality/register.ts";
@@ -49,12 +48,17 @@ class ExpiryChecker extends BaseChecker {
         this.#wallTimes.set(entry, new Map(run.nodes.map((node) => [node, run.wallMs(node)])));
       },
       onReply: (entry) => this.#onReply(entry),
-      onRestart: (node) => {
-        for (const [entry, wallTimes] of this.#wallTimes) {
-          this.#wallTimes.set(entry, new Map([...wallTimes].filter(([each]) => each !== node)));
-        }
+      onRestart: (node) => this.#excuse(node),
+      onFault: (kind, node) => {
+        if (kind === "clock-jump") this.#excuse(node!);
       },
     });
+  }
+
+  #excuse(node: NodeId): void {
+    for (const [entry, wallTimes] of this.#wallTimes) {
+      this.#wallTimes.set(entry, new Map([...wallTimes].filter(([each]) => each !== node)));
+    }
   }
 
   #trackExpiries(node: NodeId, { dots }: CausalRecord): void {
@@ -74,7 +78,7 @@ class ExpiryChecker extends BaseChecker {
     const ttlMs = this.#ttls.get(value);
     if (ttlMs === undefined) return;
     this.checked++;
-    const remainingMs = expiresAt - this.run.wallMs(node);
+    const remainingMs = expiresAt - this.run.latestWallMs(node);
     if (remainingMs <= ttlMs) return;
     this.violations.push(
       `${value}: the TTL is ${ttlMs} ms, but ${node} expires it in ${remainingMs} ms ` +
@@ -86,8 +90,10 @@ class ExpiryChecker extends BaseChecker {
     const wallTimes = this.#wallTimes.get(read);
     this.#wallTimes.delete(read);
     const coordinator = read.receipt?.coordinator;
-    const wallMs = coordinator === undefined ? undefined : wallTimes?.get(coordinator);
-    if (wallMs === undefined) return;
+    const startMs = coordinator === undefined ? undefined : wallTimes?.get(coordinator);
+    if (startMs === undefined) return;
+    // A node follows a clock that was set back only at its next timer.
+    const wallMs = Math.min(startMs, this.run.wallMs(coordinator!));
     this.checked++;
     for (const value of read.returned ?? []) {
       const expiresAt = this.#expiries.get(value);

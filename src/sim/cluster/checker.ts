@@ -65,8 +65,10 @@ export interface RunView {
   openRequests(node: NodeId): number;
   /** Returns the number of open requests that have no response yet. */
   requestsInFlight(node: NodeId): number;
-  /** Returns the latest wall time that the node has seen since it booted. */
+  /** Returns the wall time by which the node judges expiry. */
   wallMs(node: NodeId): number;
+  /** Returns the latest wall time that the node has seen since it booted. */
+  latestWallMs(node: NodeId): number;
   /** Returns the replicas of the key in preference order. */
   replicas(key: Key): readonly NodeId[];
   /**

@@ -28,8 +28,8 @@ export interface CollectionEntry {
   readonly entry: HistoryEntry;
   /** The changes of a write, in order. A read has none, and a pop gets them from its result. */
   actions: readonly CollectionAction[];
-  /** The earliest wall time among the key's replicas when the request started. */
-  readonly wallMs: number;
+  /** The earliest wall time among the key's replicas when the request started or succeeded. */
+  wallMs: number;
   /** The latest wall time among them, when the request started or was acknowledged. */
   latestWallMs: number;
   /** What a successful read, pop or single addition has seen, in the order of the collection. */

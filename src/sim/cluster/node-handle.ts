@@ -126,6 +126,10 @@ export class NodeHandle {
     return this.#deps.host.wallMs;
   }
 
+  get latestWallMs(): number {
+    return this.#deps.host.latestWallMs;
+  }
+
   /** The current time on the node's wall clock, which may have jumped back. */
   get clockMs(): number {
     return this.#deps.host.clockMs;

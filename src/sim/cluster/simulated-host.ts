@@ -152,6 +152,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #bootId = 0;
   #originMs = 0;
   #wallMs = 0;
+  #latestWallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
   /** The requests and disk completions that the node receives when the current turn ends. */
@@ -234,6 +235,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
     return this.#wallMs;
+  }
+
+  get latestWallMs(): number {
+    return Math.max(this.#latestWallMs, this.#wallMs);
   }
 
   /** True if the node has all of its acceptor state, for both commit logs and layouts. */
@@ -492,7 +497,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const shared = { config, tombstoneGc, rebalance, layout, secret };
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
-    this.#wallMs = 0;
+    this.#wallMs = this.#latestWallMs = 0;
     this.#rowTokens.clear();
     this.#node = new Node({
       id: this.id,
@@ -681,13 +686,14 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   #stamped(request: ClientRequest): ClientRequest {
     const { id, timeoutMs, forwarded } = request;
-    return withEnvelope(request, { id, timeoutMs, wallMs: this.#readWall(), forwarded });
+    const wallMs = this.clockMs;
+    this.#wallMs = Math.max(this.#wallMs, wallMs);
+    return withEnvelope(request, { id, timeoutMs, wallMs, forwarded });
   }
 
   #readWall(): number {
-    const wallMs = this.wall.read(this.#scheduler.now);
-    this.#wallMs = Math.max(this.#wallMs, wallMs);
-    return wallMs;
+    this.#latestWallMs = this.latestWallMs;
+    return (this.#wallMs = this.clockMs);
   }
 
   #scheduleWake(node: Node): void {

@@ -33,7 +33,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import { isDeadRow, isMarkedRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
+import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";
@@ -415,9 +415,14 @@ export class Simulation implements RunView {
     return this.#host(node).storage.durable(partition, key);
   }
 
-  /** Returns the latest wall time that the node has seen since it booted. */
+  /** Returns the wall time by which the node judges expiry. */
   wallMs(node: NodeId): number {
     return this.node(node).wallMs;
+  }
+
+  /** Returns the latest wall time that the node has seen since it booted. */
+  latestWallMs(node: NodeId): number {
+    return this.node(node).latestWallMs;
   }
 
   /** The rows that garbage collection has yet to remove. */
@@ -427,8 +432,7 @@ export class Simulation implements RunView {
 
   /**
    * Like `tombstones`, without the values that expired less than `EXPIRY_MARGIN_MS` before the last
-   * whole second, because engines list due rows by the second. A clock that has jumped back stands
-   * still until it has caught up, so that delay can outlast a run.
+   * whole second, because engines list due rows by the second.
    */
   get collectableTombstones(): readonly NodeKey[] {
     return this.#tombstones((wallMs) => Math.floor((wallMs - EXPIRY_MARGIN_MS) / 1_000) * 1_000);
@@ -437,9 +441,12 @@ export class Simulation implements RunView {
   #tombstones(cutoffOf: (wallMs: number) => number): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
     const members = this.members.map((node) => this.node(node));
-    const clockMs = Math.min(...this.nodes.map((node) => this.#host(node).wall.read(this.now)));
-    const cutoff = (ms: number): number => Math.max(0, cutoffOf(Math.min(ms, wallMs)));
-    return deadRows(members, cutoff(wallMs), cutoff(clockMs));
+    const cutoffMs = Math.max(0, cutoffOf(wallMs));
+    return members.flatMap((node) =>
+      node.rows
+        .filter(({ row }) => isDeadRow(row, cutoffMs))
+        .map(({ key }) => ({ node: node.id, key })),
+    );
   }
 
   /** The live rows whose version vectors garbage collection has yet to prune. */
@@ -643,22 +650,6 @@ interface NodeKey {
 
 /** The documented time between the expiry of a value and its collection. */
 const EXPIRY_MARGIN_MS = 1_000;
-
-/**
- * `wallMs` is the latest time that all nodes have seen, and `clockMs` their earliest current clock.
- * A large collection is cleared only once it has expired by the current clocks.
- */
-function deadRows(
-  nodes: readonly NodeHandle[],
-  wallMs: number,
-  clockMs: number,
-): readonly NodeKey[] {
-  return nodes.flatMap((node) =>
-    node.rows
-      .filter(({ row }) => isDeadRow(row, isMarkedRow(row) ? clockMs : wallMs))
-      .map(({ key }) => ({ node: node.id, key })),
-  );
-}
 
 /**
  * The layouts that nodes have adopted. Two different layouts with the same epoch would invalidate

@@ -248,15 +248,18 @@ export class CollectionWorkload {
   ): void {
     const sim = this.#sim;
     const clocksOf = (key: Key): number[] => sim.replicas(key).map((each) => sim.wallMs(each));
+    const latestOf = (key: Key): number =>
+      Math.max(...sim.replicas(key).map((each) => sim.latestWallMs(each)));
     const entries = requests.map(({ key, actions }): CollectionEntry => {
-      const [wallMs, latestWallMs] = [Math.min(...clocksOf(key)), Math.max(...clocksOf(key))];
+      const [wallMs, latestWallMs] = [Math.min(...clocksOf(key)), latestOf(key)];
       return { key, entry: operation.entry, actions, wallMs, latestWallMs, fields: undefined };
     });
     sim.collectionHistory.push(...entries);
     const onDone = (): void => {
       if (operation.entry.status !== "ok") return;
       for (const entry of entries) {
-        entry.latestWallMs = Math.max(entry.latestWallMs, ...clocksOf(entry.key));
+        entry.wallMs = Math.min(entry.wallMs, ...clocksOf(entry.key));
+        entry.latestWallMs = Math.max(entry.latestWallMs, latestOf(entry.key));
       }
       for (const [at, outcome] of split(operation.outcome!).entries()) {
         this.#recordOutcome(entries[at]!, requests[at]!.request, outcome);

@@ -145,7 +145,10 @@ export class Collections implements Subsystem, SyncRegistry {
 
   receive(now: Instant, from: NodeId, message: CollectionMessage): void {
     if (message.kind === "collection-clock-request") {
-      return this.#env.send(from, { kind: "collection-clock", cutoffMs: this.#env.lastCutoffMs() });
+      return this.#env.send(from, {
+        kind: "collection-clock",
+        cutoffMs: this.#env.expiryCutoffMs(),
+      });
     }
     if (message.kind === "collection-clock") {
       return this.#markers.onClock(now, from, message.cutoffMs);

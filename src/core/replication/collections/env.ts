@@ -43,8 +43,6 @@ export interface CollectionsEnv {
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
   /** The time before which an expired key may be collected. */
   readonly expiryCutoffMs: () => number;
-  /** The same by the last clock reading, which follows a correction of the clock. */
-  readonly lastCutoffMs: () => number;
   /** Runs a mutation without steps on this node as of `wallMs`, with a read of all replicas. */
   readonly normalize: (
     now: Instant,

@@ -88,13 +88,12 @@ export class Draft {
 
   /**
    * Whether the key has expired since the run began. Tombstone GC may then already be deleting the
-   * parts that a write would keep alive. This uses the last reading of the clock, so that a clock
-   * that once ran ahead does not block the key.
+   * parts that a write would keep alive.
    */
   isExpiring({ view }: DraftKey): boolean {
     const { header } = view.stored;
     if (view.steps.length === 0 || view.isCleared) return false;
-    return isDead(header, this.#write.env.wall.lastReadingMs) && !isDead(header, this.#wallMs);
+    return isDead(header, this.#write.env.wall.ms) && !isDead(header, this.#wallMs);
   }
 
   /** Returns the deltas of these rows of a key. */

@@ -26,7 +26,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
+import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
 import { PreparedKeys, type Reads } from "./prepare.ts";
 import type { QueuedProgram } from "./program-queues.ts";
 import { bitCount } from "../../base/bit-count.ts";
@@ -236,7 +236,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const before = this.#expiredInRanges.length;
     for (const range of ranges) {
       const records = this.keys.range(range);
-      const [prepared, wallMs] = [new Set(keys), this.#expiryTime];
+      const [prepared, wallMs] = [new Set(keys), this.env.wall.ms];
       for (const [key, record] of "kind" in records ? [] : records) {
         if (isExpired(record, wallMs) && !prepared.has(key)) this.#expiredInRanges.push(key);
       }
@@ -245,21 +245,16 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   expiredKeys(keys: readonly Key[]): readonly Key[] {
-    const wallMs = this.#expiryTime;
+    const wallMs = this.env.wall.ms;
     return keys.filter((key) => {
       const row = this.keys.row(key);
       return row !== DAMAGED && isExpired(row.record, wallMs);
     });
   }
 
-  /** No plan sees a later time than this. */
-  get #expiryTime(): number {
-    return Math.max(this.env.wall.lastReadingMs, planTimeOf(this.env, this.admitted));
-  }
-
   /** A collection that is too large for one commit is left to its marker check. */
   #removalOf(now: Instant, expired: readonly Key[]): RowChange[] | Failed {
-    const draft = new Draft(this, this.#expiryTime);
+    const draft = new Draft(this, this.env.wall.ms);
     const removal: RowChange[] = [];
     for (const key of expired) {
       const opened = draft.open(now, key);

@@ -72,7 +72,7 @@ export interface Acknowledgments {
 
 /**
  * The time as of which a plan sees values as expired. It is the earlier of two readings, because a
- * clock that briefly ran ahead would make the plan replace live values.
+ * clock that has just run ahead would make the plan replace live values.
  */
 export function planTimeOf({ wall }: CoordinatorEnv, { request }: AdmittedRequest): number {
   return Math.min(wall.ms, request.wallMs);

@@ -67,6 +67,7 @@ export class TombstoneIndex {
   /** The index's clock minus the node's monotonic clock. */
   #offsetMs = 0;
   #wallOffsetMs: number | undefined = undefined;
+  #wallMs = 0;
 
   constructor(store: Rows, config: TombstoneGcConfig) {
     this.#store = store;
@@ -81,8 +82,14 @@ export class TombstoneIndex {
   /**
    * Moves the index's clock ahead when the wall clock gains on the monotonic one, so that expiry is
    * noticed after a clock jump. It never slows down, so a stalled wall clock delays no tombstone.
+   * If the wall clock goes back, the cursor starts again, because it may have passed live values.
    */
   observeWall(now: Instant, wallMs: number): void {
+    if (wallMs < this.#wallMs) {
+      this.#wallOffsetMs = undefined;
+      this.#rewindAt = Math.min(this.#rewindAt, this.#batchTime(this.#clock(now)));
+    }
+    this.#wallMs = wallMs;
     const offsetMs = Math.floor(wallMs - now);
     const highest = this.#wallOffsetMs ?? offsetMs;
     this.#offsetMs += Math.max(0, offsetMs - highest);
