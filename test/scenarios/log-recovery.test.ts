@@ -97,12 +97,13 @@ test("forced recovery: waits for a replica that is down and keeps its values", (
   assert.deepEqual(ended(sim, sim.client("c1").get("a", LINEARIZABLE)).entry.returned, ["a2"]);
 });
 
-test("log recovery: a partition starts empty when all replicas lost it", () => {
+test("log recovery: a partition that all replicas lost starts empty, with higher tokens", () => {
   const sim = started(5);
+  const before = put(sim, "a", "old");
   lose(sim, sim.replicas(sim.keys[0]!));
   sim.runFor(30_000);
   assert.deepEqual(ended(sim, sim.client("c1").get("a", LINEARIZABLE)).entry.returned, []);
-  put(sim, "a", "new");
+  assert.ok(put(sim, "a", "new") > before);
 });
 
 test("forced recovery: unblocks a waiting membership change", () => {
@@ -140,12 +141,11 @@ function awaitRecovery(sim: Simulation): void {
   assert.ok(sim.runUntil(areRecovered, { within: 30_000 }));
 }
 
-function put(sim: Simulation, key: string, value: string): void {
-  assert.equal(
-    ended(sim, sim.client("writer").put(key, value, LINEARIZABLE)).entry.status,
-    "ok",
-    key,
-  );
+/** Returns the fencing token. */
+function put(sim: Simulation, key: string, value: string): number {
+  const { entry } = ended(sim, sim.client("writer").put(key, value, LINEARIZABLE));
+  assert.equal(entry.status, "ok", key);
+  return entry.receipt!.sequence!;
 }
 
 function ended(sim: Simulation, operation: ClientOperation): ClientOperation {

@@ -978,6 +978,7 @@ export class Node {
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
+      wallMs: () => this.#wall.ms,
       stamp: (now) => this.#journals.stampOf(now, now),
       storeHint: (now, rows, target) => this.#handoff.storeLocalHint(now, rows, target, now),
       onLogged: (partition, key) => this.#tombstoneGc.onHeld(partition, key),

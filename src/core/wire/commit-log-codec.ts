@@ -28,7 +28,7 @@ import {
 
 const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 const ballot = where(anyBallot, ({ counter }) => counter > 0);
-const sequence = inRange(varint, 1, 2 ** 52);
+const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
 const entry = struct<LogEntry>({
   origin: anyBallot,
   rows: list(varint, struct<RowDelta>({ key, delta: blob })),

@@ -59,6 +59,7 @@ export interface CommitLogsDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly gcEpoch: () => number;
+  readonly wallMs: () => number;
   readonly refill: RowRefill;
   /** Reports the epoch in a peer's message, which may reveal a later layout. */
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
@@ -98,6 +99,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       layout,
       isUp: (node) => node === self || deps.isUp(node),
       gcEpoch: deps.gcEpoch,
+      wallMs: deps.wallMs,
       canVote: (partition) => this.#canVote(partition),
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),

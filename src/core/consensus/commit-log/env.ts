@@ -21,6 +21,7 @@ export interface LogEnv {
   /** It is true for this node itself. */
   readonly isUp: (node: NodeId) => boolean;
   readonly gcEpoch: () => number;
+  readonly wallMs: () => number;
   /** Returns the stamp for an entry that is proposed now. See `JournalEntry.stamp`. */
   readonly stamp: (now: Instant) => number;
   /** Whether this node's votes on the partition count. */

@@ -43,6 +43,8 @@ const TAKEOVER = { rounds: 4, msMax: 1_000 };
 const CONTENTION_MS = 1_000;
 /** How long a leader refuses to add data after a quorum had no space for an entry. */
 const QUORUM_FULL_MS = 5_000;
+/** Leaves half of the safe integers to a log whose first leader has an absurd clock. */
+const FIRST_SEQUENCE_MAX = 2 ** 52;
 
 interface Election {
   readonly request: LogPrepare;
@@ -232,11 +234,20 @@ export class Leader implements TermOwner, DeadlineTarget {
   #startTerm(now: Instant, { request, voters, tail, startedAt }: Election): void {
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
-    this.#inherited = tail ?? { sequence: 1, entry: NO_ENTRY, previous: NO_ENTRY };
+    this.#inherited = tail ?? firstTail(this.#env.wallMs());
     this.#roundMs = now - startedAt;
     this.#term = new Term(this.#env, this, request.ballot, voters, this.#roundMs);
     this.#term.complete(now, this.#inherited);
   }
+}
+
+/**
+ * A log starts at the wall-clock time in microseconds. Each entry takes longer than a microsecond,
+ * so a log that replaces a lost one starts above all of its fencing tokens.
+ */
+function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
+  const sequence = Math.min(Math.max(1, Math.floor(wallMs) * 1_000), FIRST_SEQUENCE_MAX);
+  return { sequence, entry: NO_ENTRY, previous: NO_ENTRY };
 }
 
 /** Tells what became of an entry, given a tail that is chosen under a later ballot. */
