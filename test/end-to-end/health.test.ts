@@ -119,7 +119,7 @@ test("health: full disks", { skip }, async () => {
   );
   assert.deepEqual(await cluster.probe(), ["locks put DISK_FULL", "plain put DISK_FULL"]);
   assert.equal(await isSafeToStop(cluster, 0), false);
-  assert.equal(await statusOf(cluster, "readyz"), 503);
+  assert.equal(await statusOf(cluster, "readyz"), 200, "a load balancer can still send deletes");
   assert.equal((await cli(cluster, "delete", "-b", "plain", "key 0")).code, 0);
   await expectLogged(cluster, "problem-started", "writes-blocked");
 

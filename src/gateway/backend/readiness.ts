@@ -5,12 +5,11 @@
  *              ──▶ running (see `node-readiness.ts`) ──▶ ready ──shutdown──▶ leaving
  *
  * Losing peers does not make a node unready again. If all nodes lose contact with each other, each
- * should still serve the requests that it can. A full disk or memory does, while it lasts.
+ * should still serve the requests that it can. A full disk or memory does, while another node has
+ * space.
  */
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
-import { shortageReasons } from "../../server/runtime/node-status.ts";
 
 interface StartupReadiness {
   readonly reasons: readonly string[];
@@ -56,9 +55,7 @@ export class Readiness {
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
     if (!isMember) return [`${host.id} is not a member of the cluster`];
-    const siblings = [...host.health.fullPeers].filter(([id]) => nodeOf(id) === nodeOf(host.id));
-    const full = host.shortage ?? siblings[0]?.[1] ?? null;
-    return [...(this.#startup?.reasons ?? []), ...shortageReasons(full)];
+    return [...(this.#startup?.reasons ?? []), ...host.health.shortageReasons()];
   }
 
   /** Liveness: false only after the node has stopped. */

@@ -5,7 +5,7 @@ import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
-import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
+import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 
 function layoutOf(...names: readonly string[]): Layout {
@@ -15,11 +15,12 @@ function layoutOf(...names: readonly string[]): Layout {
 }
 
 /** Returns the monitor of n0. */
-function monitorOf(layout: () => Layout): HealthMonitor {
+function monitorOf(layout: () => Layout, full: Shortage | null = null): HealthMonitor {
   return new HealthMonitor({
     self: nodeId("n0"),
     layout,
-    condition: () => ({ ...HEALTHY, id: "n0" }),
+    condition: () => ({ ...HEALTHY, id: "n0", full }),
+    shortage: () => full,
     isConnected: () => true,
     send: () => {},
     emit: () => {},
@@ -54,4 +55,16 @@ test("health monitor: forgets a full node once it has been removed", (t) => {
   t.mock.timers.tick(1_000);
   assert.equal(monitor.fullPeers.size, 0);
   monitor.stop();
+});
+
+test("health monitor: a full node is not ready only while another node can take its requests", () => {
+  const layout = layoutOf("n0", "n1", "n2");
+  const monitor = monitorOf(() => layout, "disk");
+  tell(monitor, "n1", { full: "memory" });
+  for (const unusable of [{ full: "disk" }, { state: "stopping" }, { waitsFor: ["n1"] }] as const) {
+    tell(monitor, "n2", {});
+    assert.deepEqual(monitor.shortageReasons(), ["the disk is full"]);
+    tell(monitor, "n2", unusable);
+    assert.deepEqual(monitor.shortageReasons(), []);
+  }
 });

@@ -12,7 +12,7 @@ import * as v from "valibot";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
-import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
 import { assessCluster, type ClusterHealth } from "../../core/node/cluster-health.ts";
 import type { NodeCondition, Shortage } from "../../core/node/condition.ts";
 import type { ConditionMessage } from "../../core/node/messages.ts";
@@ -23,6 +23,8 @@ export interface HealthMonitorDeps {
   readonly self: NodeId;
   readonly layout: () => Layout;
   readonly condition: () => NodeCondition;
+  /** The field `full` of the condition, which is cheaper to get. */
+  readonly shortage: () => Shortage | null;
   readonly isConnected: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: ConditionMessage) => void;
   readonly emit: (event: NodeEvent) => void;
@@ -138,6 +140,29 @@ export class HealthMonitor {
       conditions.every((each, at) => each === last.conditions[at]);
     if (!isSame) this.#assessed = { layout, conditions, health: assessCluster(layout, conditions) };
     return this.#assessed!.health;
+  }
+
+  /**
+   * Returns the reason that a full node is not ready, so that a rollout stops at it and a load
+   * balancer avoids it. There is none unless another node of its region can take the requests,
+   * because reads and deletes must still reach the cluster.
+   */
+  shortageReasons(): readonly string[] {
+    const { self, shortage } = this.#deps;
+    const sibling = [...this.fullPeers].find(([id]) => nodeOf(id) === nodeOf(self));
+    const full = shortage() ?? sibling?.[1];
+    if (full === undefined) return [];
+    const layout = this.#deps.layout();
+    const isUsable = (id: NodeId): boolean => {
+      const peer = this.#deps.isConnected(id) ? this.#peers.get(id) : undefined;
+      return peer?.state === "running" && peer.full === null && peer.waitsFor.length === 0;
+    };
+    const unusable = new Set(layout.nodes.flatMap(({ id }) => (isUsable(id) ? [] : nodeOf(id))));
+    const hasAlternative = [...layout.workers.keys()].some((node) => {
+      return !unusable.has(node) && layout.regionOf(node) === layout.regionOf(self);
+    });
+    if (!hasAlternative) return [];
+    return [full === "disk" ? "the disk is full" : "the stored rows do not fit into --max-memory"];
   }
 
   /** Returns this node's condition, and the current ones of the peers that respond in time. */

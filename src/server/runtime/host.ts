@@ -335,6 +335,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       self: this.id,
       layout: () => this.layout(),
       condition: () => this.condition(),
+      shortage: () => this.shortage,
       isConnected: (peer) => this.isConnected(peer),
       send: (to, message) => this.send(to, message),
       emit: (event) => this.emit(event),

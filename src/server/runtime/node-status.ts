@@ -21,12 +21,6 @@ const REPAIR_STATUS_COMMAND: RepairCommand = { kind: "status", partition: undefi
 const DAMAGED_KEYS_MAX = 3;
 const KEY_LENGTH_MAX = 256;
 
-/** A node that cannot store writes is not ready, so that a rollout stops at it. */
-export function shortageReasons(full: Shortage | null): readonly string[] {
-  if (full === null) return [];
-  return [full === "disk" ? "the disk is full" : "the stored rows do not fit into --max-memory"];
-}
-
 export function buildNodeStatus(
   host: Host,
   address: string,
@@ -57,7 +51,7 @@ export function buildNodeStatus(
     pid: process.pid,
     state: condition.state,
     restoreCheck,
-    notReady: [...condition.waitsFor, ...shortageReasons(condition.full)],
+    notReady: [...condition.waitsFor, ...host.health.shortageReasons()],
     condition,
     damagedKeys: (host.input((node) => node.damagedRows()) ?? [])
       .slice(0, DAMAGED_KEYS_MAX)

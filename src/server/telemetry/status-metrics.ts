@@ -178,7 +178,7 @@ function node(registry: MetricRegistry): readonly Collector[] {
   );
   const ready = registry.gauge(
     "gramme_ready",
-    "1 once the node has finished starting and refilling, unless it is full",
+    "1 once the node has finished starting and refilling, unless it is full and another is not",
   );
   // There is no status while the node waits to join or for its restore check.
   state.set(0);
