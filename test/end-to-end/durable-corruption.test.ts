@@ -35,6 +35,29 @@ test(
   },
 );
 
+test(
+  "durable: lmdb: a row that a corrupt page hides is damaged, not absent",
+  enginePackage("lmdb"),
+  async (t) => {
+    const args = ["--engine", "lmdb", ...SMALL_RESERVE];
+    const cluster = await DurableCluster.start({ count: 1, args });
+    t.after(() => cluster.end());
+    {
+      await using store = await cluster.connect();
+      await store.bucket("b", text).put("hidden", "value");
+    }
+    assert.equal(await cluster.stop(0), 0);
+    // This is the end of the row's key in the database. Its leaf entry has other bytes there.
+    corruptText(join(cluster.directory(0), "lmdb"), "b/hidden", "\x01");
+    await cluster.start(0);
+    await eventually("the scrub finds the row", async () => {
+      assert.deepEqual((await cluster.status(0)).damagedKeys, ["b/hidden"]);
+    });
+    await using store = await cluster.connect();
+    await assert.rejects(store.bucket("b", text).get("hidden"), { code: "DAMAGED" });
+  },
+);
+
 for (const engine of ["lmdb", "rocksdb"]) {
   test(
     `durable: ${engine}: a corrupt row is repaired without a read`,

@@ -10,14 +10,14 @@ export function noise(seed: string, length: number): string {
   return hash.digest("base64").slice(0, length);
 }
 
-/** Flips a bit in every copy of the start of `text`. The files keep their inodes. */
-export function corruptText(directory: string, text: string): void {
-  const start = text.slice(0, 16);
+/** Flips a bit in every copy of the start of `text` that follows `before`. Inodes are kept. */
+export function corruptText(directory: string, text: string, before = ""): void {
+  const start = before + text.slice(0, 16);
   let copies = 0;
   for (const name of readdirSync(directory)) {
     const bytes = readFileSync(join(directory, name));
     for (let at = bytes.indexOf(start); at >= 0; at = bytes.indexOf(start, at)) {
-      bytes[at]! ^= 1;
+      bytes[at + before.length]! ^= 1;
       writeFileSync(join(directory, name), bytes);
       copies++;
     }

@@ -12,6 +12,7 @@ export class MemoryDatabase implements StorageEngine {
   readonly stored: Map<string, Uint8Array> = new Map();
   /** The keys that `get` was asked for, and those that `entries` has returned. */
   readonly readKeys: string[] = [];
+  hasChecksums = false;
   onGet = (): void => {};
   onEntries = (): void => {};
   readonly compacted: string[] = [];
@@ -60,6 +61,7 @@ export class MemoryDatabase implements StorageEngine {
         }
       },
       compact: async (gte) => void this.compacted.push(textOf(gte)),
+      hasChecksums: this.hasChecksums,
       close: () => {},
     };
   }

@@ -9,6 +9,7 @@
  * All entries of a partition are adjacent, so a transfer fills one range of the database.
  */
 import type { Key, KeyBounds } from "../../../core/model/ring/key.ts";
+import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
 
 const DUE = "\xf0";
 const JOURNAL = "\xf1";
@@ -34,6 +35,10 @@ export function rowKey(partition: number, key: string): string {
 /** `leaf` may be one more than the last leaf, for an upper bound. */
 export function leafKey(partition: number, leaf: number, key = ""): string {
   return String.fromCharCode(partition >>> 8, partition & 0xff, 0, leaf >>> 8, leaf & 0xff) + key;
+}
+
+export function leafKeyOf(partition: number, key: Key): string {
+  return leafKey(partition, leafOf(keyHash(key)), key);
 }
 
 export function dueKey(dueSecond: number, partition: number, key: Key): string {

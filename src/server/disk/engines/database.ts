@@ -63,6 +63,10 @@ export class Database {
     return this.#library.compact !== undefined;
   }
 
+  get hasChecksums(): boolean {
+    return this.#library.hasChecksums === true;
+  }
+
   get indexBytes(): number {
     return this.#library.indexBytes ?? 0;
   }

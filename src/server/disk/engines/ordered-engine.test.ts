@@ -137,6 +137,24 @@ for (const [name, repair] of [
   });
 }
 
+test("ordered engine: a row that only its leaf entry lists is damaged", async (t) => {
+  const fixture = await Fixture.start(t);
+  await fixture.write(KEY, rowOf(1, 20));
+  const { branches } = (fixture.summary() as { branches: unknown }[])[1]!;
+  fixture.database.stored.delete(rowKey(1, KEY));
+  await fixture.restart();
+  const { engine } = fixture;
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  fixture.database.onGet = () => void (now += 2);
+  for (const name of ["a", "b", "c", "d", "e"]) engine.get(1, keyOf("b", name));
+  assert.ok(engine.loadRow(1, KEY, undefined));
+  await nextTick();
+  assert.deepEqual([engine.get(1, KEY), engine.get(1, OTHER)], [DAMAGED, undefined]);
+  await fixture.write(KEY, rowOf(1, 20));
+  assert.deepEqual([engine.stats().keys, engine.tree(1).branchHashes()], [1, branches]);
+});
+
 for (const [name, harm] of [
   ["the last entry is corrupt", (database, keys) => database.corrupt(keys.at(-1)!)],
   ["an earlier entry is corrupt", (database, keys) => database.corrupt(keys.at(-2)!)],

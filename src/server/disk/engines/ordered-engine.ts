@@ -35,7 +35,15 @@ import { type RowLoad, NOT_CACHED, RowCache } from "../../../core/storage/row-ca
 import { isIndexed, summaryOf, willBeDue } from "../../../core/storage/row-index.ts";
 import { errorMessage } from "../directory-error.ts";
 import type { DiskReads } from "../disk-reads.ts";
-import { DUE_BOUNDS, dueKey, leafKey, parseDueKey, parseKey, rowKey } from "./database-keys.ts";
+import {
+  DUE_BOUNDS,
+  dueKey,
+  leafKey,
+  leafKeyOf,
+  parseDueKey,
+  parseKey,
+  rowKey,
+} from "./database-keys.ts";
 import { type DatabaseEntry, REMOVED } from "./database.ts";
 import { GroupCommitter } from "./group-committer.ts";
 import { decodeDigest, encodeDigest, type OrderedStore } from "./ordered-store.ts";
@@ -84,12 +92,25 @@ export class OrderedEngine implements Engine {
   /** Like `get`, without the cache. */
   read(partition: number, key: Key): RowRead {
     try {
-      return this.verify(partition, key, this.#committer.read(rowKey(partition, key)));
+      const stored = this.#committer.read(rowKey(partition, key));
+      const mayBeHidden = stored === undefined && this.mayHideRows(partition);
+      if (!mayBeHidden || this.#committer.read(leafKeyOf(partition, key)) === undefined) {
+        return this.verify(partition, key, stored);
+      }
+      throw new Error("a row is missing, although its index lists it");
     } catch (error) {
       this.onReadFailed(error);
       this.#markDamaged(partition, key, 0);
       return DAMAGED;
     }
+  }
+
+  /**
+   * Whether corruption can make a row of the partition seem absent. Its leaf entry, which is stored
+   * elsewhere, then shows that it is damaged.
+   */
+  mayHideRows(partition: number): boolean {
+    return isIndexed(partition) && !this.store.database.hasChecksums;
   }
 
   /** Returns the row in the current value of a key, and keeps track of damaged rows. */
@@ -280,11 +301,16 @@ export class OrderedEngine implements Engine {
       this.#reads.onFinished();
       this.#cache.finishLoad(load, row);
     };
-    this.store.database.readLater(rowKey(load.partition, load.key)).then(
-      (stored) =>
-        finish(this.#isDamaged(load.partition, load.key) ? DAMAGED : verifyChecksum(stored)),
-      () => finish(DAMAGED),
-    );
+    this.#readLater(load).then(finish, () => finish(DAMAGED));
+  }
+
+  async #readLater({ partition, key }: RowLoad): Promise<RowRead> {
+    const { database } = this.store;
+    const stored = await database.readLater(rowKey(partition, key));
+    if (stored === undefined && this.mayHideRows(partition)) {
+      if ((await database.readLater(leafKeyOf(partition, key))) !== undefined) return DAMAGED;
+    }
+    return this.#isDamaged(partition, key) ? DAMAGED : verifyChecksum(stored);
   }
 
   /** Writes that free space, such as tombstones, must go on when the disk is full. */

@@ -10,7 +10,7 @@ import { openEngine } from "../open-engine.ts";
 import { STORAGE_DEFAULTS } from "../storage-settings.ts";
 import { temporaryDirectory } from "../temporary-directory.test.ts";
 import { MemoryDatabase } from "./database-fixture.test.ts";
-import { PARTITION_BOUNDS, parseKey, rowKey } from "./database-keys.ts";
+import { leafKeyOf, PARTITION_BOUNDS, parseKey, rowKey } from "./database-keys.ts";
 
 const PARTITIONS = 16;
 const PATIENT = { timeoutMs: 20_000 };
@@ -19,42 +19,50 @@ function takeReadRows({ readKeys }: MemoryDatabase): string[] {
   return readKeys.splice(0).filter((key) => key < PARTITION_BOUNDS.to && parseKey(key).isRow);
 }
 
-test("ordered scrub: resumes at its position after a restart", async (t) => {
-  const [dir, database] = [temporaryDirectory(t), new MemoryDatabase()];
-  const settings = { ...STORAGE_DEFAULTS, dir, engine: database, reserveBytes: 4_096 };
-  const events = { completed: () => {}, failed: (problem: string) => assert.fail(problem) };
-  const writes = Array.from({ length: 300 }, (_, index) => {
-    return { partition: index % 3, key: keyOf("b", `${index}`), row: new Uint8Array(5) };
-  });
-  const rows = writes.map(({ partition, key }) => rowKey(partition, key)).sort();
-  const writer = (await openOrdered(database, dir)).start(events);
-  writer.write(writes, 1);
-  await new Promise<void>((closed) => writer.close(closed));
-  database.corrupt(rows.at(-1)!);
+for (const hasChecksums of [true, false]) {
+  const order = hasChecksums ? "by key" : "by leaf";
+  test(`ordered scrub: resumes at its position after a restart, ${order}`, async (t) => {
+    const [dir, database] = [temporaryDirectory(t), new MemoryDatabase()];
+    const settings = { ...STORAGE_DEFAULTS, dir, engine: database, reserveBytes: 4_096 };
+    const events = { completed: () => {}, failed: (problem: string) => assert.fail(problem) };
+    const writes = Array.from({ length: 300 }, (_, index) => {
+      return { partition: index % 3, key: keyOf("b", `${index}`), row: new Uint8Array(5) };
+    });
+    database.hasChecksums = hasChecksums;
+    const rows = writes
+      .map(({ partition, key }) => (hasChecksums ? rowKey : leafKeyOf)(partition, key))
+      .sort()
+      .map(parseKey)
+      .map(({ partition, key }) => rowKey(partition, key));
+    const writer = (await openOrdered(database, dir)).start(events);
+    writer.write(writes, 1);
+    await new Promise<void>((closed) => writer.close(closed));
+    database.corrupt(rows.at(-1)!);
 
-  /** Runs a boot until its scrub has ended, or has read this many slices. */
-  const scrub = async (slicesMax: number): Promise<[string[], number | undefined]> => {
-    const opened = await openEngine(dir, settings);
-    takeReadRows(database);
-    let slices = 0;
-    const job = {
-      readyAt: 0,
-      charge: (): void => void (job.readyAt = ++slices < slicesMax ? 0 : performance.now() + 1e9),
+    /** Runs a boot until its scrub has ended, or has read this many slices. */
+    const scrub = async (slicesMax: number): Promise<[string[], number | undefined]> => {
+      const opened = await openEngine(dir, settings);
+      takeReadRows(database);
+      let slices = 0;
+      const job = {
+        readyAt: 0,
+        charge: (): void => void (job.readyAt = ++slices < slicesMax ? 0 : performance.now() + 1e9),
+      };
+      opened.start(events, () => job as unknown as BackgroundJob);
+      while (job.readyAt === 0 && opened.lastScrub === undefined) await nextTick();
+      await opened.close();
+      return [takeReadRows(database), opened.lastScrub?.damagedRows];
     };
-    opened.start(events, () => job as unknown as BackgroundJob);
-    while (job.readyAt === 0 && opened.lastScrub === undefined) await nextTick();
-    await opened.close();
-    return [takeReadRows(database), opened.lastScrub?.damagedRows];
-  };
-  const [before] = await scrub(10);
-  assert.ok(before.length > 100 && before.length < 200, `${before.length} rows were read`);
-  assert.deepEqual(await scrub(Infinity), [rows.slice(before.length), 1]);
-  assert.deepEqual(await scrub(Infinity), [rows, 1], "the next scrub starts at the beginning");
+    const [before] = await scrub(10);
+    assert.ok(before.length > 100 && before.length < 200, `${before.length} rows were read`);
+    assert.deepEqual(await scrub(Infinity), [rows.slice(before.length), 1]);
+    assert.deepEqual(await scrub(Infinity), [rows, 1], "the next scrub starts at the beginning");
 
-  database.corrupt(rows[0]!);
-  await scrub(10);
-  assert.deepEqual(await scrub(Infinity), [rows, 2], "a restart has hidden a damaged row");
-});
+    database.corrupt(rows[0]!);
+    await scrub(10);
+    assert.deepEqual(await scrub(Infinity), [rows, 2], "a restart has hidden a damaged row");
+  });
+}
 
 for (const kind of ["plain", "tuple"] as const) {
   test(`ordered engine: a prefix scan of ${kind} keys reads few other rows`, async (t) => {

@@ -3,7 +3,8 @@
  * `storage`, so that corruption is found while another replica still has a good copy.
  *
  * If a range of a partition is unreadable, the scrub reads the partition's rows one by one instead,
- * with the keys of its leaf entries. That finds the damaged keys, and replicas then repair them.
+ * with the keys of its leaf entries. That finds the damaged keys, and replicas then repair them. It
+ * always does so in a database without checksums, where a range can skip a row without an error.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_ROWS } from "../../../core/base/background-scheduler.ts";
@@ -57,9 +58,11 @@ export class OrderedScrub implements Scrubbed {
   async #run(start: string): Promise<void> {
     await sleep(0, undefined, { ref: false });
     for (const partition of this.#engine.store.journal.partitions()) {
-      const [first, to] = [rowKey(partition, ""), rowKey(partition, KEYS_END)];
-      if (await this.#check({ from: start > first ? start : first, to })) continue;
-      await this.#check({ from: leafKey(partition, 0), to: leafKey(partition, LEAVES) });
+      const rows = { from: rowKey(partition, ""), to: rowKey(partition, KEYS_END) };
+      const leaves = { from: leafKey(partition, 0), to: leafKey(partition, LEAVES) };
+      const [first, second] = this.#engine.mayHideRows(partition) ? [leaves, rows] : [rows, leaves];
+      if (await this.#check({ ...first, from: start > first.from ? start : first.from })) continue;
+      await this.#check(second);
     }
   }
 
@@ -68,7 +71,7 @@ export class OrderedScrub implements Scrubbed {
     const engine = this.#engine;
     for (let [start, limit] = [from, 1]; start < to && this.#isRunning;) {
       const bounds = { from: start, to };
-      if (engine.isSlow) await engine.store.database.prefetch(bounds, false, limit);
+      if (engine.isSlow) await this.#prefetch(bounds, limit);
       const startedAt = performance.now();
       const slice = this.#checkSlice(bounds, limit);
       if (slice === undefined) return false;
@@ -82,6 +85,21 @@ export class OrderedScrub implements Scrubbed {
       await (waitMs > 0 ? sleep(waitMs, undefined, { ref: false }) : nextTurn());
     }
     return true;
+  }
+
+  /** Errors are left to the reads that follow. */
+  async #prefetch(bounds: KeyBounds, limit: number): Promise<void> {
+    const { database } = this.#engine.store;
+    await database.prefetch(bounds, false, limit);
+    if (parseKey(bounds.from).isRow) return;
+    try {
+      for (const [dbKey] of this.#engine.entries(bounds, limit)) {
+        const { partition, key } = parseKey(dbKey);
+        await database.readLater(rowKey(partition, key));
+      }
+    } catch {
+      // See the comment of the method.
+    }
   }
 
   #checkSlice(bounds: KeyBounds, limit: number): { next: string; bytes: number } | undefined {

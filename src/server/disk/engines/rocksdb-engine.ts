@@ -121,6 +121,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
     entries: (range) => ranges.entries(range),
     prefetch: (range) => ranges.prefetch(range),
     compact: (gte, lt) => database.compact({ start: asBuffer(gte), end: asBuffer(lt) }),
+    hasChecksums: true,
     get indexBytes(): number {
       return indexBytes;
     },

@@ -3,8 +3,8 @@
  *
  *     stored   [CRC-32C of the row u32 | row]
  *
- * The checksum does not cover the tree pages that lead to a row. If those are corrupt, the row may
- * appear to be absent.
+ * The checksum does not cover the tree pages that lead to a row. See
+ * `OrderedEngine.mayHideRows`.
  */
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";

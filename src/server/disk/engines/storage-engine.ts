@@ -44,6 +44,11 @@ export interface EngineDatabase {
   prefetch?(range: EngineKeyRange): Promise<void>;
   /** Drops the old values in a range. Gramme calls it on a full disk, and after many removals. */
   compact?(gte: Uint8Array, lt: Uint8Array): Promise<void>;
+  /**
+   * Set this if checksums cover the keys and the structure of the files, so that corruption cannot
+   * hide a key. Otherwise Gramme confirms with a second read that a row is absent.
+   */
+  readonly hasChecksums?: boolean;
   /** The memory that grows with the number of keys. It counts toward the node's `maxMemory`. */
   readonly indexBytes?: number;
   /** The disk space that completed writes will still take, such as a write buffer's flush. */
