@@ -181,7 +181,7 @@ export async function benchCommands(plan: CommandsPlan): Promise<readonly Comman
     if (plan.includesRedis) {
       const version = versionOf("redis-server");
       if (version === undefined) {
-        console.error("Redis was not measured. Install the Debian package `redis-server`.");
+        console.error("Redis was not measured, because `redis-server` is not installed.");
       } else {
         runs.push(new StoreRun("Redis, WAIT 1", await startRedis(dir, false), plan.keys, version));
       }

@@ -190,7 +190,7 @@ async function stores(chosen: readonly string[]): Promise<void> {
     process.exit(2);
   }
   exitOnSignals();
-  const plan = { ...rounds(), keys: Math.ceil(positive("keys", values.keys, 1e8)) };
+  const plan = { ...rounds("10"), keys: Math.ceil(positive("keys", values.keys, 1e8)) };
   const cases: CaseResult[] = [];
   for (const one of chosen.length === 0 ? all : chosen) {
     const result = await runCase(CASES[one]!, plan);
@@ -210,7 +210,7 @@ async function commands(chosen: readonly string[]): Promise<void> {
   }
   exitOnSignals();
   const plan = {
-    ...rounds("5", "0.4"),
+    ...rounds("10"),
     keys: Math.ceil(positive("keys", values.keys, 1e8)),
     commands: chosen.length === 0 ? COMMAND_NAMES : chosen,
     includesRedis: !values["no-redis"],
@@ -432,9 +432,9 @@ function record(bench: string, results: readonly object[]): void {
   console.error(`\nrecorded in ${recordResults(bench, results)}`);
 }
 
-function rounds(count = "3", seconds = "1"): { readonly rounds: number; readonly seconds: number } {
+function rounds(seconds = "1"): { readonly rounds: number; readonly seconds: number } {
   return {
-    rounds: positive("rounds", values.rounds ?? count),
+    rounds: positive("rounds", values.rounds ?? "3"),
     seconds: positive("seconds", values.seconds ?? seconds),
   };
 }

@@ -1,5 +1,6 @@
 /**
- * Compares Gramme with Redis, etcd and NATS. The method is in docs/reference/benchmarks.md.
+ * Compares Gramme with Redis, Valkey, Kvrocks, etcd and NATS. The method is in
+ * docs/reference/benchmarks.md.
  *
  *     for each case    start and fill its stores
  *       for each load    warm up, then rounds in the order a b c, c b a, a b c, …
@@ -11,6 +12,7 @@ import { join } from "node:path";
 import { type Measured, measuredOf } from "../record.ts";
 import { startEtcd } from "./etcd.ts";
 import { startGrammeNative, startGrammeRedis } from "./gramme.ts";
+import { startKvrocks } from "./kvrocks.ts";
 import { gapAfterKill, type Load, preload, type Round, runRound } from "./load.ts";
 import { startNats } from "./nats.ts";
 import { residentMiB, versionOf } from "./processes.ts";
@@ -42,8 +44,8 @@ export interface StoreResult {
 
 interface Contender {
   readonly name: string;
-  /** The program of another store, and its Debian package. */
-  readonly needs?: readonly [program: string, debianPackage: string];
+  /** The program of another store. */
+  readonly program?: string;
   readonly start: (dir: string) => Promise<Store>;
 }
 
@@ -54,11 +56,10 @@ interface Case {
   readonly killsLeader: boolean;
 }
 
-const REDIS = ["redis-server", "redis-server"] as const;
 const put: Load = { operation: "put", callers: 64 };
 const get: Load = { operation: "get", callers: 64 };
-/** The length of a warm-up in rounds. Node.js needs it to compile the code that a load uses. */
-const WARM_UP_ROUNDS = 2;
+/** Node.js needs a warm-up to compile the code that a load uses. */
+const WARM_UP_SECONDS = 3;
 
 export const CASES: Readonly<Record<string, Case>> = {
   memory: {
@@ -66,8 +67,8 @@ export const CASES: Readonly<Record<string, Case>> = {
     contenders: [
       { name: "Gramme, Redis port", start: () => startGrammeRedis() },
       { name: "Gramme, native client", start: () => startGrammeNative("overwrite") },
-      { name: "Redis, WAIT 1", needs: REDIS, start: (dir) => startRedis(dir, false) },
-      { name: "NATS KV", needs: ["nats-server", "nats-server"], start: startNats },
+      ...redisAndValkey(false),
+      { name: "NATS KV", program: "nats-server", start: startNats },
     ],
     loads: {
       put,
@@ -81,7 +82,8 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Durable",
     contenders: [
       { name: "Gramme, Redis port", start: (dir) => startGrammeRedis({ dir }) },
-      { name: "Redis, fsync always, WAIT 1", needs: REDIS, start: (dir) => startRedis(dir, true) },
+      ...redisAndValkey(true),
+      { name: "Kvrocks, synced, WAIT 1", program: "kvrocks", start: startKvrocks },
     ],
     loads: { put, "put, 256 connections": { ...put, callers: 256 }, get },
     killsLeader: false,
@@ -94,12 +96,23 @@ export const CASES: Readonly<Record<string, Case>> = {
         start: (dir) => startGrammeNative("linearizable", dir, false),
       },
       { name: "Gramme, sharded bucket", start: (dir) => startGrammeNative("linearizable", dir) },
-      { name: "etcd", needs: ["etcd", "etcd-server"], start: startEtcd },
+      { name: "etcd", program: "etcd", start: startEtcd },
     ],
     loads: { put, get },
     killsLeader: true,
   },
 };
+
+function redisAndValkey(isDurable: boolean): readonly Contender[] {
+  return ["Redis", "Valkey"].map((name) => {
+    const program = `${name.toLowerCase()}-server`;
+    return {
+      name: `${name}, ${isDurable ? "fsync always, " : ""}WAIT 1`,
+      program,
+      start: (dir) => startRedis(dir, isDurable, program),
+    };
+  });
+}
 
 export async function runCase(
   { title, contenders, loads, killsLeader }: Case,
@@ -111,10 +124,10 @@ export async function runCase(
   const running: Running[] = [];
   const missing: string[] = [];
   try {
-    for (const { name, needs, start } of contenders) {
-      const version = needs && versionOf(needs[0]);
-      if (needs !== undefined && version === undefined) {
-        missing.push(`${name} was not measured. Install the Debian package \`${needs[1]}\`.`);
+    for (const { name, program, start } of contenders) {
+      const version = program && versionOf(program);
+      if (program !== undefined && version === undefined) {
+        missing.push(`${name} was not measured, because \`${program}\` is not installed.`);
         console.error(missing.at(-1));
         continue;
       }
@@ -158,7 +171,7 @@ async function measure(
   const sides: (Running & { readonly rounds: Round[] })[] = [];
   for (const { store, result } of running) {
     if (load.pipeline !== undefined && (await store.client(0)).pipeline === undefined) continue;
-    await runRound(store, load, keys, seconds * WARM_UP_ROUNDS);
+    await runRound(store, load, keys, Math.min(2 * seconds, WARM_UP_SECONDS));
     sides.push({ store, result, rounds: [] });
   }
   for (let round = 0; round < rounds; round++) {

@@ -1,4 +1,7 @@
-/** A Redis primary with two replicas. Three Sentinels are added before the primary is killed. */
+/**
+ * A Redis or Valkey primary with two replicas. Three Sentinels are added before the primary is
+ * killed.
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePorts } from "../nodes.ts";
@@ -10,10 +13,14 @@ import { eventually, NODE_COUNT } from "./store.ts";
 /** The default of 30 s would hide the duration of the failover itself. */
 const DOWN_AFTER_MS = 1_000;
 
-export async function startRedis(dir: string, isDurable: boolean): Promise<RedisStore> {
+export async function startRedis(
+  dir: string,
+  isDurable: boolean,
+  program = "redis-server",
+): Promise<RedisStore> {
   const ports = await freePorts(NODE_COUNT);
   const servers = startServers(
-    "redis-server",
+    program,
     dir,
     ports.map((port, index) => [
       ...["--port", `${port}`, "--bind", "127.0.0.1", "--save", "", "--dbfilename", `${port}.rdb`],
@@ -48,7 +55,7 @@ export async function startRedis(dir: string, isDurable: boolean): Promise<Redis
       const sentinelPorts = await freePorts(NODE_COUNT);
       const configs = sentinelPorts.map((port) => writeSentinelConfig(dir, port, ports[0]!));
       sentinels = startServers(
-        "redis-server",
+        program,
         dir,
         configs.map((config) => [config, "--sentinel"]),
       );
