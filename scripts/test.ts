@@ -25,8 +25,7 @@ import { inspect, parseArgs } from "node:util";
 
 /** The simulation suite: slow tests that run in virtual time and only need CPU. */
 const SIMULATION_SUITE = [
-  /^test\/(mutations|seeds|kademlia|membership|paxos|storage)\//,
-  /^test\/scenarios\/(background|gc-backlog|metastable|write-stall)\./,
+  /^test\/(mutations|scenarios|seeds|kademlia|membership|paxos|storage)\//,
   // Most of the time of these files goes into thousands of random inputs or into whole runs.
   /^test\/(cluster\/chaos|fuzz\/decoders)\./,
   /^src\/core\/(wire\/fuzz|model\/(causality\/record|crdt\/collection|ring\/placement))\.test\./,
