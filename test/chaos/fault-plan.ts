@@ -38,6 +38,7 @@ const SOAK_ONLY_KINDS = [
   "wipe",
   "replace",
   "replace-dead",
+  "replace-in-steps",
   "power-cut",
   "power-cut-most",
 ] as const;
@@ -152,7 +153,7 @@ export function* soakFaults(
       const amount = random.between(...amountsOf(kind));
       yield { number, kind, atMs: (number + 0.5) * intervalMs, forMs, nodes, amount };
       number++;
-      if (kind === "replace" || kind === "replace-dead") {
+      if (kind.startsWith("replace")) {
         hosts[hosts.indexOf(nodes[0]!)] = spare;
         spare = nodes[0]!;
       }

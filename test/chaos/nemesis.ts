@@ -107,6 +107,7 @@ export class Nemesis {
       }
       case "replace":
       case "replace-dead":
+      case "replace-in-steps":
         return this.#replace(fault, node);
       default:
         return this.#degradeNetwork(fault);
@@ -129,8 +130,14 @@ export class Nemesis {
     else old.expectEnd();
     spare.joinsThrough = staying;
     spare.start();
-    const change = ["--replace", `${old.id}=${spare.id}=${spare.address}`];
-    await this.#cluster.gramme(["layout", "apply", ...change, "--node", staying.address]);
+    const added = `${spare.id}=${spare.address}`;
+    const changes =
+      kind === "replace-in-steps"
+        ? [`--add=${added}`, `--remove=${old.id}`]
+        : [`--replace=${old.id}=${added}`];
+    for (const change of changes) {
+      await this.#cluster.gramme(["layout", "apply", change, "--node", staying.address]);
+    }
     for (const until = this.#now() + LEAVE_WITHIN_MS; old.isRunning; await sleep(100)) {
       if (this.#now() > until) throw new Error(`${old.id} still runs after its removal`);
     }
