@@ -290,3 +290,17 @@ for (const policy of ["lru", "reject"] as const) {
     assert.ok([...names("old", 20), ...names("new", 15)].every((key) => isLive(sim, key)));
   });
 }
+
+test("size limit: a local write to a full cache does not wait for another region", () => {
+  const [regions, regionDelayMs] = [["eu", "us", "eu", "us", "eu", "us"], 100];
+  const sim = cluster(CACHE, { nodes: 6, regions, regionDelayMs });
+  const local = { r: "local-quorum", w: "local-quorum", node: "n1" } as const;
+  for (const key of names("k", 4 * LIMIT)) {
+    const startedAt = sim.now;
+    done(sim, sim.client("c").put(key, "v", local));
+    assert.ok(sim.now - startedAt < regionDelayMs, `${key} took ${sim.now - startedAt} ms`);
+    sim.runFor(10);
+    assert.ok(liveCount(sim) <= 1.2 * LIMIT, `${liveCount(sim)} keys`);
+  }
+  assertAtLimit(sim);
+});

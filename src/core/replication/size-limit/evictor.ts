@@ -3,7 +3,8 @@
  *
  * Nodes have no fixed shares of the limit, because keys can be skewed. Each node reports the age of
  * its oldest key, and only the nodes whose oldest key is nearly the oldest in the cluster evict.
- * They divide the excess equally.
+ * They divide the excess equally. While writes wait for eviction, only the nodes of one region
+ * compare their ages, because a local write must not wait for another region.
  *
  * An eviction is an ordinary delete of the versions in the local row. Its tombstone reaches the
  * other replicas like any other, and a write that this node has not seen survives it.
@@ -84,8 +85,8 @@ export class Evictor {
    * Runs one pass. `excessKeys` returns about how many keys the cluster must still evict. Returns
    * false if neither this node nor a peer is able to evict.
    */
-  run(now: Instant, excessKeys: () => number): boolean {
-    const peerAges = this.#peerAges(now);
+  run(now: Instant, excessKeys: () => number, stallsWrites: boolean): boolean {
+    const peerAges = this.#peerAges(now, stallsWrites);
     const ownAgeMs = this.oldestAgeMs(now);
     if (ownAgeMs < 0) return peerAges.length > 0;
     const excess = excessKeys();
@@ -144,9 +145,11 @@ export class Evictor {
   }
 
   /** Returns the age of the oldest key of each peer that can be expected to evict. */
-  #peerAges(now: Instant): number[] {
+  #peerAges(now: Instant, isLocal: boolean): number[] {
+    const layout = this.#deps.layout();
     const ages: number[] = [];
     for (const [id, peer] of this.#peers) {
+      if (isLocal && layout.regionOf(id) !== layout.regionOf(this.#deps.self)) continue;
       if (!this.#deps.isUp(id)) this.#peers.delete(id);
       else if (peer.oldestUsedAt !== undefined && !hasTimedOut(now, peer)) {
         peer.awaitedSince ??= now;

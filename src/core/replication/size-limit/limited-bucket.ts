@@ -268,7 +268,9 @@ export class LimitedBucket {
     let waiting: number;
     do {
       waiting = this.#waiting.size;
-      this.#canEvict = !this.#isOver || (mayEvict && evictor.run(now, () => this.#excessKeys()));
+      const stallsWrites = this.#fill > STALL_RATIO;
+      this.#canEvict =
+        !this.#isOver || (mayEvict && evictor.run(now, () => this.#excessKeys(), stallsWrites));
       if (this.#isOver) this.#onChange(now, 0);
       else evictor.onWithinLimit(now);
       this.#resumeWrites(now);
