@@ -270,6 +270,7 @@ class Run {
     this.#expectBoot();
     this.#rewriteLostKeys();
     this.#expectRebalanced();
+    this.#awaitDistantRefills();
     const { epoch } = sim.layout;
     // On a slow link, the workers' requests alone can fill a low in-flight limit.
     this.#blocking?.setPaused(sim.settings.regionDelayMs > 0);
@@ -426,6 +427,22 @@ class Run {
       this.#reader.put(key, `rewritten.${sim.history.length}`, { mode, node, w: "quorum" });
       this.#until(() => !isRefilling(), CONVERGE_WITHIN_MS);
     }
+  }
+
+  /**
+   * Faults can keep most replicas of a key from finishing even their first refill. The key then has
+   * no read quorum until they have, which takes a round trip for each partition and each source.
+   */
+  #awaitDistantRefills(): void {
+    const sim = this.#sim;
+    const hasReadQuorum = ({ id }: WorkloadKey): boolean => {
+      const replicas = sim.replicas(id);
+      return 2 * replicas.filter((node) => sim.isRefilling(node, id)).length < replicas.length;
+    };
+    const { partitionCount, ownersEach } = sim.layout;
+    const withinMs = partitionCount * ownersEach * 2 * sim.settings.regionDelayMs;
+    const targets = this.#targets;
+    if (withinMs > 0) sim.runUntil(() => targets.every(hasReadQuorum), { within: withinMs });
   }
 
   /** Whether a replica is refilling the key, and all of its rows are damaged. */
