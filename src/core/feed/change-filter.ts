@@ -11,6 +11,9 @@
  *     anything else: a repair, a hint, a late copy  passed on where the store still has that state
  *
  * An entry that the store has replaced can be dropped, because the replacement has entries too.
+ *
+ * Concurrent writes can put a part of a large collection in two rows, and no single row shows their
+ * merge. A copy is therefore checked instead of dropped if it may be where such writes have met.
  */
 import { bytesEqual } from "../base/bytes.ts";
 import { compareActors } from "../model/causality/actor.ts";
@@ -21,11 +24,12 @@ import {
   compareDots,
   type Dot,
   EXPIRING,
+  MARKER,
   REGISTER,
 } from "../model/causality/record.ts";
 import { hasOnlyValue } from "../model/causality/simple-overwrite.ts";
 import { dataTypeOfPath, hasMarker } from "../model/crdt/data-type.ts";
-import { type Key, kindOf } from "../model/ring/key.ts";
+import { headerKeyOf, type Key, kindOf } from "../model/ring/key.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
 import type { JournalEntry, JournalRow } from "../replication/journal/entry.ts";
 import { changedPaths } from "../replication/journal/written-row.ts";
@@ -40,8 +44,8 @@ export interface FeedRow {
   /** False if the record is valid only at `paths`. */
   readonly isWhole: boolean;
   /**
-   * Set for an old entry of a large collection. Its parts may have been stored in other rows since,
-   * so the caller must read them from the collection.
+   * Set for an old or concurrent entry of a large collection. Its parts may be stored in other rows
+   * too, so the caller must read them from the collection.
    */
   readonly mayHaveMoved: boolean;
 }
@@ -65,6 +69,8 @@ interface Conflict {
   readonly known: CausalRecord;
   readonly paths: readonly string[];
 }
+
+type Action = "drop" | "pass" | "check";
 
 /** The window is longer than a write needs to reach its replicas. */
 const WINDOW = { us: 5_000 * US_PER_MS, writesMax: 65_536, bytesMax: 2 ** 25 };
@@ -102,12 +108,14 @@ export class ChangeFilter {
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
   keysToCheck(entry: JournalEntry): readonly Key[] {
-    return entry.rows.flatMap((row) => (this.#actionFor(entry, row) === "check" ? row.key : []));
+    const actions = this.#actionsFor(entry, this.#concurrentCollections(entry));
+    return entry.rows.flatMap(({ key }, at) => (actions[at] === "check" ? key : []));
   }
 
   /** Returns undefined, and changes nothing, if `stored` lacks a key of `keysToCheck`. */
   filter(entry: JournalEntry, stored: StoredVersions): readonly FeedRow[] | undefined {
-    const actions = entry.rows.map((row) => this.#actionFor(entry, row));
+    const concurrent = this.#concurrentCollections(entry);
+    const actions = this.#actionsFor(entry, concurrent);
     if (entry.rows.some(({ key }, at) => actions[at] === "check" && !stored.has(key))) {
       return undefined;
     }
@@ -117,7 +125,9 @@ export class ChangeFilter {
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
     }
     this.advance(entry.time);
-    return passed;
+    return passed.map((row) => {
+      return concurrent.includes(headerKeyOf(row.key)) ? { ...row, mayHaveMoved: true } : row;
+    });
   }
 
   /** Whether the row shows a state that no write before the window has replaced. */
@@ -137,7 +147,30 @@ export class ChangeFilter {
     return seen !== undefined && bytesEqual(seen.bytes, record);
   }
 
-  #actionFor(entry: JournalEntry, row: JournalRow): "drop" | "pass" | "check" {
+  /**
+   * Returns the large collections whose headers show concurrent writes. Each write replaces the
+   * markers that it has seen with a new one.
+   */
+  #concurrentCollections({ rows }: JournalEntry): readonly Key[] {
+    return rows.flatMap(({ key, record }) => {
+      if (kindOf(key) === "chunk" || hasOnlyValue(record)) return [];
+      const markers = decodeRecord(record)?.dots.filter(({ kind }) => kind === MARKER).length ?? 0;
+      // A write that has found a small collection has no marker.
+      const hasConflict = this.#byKey.get(key)?.conflict !== undefined;
+      return markers > (hasConflict ? 0 : 1) ? key : [];
+    });
+  }
+
+  #actionsFor(entry: JournalEntry, concurrent: readonly Key[]): readonly Action[] {
+    return entry.rows.map((row) => {
+      const action = this.#actionFor(entry, row);
+      if (action !== "drop" || row.paths.length === 0) return action;
+      const isRepair = kindOf(row.key) === "chunk" && !this.isFresh(entry, row);
+      return isRepair || concurrent.includes(headerKeyOf(row.key)) ? "check" : "drop";
+    });
+  }
+
+  #actionFor(entry: JournalEntry, row: JournalRow): Action {
     const seen = this.#byId.get(numberOf(row.writeId ?? digestOf(row.record)));
     const last = this.#byKey.get(row.key);
     const isFresh = this.isFresh(entry, row);

@@ -112,6 +112,8 @@ function addParts(
     const { parts, dataType } = change;
     // A position in a list is never used again.
     change.needsRead ||= mayHaveMoved && dataType !== "list";
+    // A counter can be in several rows.
+    change.needsRead ||= value !== undefined && parts.get(partName(path)) !== undefined;
     // A write can remove a part from one row and store it in another.
     parts.set(partName(path), value ?? parts.get(partName(path)));
   }

@@ -14,8 +14,8 @@
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
- * The state check excuses the two cases in docs/reference/known-limitations.md: a write whose only
- * disks were lost, and concurrent changes of a member in two rows of a large collection.
+ * The state check excuses a write whose only disks were lost. See
+ * docs/reference/known-limitations.md.
  *
  * S62, for the state that a backup restores at some moments after its scan:
  *
@@ -28,6 +28,7 @@ import { contains } from "../../core/model/causality/context.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import {
   type CausalRecord,
+  compareDots,
   COUNT,
   type Dot,
   EMPTY_RECORD,
@@ -115,6 +116,13 @@ class StoredEvidence {
     return stored.some(([node, each]) => !this.lostNodes.has(node) && each.absorbs(record));
   }
 
+  /** Whether such a node has stored the dot. Only those can report that it was removed. */
+  hasSurvivingDot(key: Key, dot: Dot): boolean {
+    return (this.#records.get(key) ?? []).some(([node, { dots }]) => {
+      return !this.lostNodes.has(node) && dots.some((each) => compareDots(each, dot) === 0);
+    });
+  }
+
   /** Whether the node that first stored the later put had stored the earlier one before. */
   hasSeen(later: HistoryEntry, earlier: HistoryEntry): boolean {
     const stored = this.#records.get(later.key) ?? [];
@@ -124,16 +132,6 @@ class StoredEvidence {
     const at = stored.findIndex(([, record]) => has(record, later));
     const before = stored.slice(0, Math.max(0, at));
     return before.some(([node, record]) => node === stored[at]![0] && has(record, earlier));
-  }
-
-  /** Whether a part of a large collection has been in several of its rows. */
-  hadTwoRows(key: Key, path: string): boolean {
-    const rows = [...this.#records].filter(([rowKey, stored]) => {
-      const hasPart = ([, { dots }]: (typeof stored)[number]): boolean =>
-        dots.some((dot) => dot.path === path);
-      return headerKeyOf(rowKey) === key && stored.some(hasPart);
-    });
-    return rows.length > 1;
   }
 
   /** The number of nodes that the default write quorum requires, up to a majority. */
@@ -285,7 +283,12 @@ class FeedChecker extends BaseChecker {
     const mayBeLost = evidence.lostNodes.size > 0 ? writes.flatMap(({ rows }) => rows) : [];
     const lost = mayBeLost.filter(({ key, record }) => !evidence.hasSurvivor(key, record));
     const phantoms = new Set(lost.map(({ key }) => headerKeyOf(key)));
-    const areOrdered = bucket === "linearizable" || run.commandHistory.length > 0;
+    const isLostPart = (key: Key, path: string): boolean =>
+      mayBeLost.some((row) => {
+        if (path === "" || headerKeyOf(row.key) !== key) return false;
+        const dots = row.record.dots.filter((dot) => dot.path === path);
+        return dots.some((dot) => !evidence.hasSurvivingDot(row.key, dot));
+      });
     for (const [key, storedAt] of evidence.keyStoredAt) {
       // The mirror starts empty.
       if (bucketOf(key) !== bucket || phantoms.has(key) || storedAt <= openedAt) continue;
@@ -294,7 +297,7 @@ class FeedChecker extends BaseChecker {
       for (const path of new Set([...(ours?.keys() ?? []), ...stored.keys()])) {
         const values = stored.get(path)?.slice(0, path === "" ? Infinity : 1);
         const [copy, original] = [ours?.get(path), values && valuesText(values)];
-        if (copy === original || (!areOrdered && evidence.hadTwoRows(key, path))) continue;
+        if (copy === original || isLostPart(key, path)) continue;
         const shown = JSON.stringify([path, copy, original]);
         this.violations.push(`the mirror of ${key} differs (path, mirror, store): ${shown}`);
       }

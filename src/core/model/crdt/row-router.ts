@@ -119,8 +119,11 @@ class RowRouter {
     // The highest row keeps the part, so that a scan by row cannot miss it.
     const row = rows.at(-1) ?? this.#allocate(path, step.kind === "put" ? step.value.length : 0);
     this.#stepsOf(row).push(step);
-    // A counter is the sum over all of its rows.
-    if (step.kind === "add" && rows.length > 1) return;
+    if (step.kind === "add" && rows.length > 1) {
+      // A counter is the sum over all of its rows. A change feed sees only those that are written.
+      for (const other of rows.slice(0, -1)) this.#stepsOf(other).push({ ...step, amount: 0 });
+      return;
+    }
     for (const other of rows) if (other !== row) this.#remove(other, path);
     this.#changed.set(path, [row]);
   }

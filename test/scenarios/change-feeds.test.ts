@@ -1,0 +1,64 @@
+/** A consumer's copy of a large collection ends with the values of the store. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
+import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
+import { storedParts } from "#src/sim/cluster/stored-parts.ts";
+import type { Simulation } from "#src/sim/index.ts";
+import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
+
+const PATH = "fmember";
+const ADD: MutationStep = { kind: "add", path: PATH, amount: 1, arithmetic: "integer" };
+const PUT: MutationStep = { kind: "put", path: PATH, value: utf8Encode("7"), when: "always" };
+const REMOVE: MutationStep = { kind: "remove", path: PATH };
+
+function expectCopy(sim: Simulation, { record }: FeedConsumer, expected: string): void {
+  sim.runFor(30_000);
+  const copies = record.writes.flatMap(({ changes }) => {
+    return changes.flatMap((change) => {
+      const hasMember = change.kind === "collection" && change.parts.has("member");
+      return hasMember ? [change.parts.get("member")] : [];
+    });
+  });
+  const values = [copies.at(-1), storedParts(sim, KEY, sim.nodes).get(PATH)?.[0]];
+  assert.deepEqual(
+    values.map((value) => value && utf8Decode(value)),
+    [expected, expected],
+  );
+}
+
+for (const [name, inMinority, inMajority, expected] of [
+  ["increments", [ADD], [ADD], 2],
+  ["a put and a removal", [PUT], [ADD, REMOVE], 7],
+] as const) {
+  for (const repair of ["late messages", "hints", "anti-entropy"] as const) {
+    test(`change feeds: ${name} in two rows of a collection are merged, after ${repair}`, () => {
+      const sim = start(100, {
+        buckets: { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
+        config: { hintedHandoff: repair === "hints" },
+      });
+      const consumer = new FeedConsumer(sim, new Random(1), "overwrite");
+      sim.runFor(10_000);
+      const [first, second, third] = sim.replicas(KEY);
+      for (const other of repair === "late messages" ? [second!, third!] : []) {
+        sim.network.clog(first!, other, 2_000);
+        sim.network.clog(other, first!, 2_000);
+      }
+      if (repair !== "late messages") sim.network.partition([first!]);
+      const write = (steps: readonly MutationStep[], node: typeof first): void => {
+        const value = encodeMutation({ dataType: "hash", steps });
+        send(sim, { operation: "mutate", value, r: "one", w: "one", forwarded: true }, node);
+      };
+      // The other new members fill a row, so the two sides choose different rows.
+      write([...puts(100, 140), ...inMinority], first);
+      for (const step of inMajority) write([step], second);
+      sim.runFor(1_500);
+      sim.network.heal();
+      expectCopy(sim, consumer, `${expected}`);
+      mutate(sim, [ADD]);
+      expectCopy(sim, consumer, `${expected + 1}`);
+    });
+  }
+}
