@@ -347,3 +347,27 @@ test("host: a write rejected for lack of memory counts as failed, and has no lat
   assert.equal(update.kind === "failed" && update.code, "OUT_OF_MEMORY");
   await host.close();
 });
+
+test("host: a full node runs no ticks while it has no input", async (t) => {
+  for (const [name, value] of [
+    ["memoryBytes", Infinity],
+    ["isFull", true],
+  ] as const) {
+    let ticks = 0;
+    const { host } = hostOf(1, (sink) =>
+      Object.defineProperties(new MemoryEngine(sink, HASH_SECRET), {
+        [name]: { value },
+        flush: { value: () => ticks++ },
+      }),
+    );
+    t.after(() => host.close());
+    // The first tick notices the shortage, and the second one tries to free space.
+    await settled(host, get);
+    await settled(host, get);
+    for (let turn = 0; turn < 10; turn++) await endOfTick();
+    ticks = 0;
+    for (let turn = 0; turn < 100; turn++) await endOfTick();
+    // A timer of the node may cause a few.
+    assert.ok(ticks < 50, `${ticks} ticks with ${name}`);
+  }
+});

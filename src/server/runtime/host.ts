@@ -733,11 +733,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #checkJournals(): void {
     const version = this.#node.journalVersion;
     if (version === this.#journalVersion && this.#lastShortage === null) return;
-    if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) {
-      this.input((node, now) => node.shedJournals(now, this.memory.journalBytesKept));
-    }
+    if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) this.#shedJournals();
     if (version !== this.#journalVersion) this.onJournaled?.();
     this.#journalVersion = version;
+  }
+
+  /** Unlike `input`, this schedules no tick, because that tick would call it again, forever. */
+  #shedJournals(): void {
+    if (this.#stopped !== undefined) return;
+    try {
+      this.#node.shedJournals(this.#startInput(), this.memory.journalBytesKept);
+    } catch (error) {
+      this.#crash(error);
+    }
   }
 
   get #isIdle(): boolean {
