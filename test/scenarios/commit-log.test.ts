@@ -219,6 +219,20 @@ test("commit log: the tombstone of a key is collected, and the key stays deleted
   check();
 });
 
+test("commit log: a script does not miss a value that returns when the clock is set back", () => {
+  const { sim, client, first, run, get } = started();
+  run(first, { kind: "put", key: KEY, value: "1", ttlMs: 60_000 });
+  sim.node(first).jumpClock(120_000);
+  // The script runs for long enough that the node reads its clock again.
+  const commands = Array.from({ length: 1_000 }, () => ({ kind: "get", key: KEY }) as const);
+  let script: CommandEntry | undefined;
+  client.send({ kind: "script", commands, commits: true }, first, {}, (entry) => (script = entry));
+  sim.runFor(20);
+  sim.node(first).jumpClock(-120_000);
+  assert.ok(sim.runUntil(() => script !== undefined, { within: 5_000 }));
+  assert.deepEqual(get(first), script!.reply!.replies![0]!.values);
+});
+
 test("commit log: an expired large collection does not return under a slower clock", () => {
   const { sim, first, second, run } = started({
     collections: { rowLimits: { parts: 1, bytes: 1_024, removalRows: 2 } },

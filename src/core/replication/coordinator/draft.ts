@@ -56,6 +56,11 @@ export class Draft {
     this.#wallMs = wallMs;
   }
 
+  /** Whether the wall clock was set back, so that values that the run saw as expired may return. */
+  get isAheadOfClock(): boolean {
+    return this.#wallMs > this.#write.env.wall.ms;
+  }
+
   /** Returns a new view of the key. Returns undefined if its index is loading or locked. */
   open(now: Instant, key: Key): DraftKey | Failed | undefined {
     const { env, keys } = this.#write;

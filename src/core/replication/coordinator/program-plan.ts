@@ -144,9 +144,9 @@ export class ProgramPlan implements Plan {
     this.#queues.leave(now, this.#queued!);
   }
 
-  /** Whether the run is incomplete, or a key has changed or expired since the run opened it. */
+  /** Whether the run is incomplete, or the keys that it has opened no longer look the same. */
   #isOutdated({ opened, draft, isInterrupted }: Run): boolean {
-    if (isInterrupted) return true;
+    if (isInterrupted || draft?.isAheadOfClock === true) return true;
     const { keys } = this.#write!;
     for (const used of opened.values()) {
       if (used.version !== keys.versionOf(used.key) || draft!.isExpiring(used)) return true;
