@@ -5,10 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connectKademlia, type NodeSettings, open, type Store, text } from "gramme";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { Certificates } from "../support/certificates.ts";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { NODE, RawConnection } from "../support/raw-connection.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 import { recordSettings } from "../support/usage.ts";
 
 const PATIENT = { requestTimeoutMs: 10_000 };
@@ -172,6 +175,37 @@ test("kademlia: the CLI stores and finds a record, and the metrics count the req
   const metrics = await (await fetch(`http://${http}/metrics`)).text();
   assert.match(metrics, /^gramme_overlay_records 1$/m);
   assert.match(metrics, /^gramme_overlay_rpcs_received_total\{type="store"\} 1$/m);
+});
+
+test("kademlia: a first node keeps running if it has grown during its check", async (t) => {
+  const [port, proxyPort, other] = (await freePorts(3)) as [number, number, number];
+  const failures: Error[] = [];
+  const limits = { handshakeTimeoutMs: 60_000 };
+  await using first = await open({
+    node: { id: "n0", listen: at(port), kademlia: true, partitions: 16, limits },
+    onFatal: (error) => void failures.push(error),
+  });
+  // The check starts when n1 has a later layout, which it can get from another worker of n0. The
+  // proxy delays the response until both have the same layout, so it can come from n0 itself.
+  const proxy = await TcpProxy.start(proxyPort, port);
+  t.after(() => proxy.close());
+  proxy.goDead();
+  const early = new RawConnection(at(port));
+  early.sendHandshake({ ...NODE, nodeId: nodeId("n1"), layoutEpoch: 2, address: at(proxyPort) });
+  await eventually("the check", async () => assert.equal(proxy.dialCount, 1));
+  early.close();
+  const node = { id: "n1", listen: at(other), kademlia: true, seeds: [at(port)] };
+  await using second = await open({ node });
+  const hasJoined = async (): Promise<void> => {
+    for (const { nodes, change } of [first.layout(), second.layout()]) {
+      assert.deepEqual([nodes.length, change], [2, null]);
+    }
+  };
+  await eventually("the join", hasJoined, 60_000);
+  proxy.revive();
+  await eventually("the end of the check", async () => assert.equal(proxy.socketCount, 0));
+  await first.put("key", "value");
+  assert.deepEqual(failures, []);
 });
 
 test("kademlia: a first node without its data stops, and rejoins with a seed", async (t) => {

@@ -30,6 +30,11 @@ export class TcpProxy {
     });
   }
 
+  /** The number of open sockets, which is two for each connection. */
+  get socketCount(): number {
+    return this.#sockets.size;
+  }
+
   /** Closes all current connections at both ends. New connections still work. */
   cut(): void {
     for (const socket of this.#sockets) socket.destroy();

@@ -265,7 +265,9 @@ export class TcpTransport
     const isAlone = layout.nodes.every(({ id }) => !isOtherNode(id, this.id));
     const isNewer = remote.layoutEpoch > layout.epoch;
     if (layout.node(remote.nodeId) === undefined && (!isNewer || isAlone)) {
-      if (isNewer && workerOf(this.id) === 0) void this.#stopIfMemberOf(remote.address);
+      if (isNewer && workerOf(this.id) === 0) {
+        void this.#stopIfMemberOf(remote.nodeId, remote.address);
+      }
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
       const message = `${remote.nodeId} is not among ${nodes}`;
       return { code: NOT_MEMBER, message };
@@ -493,11 +495,13 @@ export class TcpTransport
    * The first node of a cluster that has grown starts a second cluster if it loses its data. The
    * clients of the first cluster would then write to it, and those writes would be lost.
    */
-  async #stopIfMemberOf(address: string): Promise<void> {
+  async #stopIfMemberOf(peer: NodeId, address: string): Promise<void> {
     const endpoint = parseAddress(address);
     if ("problem" in endpoint) return;
     const result = await queryNode(LAYOUT_QUERY, endpoint, this.#pollOptions(this.#closing.signal));
     if ("problem" in result || this.#host.state !== "running") return;
+    // The peer may have joined this node's cluster while the query was running.
+    if (this.#host.layout().node(peer) !== undefined) return;
     const { clusterId, nodes, change } = result.response;
     const own = formatAddress(this.#deps.advertise);
     if (!nodes.some((node) => node.id === this.id && node.address === own)) return;
