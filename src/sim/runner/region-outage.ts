@@ -79,6 +79,8 @@ export class RegionOutage {
 
   /**
    * Reads the excused keys that differ, because only a read repairs a damaged row without copies.
+   * A local read during tombstone GC can leave a tombstone in one region, which only a read of all
+   * replicas finds sooner than anti-entropy.
    */
   readDivergent(): void {
     const sim = this.#sim;
@@ -86,8 +88,11 @@ export class RegionOutage {
       if (!sim.keys.includes(key) || bucketOf(key) !== "overwrite" || sim.isConverged(key)) {
         continue;
       }
-      const request = clientRequest({ operation: "get", key, ...LOCAL });
-      for (const node of sim.replicas(key)) this.#client.send(request, node);
+      for (const node of sim.replicas(key)) {
+        for (const r of ["local-quorum", "all"] as const) {
+          this.#client.send(clientRequest({ operation: "get", key, ...LOCAL, r }), node);
+        }
+      }
     }
   }
 
