@@ -7,6 +7,8 @@ import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
+import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import { withBucketSettings } from "../../core/model/ring/change-steps.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -68,9 +70,12 @@ function hostOf(
   members: number,
   engine: EngineFactory = (events) => new MemoryEngine(events, HASH_SECRET),
   identityStore?: HostDeps["identityStore"],
+  bucket: BucketSettingsChange = {},
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
+  const layout = withBucketSettings(initialLayout(settings), "test", bucket);
+  assert.ok(!("problem" in layout));
   const host = new Host({
     log: new NodeLog("n0"),
     id: settings.id,
@@ -82,7 +87,7 @@ function hostOf(
     antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
     tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
     rebalance: DEFAULT_LAYOUT_CONFIG,
-    layout: initialLayout(settings),
+    layout,
     seeds: [],
     epochs: EpochLease.forProcess(),
     secret: parseSipKey(new Uint8Array(16)),
@@ -370,4 +375,30 @@ test("host: a full node runs no ticks while it has no input", async (t) => {
     // A timer of the node may cause a few.
     assert.ok(ticks < 50, `${ticks} ticks with ${name}`);
   }
+});
+
+test("host: a disk that is too full to trim a journal is not asked again on every tick", async (t) => {
+  let [isFull, rejected] = [false, 0];
+  const createEngine: EngineFactory = (sink) => {
+    const engine = new MemoryEngine(sink, HASH_SECRET);
+    const write = engine.write.bind(engine);
+    engine.write = (writes, token) => {
+      if (!isFull) return write(writes, token);
+      rejected++;
+      sink.completed(token, "full");
+      return false;
+    };
+    return Object.defineProperty(engine, "isFull", { get: () => isFull });
+  };
+  const { host } = hostOf(1, createEngine, undefined, { journal: { retentionMs: 60_000 } });
+  t.after(() => host.close());
+  host.start();
+  t.mock.getter(host.memory, "journalBytesKept", () => 0);
+  const large = clientRequest({ operation: "put", key: KEY, value: new Uint8Array(100_000) });
+  for (let count = 0; count < 3; count++) await settled(host, large);
+  isFull = true;
+  await settled(host, get);
+  await settled(host, get);
+  for (let turn = 0; turn < 100; turn++) await endOfTick();
+  assert.ok(rejected > 0 && rejected < 50, `${rejected} writes were rejected`);
 });

@@ -107,6 +107,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   /** The peers whose time has arrived since then. They may be down again. */
   readonly #heard: Set<NodeId> = new Set();
   #startedAt: Instant = 0;
+  #shedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Set after a start or a layout change, until the journals have their settings. */
   #needsSettings = false;
 
@@ -237,13 +238,17 @@ export class Journals implements Subsystem, DeadlineTarget {
    */
   shed(bytesKept: number): void {
     const [largest] = [...this.#all.values()].sort((left, right) => right.bytes - left.bytes);
-    if (largest === undefined) return;
+    if (largest === undefined || this.#deps.now() < this.#shedAt) return;
     const time = this.#time();
+    // The host sheds after every completion, so a rejected removal would otherwise repeat forever.
+    const onCompleted: OnCompleted = (now, result) => {
+      if (result === "full") this.#shedAt = now + TRIM.intervalMs;
+    };
     for (let count = 0; count < TRIM.pages; count++) {
       const bytes = [...this.#all.values()].reduce((sum, each) => sum + each.bytes, 0);
       const upTo = bytes > bytesKept ? Infinity : time - SHED_AGE_MS * US_PER_MS;
       const writes = largest.trim(time, upTo);
-      if (writes === undefined || !this.#write(writes)) return;
+      if (writes === undefined || !this.#write(writes, onCompleted)) return;
     }
   }
 
