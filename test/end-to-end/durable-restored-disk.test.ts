@@ -201,11 +201,13 @@ test("restored disk: a node that reaches too few members waits, reports why, and
         /2 of 2 other members that have .*: 1 verified responded; no response from n2 .*--trust-restored-data/,
       );
       assert.match(waiting.stderr, /waiting: the restored data must be checked/);
-      const { problem } = (await cluster.status(1)).peers.find(({ id }) => id === "n0")!;
-      assert.match(
-        problem,
-        /UNSETTLED: n0 is checking its restored data|waiting for the peer to connect|lost/,
-      );
+      // The last call of n1 may have come before n0 had started.
+      await waitUntil("n1 reports why n0 is not connected", async () => {
+        const { problem } = (await cluster.status(1)).peers.find(({ id }) => id === "n0")!;
+        return /UNSETTLED: n0 is checking its restored data|waiting for the peer to connect|lost/.test(
+          problem,
+        );
+      });
       const { stderr } = await gramme(["get", "stays1", "--node", cluster.addresses[0]!]);
       assert.match(stderr, /QUORUM_NOT_MET/);
       const large = ["put", "large", "x".repeat(2_000), "--node", cluster.addresses[0]!];

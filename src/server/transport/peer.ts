@@ -213,8 +213,8 @@ export class Peer implements FrameHandler, DialDelegate {
     if (this.#connection?.isOpen === true) encodeFormatVersion(this.#connection.writer, version);
   }
 
-  /** Records why seed discovery could not reach this peer. */
-  onProbeFailed(problem: string): void {
+  /** Records why seed discovery could not reach this peer. An empty text means that it could. */
+  onProbed(problem: string): void {
     if (this.state !== "connected") this.#problem = problem;
   }
 

@@ -91,8 +91,8 @@ export interface SeedDiscoveryDelegate extends ProbeDelegate {
   connectedAt(address: string): NodeId | undefined;
   /** Reports the node that a probe has found at an endpoint. */
   onPeerFound(remote: HandshakeMessage, endpoint: Address): void;
-  /** Reports that a member was not found at its expected address. */
-  onProbeFailed(member: NodeId, problem: string): void;
+  /** Reports why a member was not found at its expected address, or an empty text if it was. */
+  onProbed(member: NodeId, problem: string): void;
   emit(event: NodeEvent): void;
 }
 
@@ -205,7 +205,7 @@ export class SeedDiscovery {
     if (this.#isStopped) return;
     const problem = problems.toSorted().slice(0, REPORTED_PROBLEMS_MAX).join("; ");
     if (member === undefined) this.#reportSeed(target, found, problem);
-    else if (problem !== "") this.#delegate.onProbeFailed(member, problem);
+    else if (problem !== "" || found.includes(member)) this.#delegate.onProbed(member, problem);
   }
 
   async #endpoints(target: string): Promise<readonly Address[]> {

@@ -350,8 +350,8 @@ export class TcpTransport
     return undefined;
   }
 
-  onProbeFailed(member: NodeId, problem: string): void {
-    this.#peers.get(member)?.onProbeFailed(problem);
+  onProbed(member: NodeId, problem: string): void {
+    this.#peers.get(member)?.onProbed(problem);
   }
 
   onClient(frames: FrameSocket): void {
