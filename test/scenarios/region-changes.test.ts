@@ -95,7 +95,8 @@ test("region changes: a replacement waits for the replicas that have the local w
   write(sim, "n2");
   const members = ["n1", "n2", ...US, "n7"];
   sim.changeMembers(members, "n1", () => {});
-  assert.ok(!completes(sim, members, 15_000));
+  // No member of its region can confirm the suspicions of n1, so they may last their maximum.
+  assert.ok(!completes(sim, members, 40_000));
   assert.match(sim.layoutBlockers, /n2 too-few-owners/);
   sim.network.heal();
   assert.ok(completes(sim, members), sim.layoutBlockers);
