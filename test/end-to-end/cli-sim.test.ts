@@ -1,6 +1,7 @@
 /** Tests the output and exit codes of `gramme sim`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { drawKinds } from "#src/sim/runner/run-kinds.ts";
 import { gramme } from "../support/cli.ts";
 
 const QUICK = ["--nodes", "3", "--duration", "3s"];
@@ -50,6 +51,19 @@ test("cli: sim --full reports injected faults, and every run has enough of them"
     /^injections +\d+ took effect, at least (\d+) per run$/m.exec(stdout) ?? [];
   assert.ok(Number(fewestHits) >= 40, stdout);
   assert.match(stdout, /^collected +\d+ tombstones$/m);
+});
+
+test("cli: sim --mixed runs a seed like the flags that the seed draws", async () => {
+  const seed = 2;
+  const traceOf = async (flags: readonly string[]): Promise<string | undefined> => {
+    const args = ["sim", ...flags, "--seed", `${seed}`, "--duration", "1s"];
+    const { code, stdout, stderr } = await gramme(args);
+    assert.equal(code, 0, stderr);
+    return /^trace +(\w+)$/m.exec(stdout)![1];
+  };
+  const flags = drawKinds(seed).map((kind) => `--${kind}`);
+  assert.notDeepEqual(flags, []);
+  assert.equal(await traceOf(["--mixed"]), await traceOf(flags));
 });
 
 test("cli: sim --elastic transfers partitions between members", async () => {
