@@ -18,7 +18,7 @@ const { values } = parseArgs({
   options: {
     minutes: { type: "string", default: "120" },
     seed: { type: "string", default: `${1 + (Date.now() % 1_000_000)}` },
-    rate: { type: "string", default: "900" },
+    rate: { type: "string", default: "780" },
     "fault-seconds": { type: "string", default: "60" },
     faults: { type: "string" },
     sync: { type: "string", default: "always" },
