@@ -263,7 +263,7 @@ function countUnreadBody(stream: ServerHttp2Stream, lease: BufferLease): () => v
  */
 function countBodies(
   request: { push(chunk: Uint8Array | null): boolean },
-  response: { write(chunk: Uint8Array, done: () => void): boolean },
+  response: { write(chunk: Uint8Array, ...rest: never[]): boolean },
   lease: BufferLease,
 ): void {
   lease.add(CONNECT_CALL_BYTES);
@@ -274,10 +274,10 @@ function countBodies(
   };
   const write = response.write.bind(response);
   let lastBytes = 0;
-  response.write = (chunk, done) => {
+  response.write = (chunk, ...rest) => {
     lease.add(chunk.length - lastBytes);
     lastBytes = chunk.length;
-    return write(chunk, done);
+    return write(chunk, ...rest);
   };
 }
 

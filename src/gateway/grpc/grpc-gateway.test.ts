@@ -161,8 +161,10 @@ test("grpc: an oversized message is rejected on the fast path and by Connect", a
   assert.deepEqual((await kv.get({ key })).values, []);
 });
 
-test("grpc: deadlines and cancellation propagate to the store", async () => {
+test("grpc: deadlines reach the store, and a cancelled call ends at once", async (t) => {
   const { host } = node;
+  const started = t.mock.method(globalThis, "setTimeout").mock;
+  const cleared = t.mock.method(globalThis, "clearTimeout").mock;
   const submitted: number[] = [];
   const cancelled: number[] = [];
   const submit = mock.method(host, "submit", (request: ClientRequest) => {
@@ -186,6 +188,13 @@ test("grpc: deadlines and cancellation propagate to the store", async () => {
     leaving.abort();
     for (const call of calls) assert.equal((await toFailure(call))[0], Code.Canceled);
     await until(() => cancelled.length === 2);
+    const deadlines = started.calls.filter(
+      ({ arguments: [, ms = 0] }) => ms > 50_000 && ms <= 60_000,
+    );
+    assert.ok(deadlines.length > 0);
+    for (const { result } of deadlines) {
+      await until(() => cleared.calls.some(({ arguments: [timer] }) => timer === result));
+    }
   } finally {
     submit.mock.restore();
     cancel.mock.restore();
