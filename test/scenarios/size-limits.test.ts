@@ -304,3 +304,14 @@ test("size limit: a local write to a full cache does not wait for another region
   }
   assertAtLimit(sim);
 });
+
+test("size limit: two regions do not both evict the same excess", () => {
+  const regions = ["eu", "us", "eu", "us", "eu", "us"];
+  const sim = cluster(undefined, { nodes: 6, regions, regionDelayMs: 100 });
+  write(sim, names("k", 2 * LIMIT), { w: "one" });
+  sim.runFor(3_000);
+  sim.changeBucket("overwrite", CACHE, sim.nodes[0]!);
+  sim.runFor(3_000);
+  const count = liveCount(sim);
+  assert.ok(count >= 0.8 * LIMIT && count <= LIMIT, `${count} keys`);
+});

@@ -24,6 +24,8 @@ const AGE_RATIO_MIN = 0.8;
 const PEER_WAIT_MS = 300;
 /** One pass may always evict this fraction of the keys that fit in the bucket. */
 const STEP_RATIO = 0.01;
+/** An excess is large if it exceeds this fraction of the keys that fit in the bucket. */
+const LARGE_EXCESS_RATIO = 0.1;
 /** The limit on deletes that are not durable yet, which also bounds the work of one pass. */
 const PENDING_MAX = 128;
 /** The pause after a failed delete. */
@@ -42,6 +44,8 @@ export class Evictor {
   readonly #deps: SizeLimitDeps;
   readonly #usage: BucketUsage;
   readonly #coordinators: Coordinators;
+  /** Returns about how many keys the cluster must still evict. */
+  readonly #excessKeys: () => number;
   readonly #peers: Map<NodeId, Peer> = new Map();
   #pending = 0;
   /** The keys that are being evicted, and whose rows have not changed since they were chosen. */
@@ -50,8 +54,14 @@ export class Evictor {
   #isDeletingCollection = false;
   #retryAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: SizeLimitDeps, usage: BucketUsage, coordinators: Coordinators) {
+  constructor(
+    deps: SizeLimitDeps,
+    usage: BucketUsage,
+    coordinators: Coordinators,
+    excessKeys: () => number,
+  ) {
     this.#deps = deps;
+    this.#excessKeys = excessKeys;
     this.#usage = usage;
     this.#coordinators = coordinators;
   }
@@ -75,21 +85,18 @@ export class Evictor {
     }
   }
 
-  /** Returns the age of the key that this node would evict next, or -1 if it has none. */
+  /** Returns the age of the key that this node would evict next, or -1 if it would evict none. */
   oldestAgeMs(now: Instant): number {
     const partition = this.#oldestPartition(now);
     return partition === undefined ? -1 : this.#usage.index.oldestAgeMs(now, partition);
   }
 
-  /**
-   * Runs one pass. `excessKeys` returns about how many keys the cluster must still evict. Returns
-   * false if neither this node nor a peer is able to evict.
-   */
-  run(now: Instant, excessKeys: () => number, stallsWrites: boolean): boolean {
+  /** Runs one pass. Returns false if neither this node nor a peer is able to evict. */
+  run(now: Instant, stallsWrites: boolean): boolean {
     const peerAges = this.#peerAges(now, stallsWrites);
     const ownAgeMs = this.oldestAgeMs(now);
     if (ownAgeMs < 0) return peerAges.length > 0;
-    const excess = excessKeys();
+    const excess = this.#excessKeys();
     if (peerAges.filter((ageMs) => ageMs > ownAgeMs).length >= excess) return true;
     const ageMsMin = Math.max(ownAgeMs, ...peerAges) * AGE_RATIO_MIN;
     const evictors = 1 + peerAges.filter((ageMs) => ageMs >= ageMsMin).length;
@@ -103,7 +110,7 @@ export class Evictor {
       Math.ceil(Math.min(excess / evictors, step)),
       PENDING_MAX - this.#pending,
     );
-    for (let done = 0; done < count && excessKeys() > 0; done++) {
+    for (let done = 0; done < count && this.#excessKeys() > 0; done++) {
       if (this.#isDeletingCollection || now < this.#retryAt || !this.#deps.hasCapacity(now)) break;
       const partition = this.#oldestPartition(now);
       const { index } = this.#usage;
@@ -159,7 +166,22 @@ export class Evictor {
     return ages;
   }
 
+  /**
+   * Whether this node leaves a large excess to others, because it has at most its share of the keys
+   * that fit. The evictions of other regions arrive late, so each region would evict all of it.
+   */
+  #hasEvictedEnough(now: Instant): boolean {
+    const { regions, partitionCount } = this.#deps.layout();
+    const excess = this.#excessKeys();
+    const fitting = this.#usage.keys - excess;
+    if (regions.length <= 1 || excess <= fitting * LARGE_EXCESS_RATIO) return false;
+    const own = this.#coordinators.own(now);
+    const keys = own.reduce((sum, partition) => sum + this.#usage.index.sizeOf(partition).keys, 0);
+    return keys <= (fitting * own.length) / partitionCount;
+  }
+
   #oldestPartition(now: Instant): number | undefined {
+    if (this.#hasEvictedEnough(now)) return undefined;
     const { index } = this.#usage;
     let oldest: number | undefined;
     let oldestAgeMs = -1;

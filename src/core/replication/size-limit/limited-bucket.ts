@@ -81,7 +81,7 @@ export class LimitedBucket {
     this.#name = name;
     this.#coordinators = coordinators;
     this.usage = new BucketUsage(deps, name, coordinators);
-    this.evictor = new Evictor(deps, this.usage, coordinators);
+    this.evictor = new Evictor(deps, this.usage, coordinators, () => this.#excessKeys());
   }
 
   get isLru(): boolean {
@@ -269,8 +269,7 @@ export class LimitedBucket {
     do {
       waiting = this.#waiting.size;
       const stallsWrites = this.#fill > STALL_RATIO;
-      this.#canEvict =
-        !this.#isOver || (mayEvict && evictor.run(now, () => this.#excessKeys(), stallsWrites));
+      this.#canEvict = !this.#isOver || (mayEvict && evictor.run(now, stallsWrites));
       if (this.#isOver) this.#onChange(now, 0);
       else evictor.onWithinLimit(now);
       this.#resumeWrites(now);
