@@ -315,3 +315,16 @@ test("size limit: two regions do not both evict the same excess", () => {
   const count = liveCount(sim);
   assert.ok(count >= 0.8 * LIMIT && count <= LIMIT, `${count} keys`);
 });
+
+test("size limit: values count again when they return after a clock is set back", () => {
+  const sim = cluster({ maxKeys: 20, policy: "reject" }, { nodes: 3 });
+  write(sim, names("k", 20), { ttlMs: 3_600_000 });
+  for (const jumpMs of [24 * 3_600_000, -24 * 3_600_000]) {
+    sim.node("n1").jumpClock(jumpMs);
+    sim.runFor(5_000);
+  }
+  assert.equal(liveCount(sim), 20);
+  for (const key of names("new", 10)) {
+    assert.equal(failureOf(sim, sim.client("c").put(key, "v", { node: "n1" })), "BUCKET_FULL");
+  }
+});

@@ -60,6 +60,8 @@ export class LimitedBucket {
   #firstPassAt: Instant = NEVER;
   #reportAt: Instant = NEVER;
   #sweepAt: Instant = NEVER;
+  /** The wall-clock time at which a sweep has last stopped counting an expired key. */
+  #uncountedAtMs = 0;
   /** The changes since the last report, as a fraction of the limit. */
   #unreported = 0;
   #reportedEvictions = 0;
@@ -200,6 +202,11 @@ export class LimitedBucket {
   }
 
   advance(now: Instant): void {
+    // Expired values return if the clock is set back.
+    if (this.#deps.wallMs() < this.#uncountedAtMs) {
+      this.#uncountedAtMs = 0;
+      this.usage.recount();
+    }
     if (!this.usage.isCounted && now >= this.#deps.job.readyAt) {
       this.usage.scanSlice(now);
       this.#scheduleSweep(now);
@@ -244,8 +251,9 @@ export class LimitedBucket {
   #sweep(now: Instant): void {
     const { index } = this.usage;
     const isDone = index.sweepSlice(this.#deps.wallMs(), (partition, key) => {
-      if (this.#isLru) index.demote(now, partition, key);
-      else this.onRow(now, partition, key, undefined);
+      if (this.#isLru) return index.demote(now, partition, key);
+      this.#uncountedAtMs = this.#deps.wallMs();
+      this.onRow(now, partition, key, undefined);
     });
     this.#sweepAt = isDone ? NEVER : now + 1;
     this.#scheduleSweep(now);
