@@ -137,6 +137,21 @@ for (const [name, repair] of [
   });
 }
 
+test("ordered engine: a row under a corrupt key is damaged, and not a new key", async (t) => {
+  const fixture = await Fixture.start(t);
+  await fixture.write(KEY, rowOf(1, 20));
+  const before = fixture.summary();
+  const { stored } = fixture.database;
+  stored.set(rowKey(1, OTHER), stored.get(rowKey(1, KEY))!);
+  stored.delete(rowKey(1, KEY));
+  await fixture.restart();
+  const { entries, damaged } = fixture.engine.scan(1, undefined, 9);
+  assert.deepEqual([entries, damaged], [[], [OTHER]]);
+  await fixture.write(OTHER, undefined);
+  await fixture.write(KEY, rowOf(1, 20));
+  assert.deepEqual(fixture.summary(), before);
+});
+
 test("ordered engine: a row that only its leaf entry lists is damaged", async (t) => {
   const fixture = await Fixture.start(t);
   await fixture.write(KEY, rowOf(1, 20));

@@ -11,6 +11,7 @@
  * node, because the keys in it are unknown. `database-keys.ts` has the layout.
  */
 import { assert } from "../../../core/base/assert.ts";
+import { hash32OfString } from "../../../core/base/hash.ts";
 import { ABSENT_DIGEST, type RecordDigest } from "../../../core/model/causality/record-codec.ts";
 import { boundAfter, type Key, type KeyBounds, keyspaceOf } from "../../../core/model/ring/key.ts";
 import {
@@ -115,7 +116,7 @@ export class OrderedEngine implements Engine {
 
   /** Returns the row in the current value of a key, and keeps track of damaged rows. */
   verify(partition: number, key: Key, stored: Uint8Array | undefined): RowRead {
-    const row = verifyChecksum(stored);
+    const row = verifyChecksum(stored, hash32OfString(key, partition));
     if (row === DAMAGED) this.#markDamaged(partition, key, rowLength(stored!));
     else if (this.#damagedCount > 0) this.#markIntact(partition, key);
     return row;
@@ -310,7 +311,8 @@ export class OrderedEngine implements Engine {
     if (stored === undefined && this.mayHideRows(partition)) {
       if ((await database.readLater(leafKeyOf(partition, key))) !== undefined) return DAMAGED;
     }
-    return this.#isDamaged(partition, key) ? DAMAGED : verifyChecksum(stored);
+    if (this.#isDamaged(partition, key)) return DAMAGED;
+    return verifyChecksum(stored, hash32OfString(key, partition));
   }
 
   /** Writes that free space, such as tombstones, must go on when the disk is full. */
@@ -331,7 +333,8 @@ export class OrderedEngine implements Engine {
     const keys = Number(row !== undefined) - Number(existed);
     const bytes = keys * key.length + (row?.length ?? 0) - (lengthBefore ?? 0);
     this.store.journal.addTotals(partition, key, keys, bytes);
-    this.#committer.put(rowKey(partition, key), row === undefined ? REMOVED : withChecksum(row));
+    const stored = row === undefined ? REMOVED : withChecksum(row, hash32OfString(key, partition));
+    this.#committer.put(rowKey(partition, key), stored);
     this.#cache.onWrite(key);
     // A key that is overwritten is likely to be used again, unlike the keys of a bulk load.
     if (before !== undefined && row !== undefined) this.#cache.set(partition, key, row);

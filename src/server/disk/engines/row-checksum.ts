@@ -3,8 +3,8 @@
  *
  *     stored   [CRC-32C of the row u32 | row]
  *
- * The checksum does not cover the tree pages that lead to a row. See
- * `OrderedEngine.mayHideRows`.
+ * The checksum of a row starts from a hash of its key, so a corrupt key cannot pass for one that was
+ * written. It does not cover the tree pages that lead to a row. See `OrderedEngine.mayHideRows`.
  */
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";
@@ -12,20 +12,20 @@ import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";
 const CHECKSUM_BYTES = 4;
 
 /** Returns a copy of the row with its checksum prepended. The copy is never modified. */
-export function withChecksum(row: Uint8Array): Uint8Array {
+export function withChecksum(row: Uint8Array, seed = 0): Uint8Array {
   // With the buffer pool, the library looks up one address per pool instead of one per row.
   const stored = Buffer.allocUnsafe(CHECKSUM_BYTES + row.length);
-  stored.writeUInt32BE(crc32c(row, 0, row.length, 0), 0);
+  stored.writeUInt32BE(crc32c(row, 0, row.length, seed), 0);
   stored.set(row, CHECKSUM_BYTES);
   return stored;
 }
 
 /** Verifies the checksum and returns a view of the row, or `DAMAGED`. */
-export function verifyChecksum(stored: RowRead): RowRead {
+export function verifyChecksum(stored: RowRead, seed = 0): RowRead {
   if (stored === undefined || stored === DAMAGED) return stored;
   if (stored.length < CHECKSUM_BYTES) return DAMAGED;
   const view = new DataView(stored.buffer, stored.byteOffset, stored.length);
-  if (view.getUint32(0) !== crc32c(stored, CHECKSUM_BYTES, stored.length, 0)) return DAMAGED;
+  if (view.getUint32(0) !== crc32c(stored, CHECKSUM_BYTES, stored.length, seed)) return DAMAGED;
   // The libraries return Buffers, but a row is a plain Uint8Array.
   return new Uint8Array(stored.buffer, stored.byteOffset + CHECKSUM_BYTES, rowLength(stored));
 }
