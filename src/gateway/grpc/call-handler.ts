@@ -22,6 +22,7 @@ import {
   type ServerHttp2Session,
 } from "node:http2";
 import type { Socket } from "node:net";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
@@ -45,6 +46,7 @@ import {
 } from "../backend/gateway-connections.ts";
 
 type Handle = ReturnType<typeof connectNodeAdapter>;
+type WriteCallback = (error?: Error | null) => void;
 
 interface CallDeps {
   readonly backend: GatewayBackend;
@@ -71,7 +73,10 @@ const UNAUTHENTICATED_CALLS_MAX = 8;
 const CONNECT_CALL_BYTES = 64 * 1024;
 /** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
 const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
+const BAD_REQUEST = 400;
 const MISDIRECTED = 421;
+/** Connect prints a failed write to the console, unless its error has this code. */
+const DISCONNECTED = new ConnectError("the client has disconnected", Code.Aborted);
 
 interface SessionState {
   readonly connection: GatewayConnection;
@@ -111,9 +116,15 @@ export class GrpcCallHandler {
       createHandler(UNAUTHENTICATED_BYTES_MAX),
     ];
     this.#handle = (request, response) => {
-      (authenticator.isUnauthenticated(request.headers.authorization)
-        ? anonymousHandler
-        : authenticatedHandler)(request, response);
+      const isAnonymous = authenticator.isUnauthenticated(request.headers.authorization);
+      failWriteOnClose(response);
+      try {
+        (isAnonymous ? anonymousHandler : authenticatedHandler)(request, response);
+      } catch {
+        // Connect throws if it cannot build a URL from the request's host, or convert its headers.
+        response.writeHead(BAD_REQUEST);
+        response.end();
+      }
     };
     this.#http2 = createHttp2({
       maxSessionMemory: SESSION_MEMORY_MB,
@@ -278,6 +289,23 @@ function countBodies(
     lease.add(chunk.length - lastBytes);
     lastBytes = chunk.length;
     return write(chunk, ...rest);
+  };
+}
+
+/**
+ * Connect waits for a write until it fails or the response drains. Neither happens if an HTTP/1.1
+ * connection closes during the write, so the call would keep its timer and its change feed.
+ */
+function failWriteOnClose(response: {
+  write(chunk: Uint8Array, encoding: "binary", done: WriteCallback): boolean;
+  once(event: "close", listener: () => void): unknown;
+}): void {
+  const write = response.write.bind(response);
+  let latest: WriteCallback | undefined;
+  response.once("close", () => latest?.(DISCONNECTED));
+  response.write = (chunk, encoding, done) => {
+    latest = done;
+    return write(chunk, encoding, (error) => done(error && DISCONNECTED));
   };
 }
 

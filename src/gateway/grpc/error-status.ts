@@ -76,12 +76,16 @@ export function toFailure(error: GrammeError): Failure {
 /** Converts the errors of every call, including errors in the middle of a response stream. */
 export function errorInterceptor(onBug: (error: unknown) => void): Interceptor {
   return (next) => async (request) => {
+    // The request stream of a client that has disconnected fails with an error of Node.js.
+    const report = (error: unknown): void => {
+      if (!request.signal.aborted) onBug(error);
+    };
     try {
       const response = await next(request);
       if (!response.stream) return response;
-      return { ...response, message: mapStreamErrors(response.message, onBug) };
+      return { ...response, message: mapStreamErrors(response.message, report) };
     } catch (error) {
-      throw toConnectError(error, onBug);
+      throw toConnectError(error, report);
     }
   };
 }

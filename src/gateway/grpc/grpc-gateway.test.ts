@@ -7,6 +7,8 @@ import {
 } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { OutgoingMessage, ServerResponse } from "node:http";
+import { connect as dialHttp2 } from "node:http2";
 import { connect as dial } from "node:net";
 import { after, before, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -199,6 +201,50 @@ test("grpc: deadlines reach the store, and a cancelled call ends at once", async
     submit.mock.restore();
     cancel.mock.restore();
   }
+});
+
+test("grpc: a stream ends quietly if its client disconnects during a write", async (t) => {
+  const started = t.mock.method(globalThis, "setTimeout").mock;
+  const cleared = t.mock.method(globalThis, "clearTimeout").mock;
+  t.mock.method(ServerResponse.prototype, "write", function (this: ServerResponse, ...args: []) {
+    this.socket?.destroy();
+    return Reflect.apply(Reflect.get(OutgoingMessage.prototype, "write"), this, args) as boolean;
+  });
+  const web = createGrpcWebTransport({ baseUrl: `http://${gateway.address}`, httpVersion: "1.1" });
+  const statuses = createClient(Health, web).watch({}, { headers: { "grpc-timeout": "60S" } });
+  await assert.rejects(statuses[Symbol.asyncIterator]().next());
+  const deadline = started.calls.find(({ arguments: [, ms] }) => ms === 60_000);
+  assert.ok(deadline !== undefined);
+  await until(() => cleared.calls.some(({ arguments: [timer] }) => timer === deadline.result));
+  assert.deepEqual(bugs, []);
+});
+
+test("grpc: a disconnect in the middle of a request is not reported as a bug", async (t) => {
+  const started = t.mock.method(globalThis, "setTimeout").mock;
+  const cleared = t.mock.method(globalThis, "clearTimeout").mock;
+  const session = dialHttp2(`http://${gateway.address}`);
+  const headers = { ":method": "POST", "content-type": "application/grpc", "grpc-timeout": "60S" };
+  const stream = session.request({ ...headers, ":path": "/gramme.v1.KV/Scan" });
+  stream.on("error", () => {}).write(new Uint8Array([0, 0, 0, 0, 9]));
+  const deadline = () => started.calls.find(({ arguments: [, ms] }) => ms === 60_000)?.result;
+  await until(() => deadline() !== undefined);
+  session.destroy();
+  await until(() => cleared.calls.some(({ arguments: [timer] }) => timer === deadline()));
+  assert.deepEqual(bugs, []);
+});
+
+test("grpc: a request without a valid host is rejected", async (t) => {
+  const [host, port] = gateway.address.split(":");
+  const socket = dial(Number(port), host);
+  const session = dialHttp2(`http://${gateway.address}`);
+  const signal = AbortSignal.timeout(10_000);
+  t.after(() => [socket, session].forEach((each) => each.destroy()));
+  socket.write("POST /gramme.v1.KV/Get HTTP/1.0\r\n\r\n");
+  const [response] = (await once(socket, "data", { signal })) as [Buffer];
+  assert.match(response.toString(), /^HTTP\/1.1 400 /);
+  const stream = session.request({ ":path": "/gramme.v1.KV/Scan", ":authority": "a:99999" });
+  const [headers] = (await once(stream, "response", { signal })) as [Record<string, unknown>];
+  assert.equal(headers[":status"], 400);
 });
 
 test("grpc: a batch returns a result for each item", async () => {
