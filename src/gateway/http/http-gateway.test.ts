@@ -309,6 +309,15 @@ test("http: pipelined responses release their buffers when the client disconnect
   await until(false);
 });
 
+test("http: a disconnect in the middle of a body is not reported as a bug", async () => {
+  const { hostname, port } = new URL(`http://${gateway.address}`);
+  const socket = connect(Number(port), hostname);
+  socket.end("PUT /v1/kv/a/b HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\nabc");
+  await once(socket.resume(), "close");
+  assert.deepEqual(await codeOf(await request("/v1/kv/a/b")), [404, "NOT_FOUND"]);
+  assert.deepEqual(bugs, []);
+});
+
 test("http: admin routes validate their JSON bodies and run the command", async () => {
   const headers = { "content-type": "application/json" };
   const postCommand = async (path: string, body: unknown): Promise<string> => {

@@ -430,13 +430,13 @@ function readBody(
     request.on("end", () =>
       resolve(whole ?? (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length))),
     );
+    // The connection is closed, so the client never receives this error.
+    const onDisconnect = (): void =>
+      reject(new HttpError("MALFORMED", "the request body is incomplete", ""));
     request.on("close", () => {
-      // The connection is closed, so the client never receives this error.
-      if (!request.complete) {
-        reject(new HttpError("MALFORMED", "the request body is incomplete", ""));
-      }
+      if (!request.complete) onDisconnect();
     });
-    request.on("error", reject);
+    request.on("error", onDisconnect);
   });
 }
 
