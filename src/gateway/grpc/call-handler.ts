@@ -23,6 +23,7 @@ import {
 } from "node:http2";
 import type { Socket } from "node:net";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
@@ -65,6 +66,7 @@ const SESSION_WINDOW_BYTES = 8 * STREAM_WINDOW_BYTES;
 const SESSION_MEMORY_MB = 128;
 const KEEP_ALIVE_MS = 60_000;
 const IDLE_MS = 120_000;
+const TIMER_MS_MAX = 2 ** 31 - 1;
 /** Message size limit without a valid token. Connect reads the message before it authenticates. */
 const UNAUTHENTICATED_BYTES_MAX = 4_096;
 /** Concurrent calls without a valid token on one connection. */
@@ -118,6 +120,7 @@ export class GrpcCallHandler {
     this.#handle = (request, response) => {
       const isAnonymous = authenticator.isUnauthenticated(request.headers.authorization);
       failWriteOnClose(response);
+      dropDistantDeadline(request.headers);
       try {
         (isAnonymous ? anonymousHandler : authenticatedHandler)(request, response);
       } catch {
@@ -160,6 +163,7 @@ export class GrpcCallHandler {
   }
 
   #onSession(session: ServerHttp2Session): void {
+    deferUnsafeDestroy(session);
     const connection = this.#deps.connections.find(session.socket);
     if (connection === undefined) return session.destroy();
     this.#sessions.set(session, { connection, unauthenticatedCalls: 0 });
@@ -229,6 +233,19 @@ export class GrpcCallHandler {
     if (isLocal && !isLocalHostHeader(request.headers.host)) response.writeHead(MISDIRECTED).end();
     else whenFirstInLine(response, () => this.#handle(request, response));
   }
+}
+
+/**
+ * If a session is destroyed after its socket, Node.js still parses the rest of the frames that it
+ * has read, and aborts the process at the data of a new stream. Node.js destroys a session itself
+ * when it parses a GOAWAY frame, so all callers must wait until the parser has returned.
+ */
+function deferUnsafeDestroy(session: ServerHttp2Session): void {
+  const destroy = session.destroy.bind(session);
+  session.destroy = (error, code) => {
+    if (session.destroyed || !session.socket.destroyed) destroy(error, code);
+    else setImmediate(destroy, error, code);
+  };
 }
 
 /**
@@ -307,6 +324,14 @@ function failWriteOnClose(response: {
     latest = done;
     return write(chunk, encoding, (error) => done(error && DISCONNECTED));
   };
+}
+
+/** Connect passes the deadline to a timer, which fires at once if its delay is too long. */
+function dropDistantDeadline(headers: IncomingHttpHeaders): void {
+  const timeout = headers["grpc-timeout"];
+  const { timeoutMs = 0 } = parseTimeout(typeof timeout === "string" ? timeout : null, Infinity);
+  if (timeoutMs > TIMER_MS_MAX) delete headers["grpc-timeout"];
+  if (Number(headers["connect-timeout-ms"]) > TIMER_MS_MAX) delete headers["connect-timeout-ms"];
 }
 
 /**

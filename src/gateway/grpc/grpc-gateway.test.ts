@@ -247,6 +247,49 @@ test("grpc: a request without a valid host is rejected", async (t) => {
   assert.equal(headers[":status"], 400);
 });
 
+test("grpc: a deadline that no timer can hold does not expire at once", async (t) => {
+  const started = t.mock.method(globalThis, "setTimeout").mock;
+  const session = dialHttp2(`http://${gateway.address}`);
+  t.after(() => session.destroy());
+  for (const headers of [
+    { "content-type": "application/grpc", "grpc-timeout": "99999999H" },
+    { "content-type": "application/connect+proto", "connect-timeout-ms": "9999999999" },
+  ]) {
+    const path = "/grpc.health.v1.Health/Watch";
+    const stream = session.request({ ...headers, ":method": "POST", ":path": path });
+    await once(stream.end(new Uint8Array(5)), "data");
+    stream.close();
+  }
+  const overflows = started.calls
+    .map(({ arguments: [, ms = 0] }) => ms)
+    .filter((ms) => ms >= 2 ** 31);
+  assert.deepEqual(overflows, []);
+});
+
+test("grpc: frames that follow the close of a connection do not abort the process", async (t) => {
+  const full = await GrpcGateway.listen(LOOPBACK, { limits: { connectionsMax: 0 } });
+  t.after(() => full.close());
+  const [DATA, HEADERS, SETTINGS, GOAWAY] = [0, 1, 4, 7];
+  const frame = (type: number, flags: number, stream: number, body: number[]): number[] => {
+    return [0, 0, body.length, type, flags, 0, 0, 0, stream, ...body];
+  };
+  // The headers are a POST to http://a/ in HPACK.
+  const call = (stream: number): number[] => [
+    ...frame(HEADERS, 4, stream, [0x83, 0x86, 0x84, 0x01, 1, 0x61]),
+    ...frame(DATA, 1, stream, [0, 0, 0, 0, 0]),
+  ];
+  for (const between of [[], frame(GOAWAY, 0, 0, [0, 0, 0, 0, 0, 0, 0, 2])]) {
+    const [host, port] = full.address.split(":");
+    const socket = dial(Number(port), host).on("error", () => {});
+    socket.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    await once(socket, "data");
+    socket.write(
+      Uint8Array.from([...frame(SETTINGS, 0, 0, []), ...call(1), ...between, ...call(3)]),
+    );
+    await new Promise((resolve) => socket.once("close", resolve));
+  }
+});
+
 test("grpc: a batch returns a result for each item", async () => {
   const kv = createClient(KV, grpc);
   const { results } = await kv.batch({
