@@ -6,6 +6,8 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connectKademlia, type NodeSettings, open, type Store, text } from "gramme";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { encodeAdmin } from "#src/core/wire/admin.ts";
+import { encodeAuth } from "#src/core/wire/auth-codec.ts";
 import { Certificates } from "../support/certificates.ts";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
@@ -112,6 +114,34 @@ test("kademlia: TLS and tokens cover the lookups and the records", async (t) => 
   await using writing = await connectKademlia([addresses[0]!], { tls, token: writer });
   assert.equal(await writing.store("key", VALUE), 2);
   assert.deepEqual([await db.findValue("key"), await db.get("key")], [VALUE, undefined]);
+});
+
+test("kademlia: the records count toward the rate limit of a token", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const tokens = join(dir, "tokens");
+  const grants = ["--allow", "read *", "--allow", "write *", "--rate", "1"];
+  const created = await gramme(["tokens", "create", "slow", ...grants, "--file", tokens]);
+  const { addresses } = await startNodes(t, 1, () => ({ tokens, secret: "s".repeat(32) }));
+  const target = "0".repeat(40);
+  const record = { value: "", remainingMs: 1_000 };
+  const requests = [
+    { kind: "find-value", target },
+    { kind: "store", target, record },
+  ];
+  for (const request of requests) {
+    const connection = new RawConnection(addresses[0]!);
+    t.after(() => connection.close());
+    connection.sendHandshake();
+    const call = { id: 1, method: "kademlia.rpc", json: JSON.stringify({ request }) };
+    connection.send((writer) => {
+      encodeAuth(writer, { kind: "token", token: created.stdout.trim() });
+      for (let count = 0; count < 10; count++) encodeAdmin(writer, "adminRequest", call);
+    });
+    await eventually(`a refused ${request.kind}`, async () => {
+      assert.match(Buffer.from(connection.frames.at(-1)!.body).toString(), /limited to 1 /);
+    });
+  }
 });
 
 test("kademlia: a node with another secret is in no routing table", async (t) => {

@@ -310,9 +310,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const { id } = request;
     const { access } = this.frames;
     const permission = adminPermission(method, params);
-    const denial = permission
-      ? access?.checkPermission(permission, "", method)
-      : access?.checkRate();
+    const isCounted = permission === undefined || method === "kademlia.rpc";
+    const denial =
+      (permission && access?.checkPermission(permission, "", method)) ??
+      (isCounted ? access?.checkRate() : undefined);
     if (denial !== undefined) {
       this.#forbid("admin", id, denial);
       return true;
