@@ -158,6 +158,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
       cursor,
       after,
       count,
+      signal: this.#signal,
     };
     return pages.page(withTypes ? { ...request, withTypes } : request).catch((error: unknown) => {
       throw error instanceof ScanFailure ? scanError(error) : error;

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
+import { Scan } from "../api/scan.ts";
 import { type KeyPage, KeyPages } from "./key-pages.ts";
 import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
 import { OWNERS, FakeRows } from "./fake-rows.test.ts";
@@ -35,6 +36,21 @@ test("key pages: returns each key once, even if each page comes from a different
     assert.deepEqual(returned.toSorted(), keys.toSorted());
   }
 });
+
+for (const reason of ["not-owner", "busy"] as const) {
+  test(`key pages: an aborted scan does not retry a page after ${reason}`, async () => {
+    const { rows } = rowsWith(1);
+    const stop = new AbortController();
+    let requests = 0;
+    rows.copy = async () => {
+      if (++requests === OWNERS.length) stop.abort();
+      return { kind: "bulk-rejected", id: 1, reason, epoch: 1 };
+    };
+    const deps = { pages: new KeyPages(rows), bucket: "b", read: async () => 0, assertOpen() {} };
+    await assert.rejects(new Scan(deps, { signal: stop.signal }).toArray(), { code: "ABORTED" });
+    assert.equal(requests, OWNERS.length);
+  });
+}
 
 test("key pages: serves the next page from the read-ahead cache", async () => {
   const { rows } = rowsWith(100);

@@ -33,6 +33,8 @@ export interface KeyQuery {
   readonly isCoordinator?: CoordinatorFilter;
   /** Without this, only plain keys are listed. */
   readonly withTuples?: boolean;
+  /** Stops further requests. The listing then fails with `ABORTED`. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface KeyPageQuery extends KeyQuery {
@@ -175,7 +177,7 @@ export class KeyPages {
   }
 
   #listing(query: KeyQuery): ListKeys {
-    const { isCoordinator, withTuples = false } = query;
+    const { isCoordinator, withTuples = false, signal } = query;
     const keyPrefix = keyPrefixOf(query);
     const layout = this.#backend.layout();
     const declared = layout.catalogue.get(query.bucket)?.r;
@@ -185,7 +187,8 @@ export class KeyPages {
     const all = this.#partitions;
     const lister =
       isCoordinator === undefined ? all : new CoordinatorLister(this.#backend, isCoordinator, all);
-    return (partition, start) => lister.list({ ...start, partition, keyPrefix, withTuples, r });
+    return (partition, start) =>
+      lister.list({ ...start, partition, keyPrefix, withTuples, r, signal });
   }
 
   async #readMore(

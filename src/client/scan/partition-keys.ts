@@ -39,6 +39,7 @@ export interface KeyRange extends ListingStart {
   readonly r: Level;
   /** Lists only enough keys to show which buckets have any. */
   readonly isFirstOnly?: boolean;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface KeyLister {
@@ -129,6 +130,7 @@ export class PartitionKeys implements KeyLister {
     let count = 0;
     return readReplica(this.#calls, node, {
       nextRequest: (epoch, position) => ({ kind: "keys-request", epoch, position, ...query }),
+      signal: range.signal,
       onSlice: (slice) => union.add(slice),
       stopsAfter: ({ records, damaged }) => {
         const last = records.at(-1)?.key ?? damaged.at(-1);

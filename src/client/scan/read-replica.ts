@@ -21,6 +21,7 @@ export interface RowReadPlan {
   readonly onSlice: (slice: BulkRowsResponse) => void | Promise<void>;
   /** Ends the read after a slice, although the node has more rows. */
   readonly stopsAfter?: (slice: BulkRowsResponse) => boolean;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The reason why a node was not read completely. */
@@ -40,12 +41,13 @@ export const MOVE_RETRY_DELAY_MS = 100;
 export async function readReplica(
   calls: RetryingCalls,
   owner: NodeId,
-  { nextRequest, onSlice, stopsAfter }: RowReadPlan,
+  { nextRequest, onSlice, stopsAfter, signal }: RowReadPlan,
 ): Promise<ReadFailure | undefined> {
   let position = EMPTY_BYTES;
   let moves = 0;
   for (let restarts = 1; ;) {
-    const response = await calls.send(owner, nextRequest(calls.backend.layout().epoch, position));
+    const request = nextRequest(calls.backend.layout().epoch, position);
+    const response = await calls.send(owner, request, signal);
     if (response.kind === "no-response") return { problem: response.problem, isUnresponsive: true };
     if (response.kind === "bulk-rejected") {
       if (response.reason === "stale-epoch" && moves++ < MOVES_MAX) {

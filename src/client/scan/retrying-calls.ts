@@ -11,6 +11,7 @@
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequestBody, BulkRejected } from "../../core/wire/bulk-codec.ts";
+import { aborted } from "../request/call.ts";
 import { sleep } from "../request/clock.ts";
 import type { RowBackend } from "./row-backend.ts";
 
@@ -60,13 +61,19 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     this.#failFast = failFast;
   }
 
-  /** Returns the node's response, retrying failures and "busy" rejections. */
-  async send(node: NodeId, request: BulkRequestBody): Promise<BulkResponse | NoResponse> {
+  /** Returns the node's response, retrying failures and "busy" rejections until the abort. */
+  async send(
+    node: NodeId,
+    request: BulkRequestBody,
+    signal?: AbortSignal,
+  ): Promise<BulkResponse | NoResponse> {
+    if (signal?.aborted === true) throw aborted(signal);
     const recheckAt = this.#recheckAt.get(node);
     if (recheckAt !== undefined && performance.now() < recheckAt) return this.#noResponse(node);
     // Other requests fail immediately while this one probes the node.
     if (recheckAt !== undefined) this.#deferRecheck(node);
-    const response = this.#send(node, request, recheckAt === undefined ? this.#triesMax : 1);
+    const triesMax = recheckAt === undefined ? this.#triesMax : 1;
+    const response = this.#send(node, request, triesMax, signal);
     if (recheckAt === undefined || !this.#failFast) return response;
     // No caller waits for the probe. The node responded, so the next request gets the same error.
     response.catch(() => this.#recheckAt.delete(node));
@@ -77,8 +84,9 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     node: NodeId,
     request: BulkRequestBody,
     triesMax: number,
+    signal: AbortSignal | undefined,
   ): Promise<BulkResponse | NoResponse> {
-    const response = await this.#try(node, request, triesMax);
+    const response = await this.#try(node, request, triesMax, signal);
     if (response.kind !== "no-response") this.#recheckAt.delete(node);
     else {
       this.#deferRecheck(node);
@@ -104,6 +112,7 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     node: NodeId,
     request: BulkRequestBody,
     triesMax: number,
+    signal?: AbortSignal,
   ): Promise<BulkResponse | NoResponse> {
     let failures = 0;
     let problem = "";
@@ -113,6 +122,7 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
       problem = response.kind === "failed" ? response.detail : `${node} is busy`;
       if (response.kind === "failed" && ++failures >= triesMax) break;
       await this.#pause(tries);
+      if (signal?.aborted === true) throw aborted(signal);
     }
     return { kind: "no-response", problem };
   }
