@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
-import { createServer } from "node:net";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -58,6 +58,17 @@ test("dev server: it rejects other sites, other host names and invalid actions",
   const [response] = (await once(rebound, "response")) as [IncomingMessage];
   assert.equal(response.resume().statusCode, 421);
   assert.ok((await dev.view()).nodes.every(({ state }) => state === "running"));
+});
+
+test("dev server: it forwards a request that declares a trailer but cannot have one", async (t) => {
+  await dev.untilState("n0", "running");
+  const { hostname, port } = new URL(dev.url);
+  const socket = connect(Number(port), hostname);
+  t.after(() => socket.destroy());
+  const headers = "host: localhost\r\ntrailer: a\r\ncontent-length: 1";
+  socket.write(`PUT /v1/kv/b/trailer HTTP/1.1\r\n${headers}\r\n\r\nv`);
+  const [response] = await Promise.race([once(socket, "data"), once(socket, "close")]);
+  assert.match(String(response), /^HTTP\/1.1 204 /, dev.running.stderr);
 });
 
 test("dev server: a cut separates the nodes, outlasts a restart, and heals", async () => {

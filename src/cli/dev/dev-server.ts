@@ -208,7 +208,9 @@ function forward(
 ): Promise<"responded" | "refused" | "lost"> {
   return new Promise((resolve) => {
     const { method } = request;
-    const headers = { ...request.headers, connection: "close" };
+    // Trailers are not forwarded, and Node.js throws if a body that is not chunked declares any.
+    const { trailer: _trailer, ...forwarded } = request.headers;
+    const headers = { ...forwarded, connection: "close" };
     const options = { host: DEV_HOST, agent: false, maxHeaderSize: RESPONSE_HEADER_BYTES_MAX };
     const upstream = send({ ...options, ...target, method, headers }, (reply) => {
       const { connection: _, ...replyHeaders } = reply.headers;
