@@ -74,7 +74,7 @@ export class JournalReader {
   /** Set if a read of this round has left more to read, even if it has selected nothing. */
   #isCatchingUp = false;
   #error: Error | undefined = undefined;
-  #wake: () => void = () => {};
+  readonly #sleepers: Set<() => void> = new Set();
 
   /** Rejects with INVALID_ARGUMENT if the cursor is not one of this journal. */
   static async open(backend: RowBackend, options: JournalReaderOptions): Promise<JournalReader> {
@@ -159,17 +159,16 @@ export class JournalReader {
   /** Returns early if a response arrives. */
   async #sleep(ms: number): Promise<void> {
     if (ms > 0 && this.#error === undefined) {
-      await new Promise<void>((resolve) => {
-        const [timer, wakeOther] = [setTimeout(() => this.#wake(), ms), this.#wake];
-        this.#wake = () => {
-          this.#wake = () => {};
-          clearTimeout(timer);
-          resolve();
-          wakeOther();
-        };
-      });
+      const timer = setTimeout(() => this.#wake(), ms);
+      await new Promise<void>((resolve) => this.#sleepers.add(resolve));
+      clearTimeout(timer);
     }
     if (this.#error !== undefined) throw this.#error;
+  }
+
+  #wake(): void {
+    for (const resolve of this.#sleepers) resolve();
+    this.#sleepers.clear();
   }
 
   async #positionNow(): Promise<FeedPosition> {
