@@ -111,8 +111,8 @@ function rejectUnconfirmed(view: LogRecoveryView, isJson: boolean): void {
   if (!isJson) printRecovery(view);
   throw new CommandError(
     EXIT.usage,
-    `this would recover ${formatCount(view.partitions, "partition")} from the surviving replicas ` +
-      "only; nothing was changed",
+    `this would recover ${formatCount(view.partitions, "partition replica")} from the surviving ` +
+      "replicas only; nothing was changed",
     "writes that existed only on the lost disks will be gone: values may be older, " +
       "deleted keys may reappear, and two clients may hold the same lock; add --yes to " +
       "force recovery",
@@ -140,7 +140,7 @@ async function forceRecovery(
   if (json) return printJson({ ...view.document, remaining: view.partitions });
   if (isDone) {
     return print(
-      `recovered the commit logs of ${formatCount(partitions, "partition")}; ` +
+      `recovered the commit logs of ${formatCount(partitions, "partition replica")}; ` +
         "all nodes are voting again",
     );
   }
