@@ -141,7 +141,7 @@ export class KademliaStore extends Buckets {
 
   #failure(problem: string): GrammeError {
     const { address, reason, code } = this.#overlay.lastFailure ?? {};
-    if (code === "FORBIDDEN") return new GrammeError("FORBIDDEN", reason!);
+    if (code === "FORBIDDEN" || code === "OVERLOADED") return new GrammeError(code, reason!);
     const detail = address === undefined ? problem : `${problem} (${address}: ${reason!})`;
     const hint = "Check that the nodes are running, and retry";
     return new GrammeError("UNAVAILABLE", detail, { hint, retryable: true });

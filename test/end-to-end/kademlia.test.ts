@@ -142,6 +142,10 @@ test("kademlia: the records count toward the rate limit of a token", async (t) =
       assert.match(Buffer.from(connection.frames.at(-1)!.body).toString(), /limited to 1 /);
     });
   }
+  const token = created.stdout.trim();
+  await using db = await eventually("a connection", () => connectKademlia(addresses, { token }));
+  const reads = Array.from({ length: 10 }, () => db.findValue("key"));
+  await assert.rejects(Promise.all(reads), { code: "OVERLOADED" });
 });
 
 test("kademlia: a node with another secret is in no routing table", async (t) => {

@@ -429,7 +429,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const late = `no response ${timeoutMs === undefined ? "in time" : `within ${timeoutMs} ms`}`;
     if (sent === undefined) return unavailable(this.#pool.describeFailure(node, late));
     const { connection } = sent;
-    if (isForbidden(response)) throw new GrammeError("FORBIDDEN", response.message);
+    if (isForbidden(response)) {
+      throw new GrammeError(response.isRateLimited ? "OVERLOADED" : "FORBIDDEN", response.message);
+    }
     if (response !== undefined) return { connection, response };
     const reason = connection.retryAt === undefined ? late : connection.lossReason;
     return unavailable(formatAttempt(formatAddress(connection.address), reason));

@@ -32,6 +32,8 @@ export interface ForbiddenResponse {
   /** The id of the request, or 0 for a status request. */
   readonly id: number;
   readonly message: string;
+  /** Whether the token permits the call, but has exceeded its rate. */
+  readonly isRateLimited: boolean;
 }
 
 export type AuthMessage =
@@ -58,7 +60,7 @@ const MESSAGES = new MessageTable<AuthMessage, FrameKind>({
   "token-accepted": { code: FRAME_KIND.tokenAccepted, fields: {} },
   forbidden: {
     code: FRAME_KIND.forbidden,
-    fields: { call: oneOf(CALL_KINDS), id: u64, message: printableText },
+    fields: { call: oneOf(CALL_KINDS), id: u64, message: printableText, isRateLimited: bool },
   },
 });
 

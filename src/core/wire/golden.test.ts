@@ -785,7 +785,7 @@ test("golden bytes: authentication", () => {
     { kind: "proof", mac: new Uint8Array(32).fill(2) },
     { kind: "token", token: "abc" },
     { kind: "token-accepted" },
-    { kind: "forbidden", call: "admin", id: 7, message: "no" },
+    { kind: "forbidden", call: "admin", id: 7, message: "no", isRateLimited: true },
   ] as const) {
     assert.equal(
       hexOf((writer) => encodeAuth(writer, message)),

@@ -385,9 +385,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     };
   }
 
-  #forbid(call: ForbiddenResponse["call"], id: number, { detail }: Failed): void {
+  #forbid(call: ForbiddenResponse["call"], id: number, { code, detail }: Failed): void {
     if (!this.frames.isOpen) return;
-    encodeAuth(this.frames.writer, { kind: "forbidden", call, id, message: detail });
+    const isRateLimited = code === "OVERLOADED";
+    encodeAuth(this.frames.writer, { kind: "forbidden", call, id, message: detail, isRateLimited });
     this.#pauseWhenFull();
   }
 

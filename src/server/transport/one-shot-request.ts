@@ -163,7 +163,10 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
       this.onFailed(this.#frames, { kind: "refused", by: "them", rejection });
     }
     const denial = decodeAuth(kind, bytes, start, end);
-    if (denial?.kind === "forbidden") this.#finish({ problem: denial.message, code: "FORBIDDEN" });
+    if (denial?.kind === "forbidden") {
+      const code = denial.isRateLimited ? "OVERLOADED" : "FORBIDDEN";
+      this.#finish({ problem: denial.message, code });
+    }
     const response = this.#query.decode(kind, bytes, start, end);
     this.#finish(
       response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response },
