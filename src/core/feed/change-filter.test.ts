@@ -6,7 +6,7 @@ import { encodeRecord } from "../model/causality/record-codec.ts";
 import { CausalRecord, REGISTER } from "../model/causality/record.ts";
 import { registerPayload } from "../model/causality/register.ts";
 import { partPath } from "../model/crdt/data-type.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { chunkKeyOf, keyOf } from "../model/ring/key.ts";
 import { type JournalRow, NO_STAMP } from "../replication/journal/entry.ts";
 import { ChangeFilter, type FeedRow } from "./change-filter.ts";
 
@@ -88,4 +88,22 @@ test("filter: a delete that changes nothing does not bring back a stale replica'
   const filter = new ChangeFilter(0);
   const row = { ...rowOf("k", recordOf([A], A), []), writeId: { high: 1, low: 1 } };
   assert.deepEqual(pass(filter, 1, [row], recordOf([A, B])), []);
+});
+
+test("filter: a member that a write has only found in its chunk is read from the collection", () => {
+  const filter = new ChangeFilter(0);
+  const payload = registerPayload({ ms: 1, tick: 0 }, new Uint8Array(1));
+  const write = (...actors: readonly Actor[]): readonly boolean[] => {
+    const dots = actors.map((actor, at) => {
+      return { ...actor, n: 1, path: partPath("hash", `${at}`), kind: REGISTER, payload };
+    });
+    const record = new CausalRecord(recordOf(actors).context, dots);
+    const row = {
+      ...rowOf("k", record, [dots.at(-1)!.path]),
+      key: chunkKeyOf(keyOf("b", "k"), "1"),
+    };
+    return pass(filter, 1, [row], record).map(({ mayHaveMoved }) => mayHaveMoved);
+  };
+  const others = [3, 4].map((low) => ({ ...A, low }));
+  assert.deepEqual([write(A), write(A, B), write(A, B, ...others)], [[false], [false], [true]]);
 });

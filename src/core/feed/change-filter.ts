@@ -206,7 +206,7 @@ export class ChangeFilter {
     if (known.absorbs(write.record)) {
       // The write was overtaken, so the consumer needs the newer state again.
       if (write.paths.length > 0) {
-        const mayHaveMoved = kindOf(row.key) === "chunk" || hasMarker(known);
+        const mayHaveMoved = isLarge(row.key, known);
         passed.push(write, { ...last, record: known, paths: write.paths, mayHaveMoved });
       }
       return;
@@ -224,15 +224,17 @@ export class ChangeFilter {
       last === undefined ||
       (hasOnlyValue(write.bytes) && hasOnlyValue(last.bytes) && write.paths.length > 0);
     const missed = isPlain ? [] : changedPaths(last.record, write.record);
-    const { paths = [] } = last?.conflict ?? {};
-    passed.push({ ...write, paths: union(write.paths, union(missed, paths)) });
+    const paths = union(write.paths, union(missed, last?.conflict?.paths ?? []));
+    // The write has put its own parts in one row each, but not those that it has found there.
+    const hasFoundParts = paths.length > write.paths.length && isLarge(write.key, write.record);
+    passed.push({ ...write, paths, mayHaveMoved: write.mayHaveMoved || hasFoundParts });
     this.#byKey.set(write.key, write);
   }
 
   #onChecked(entry: JournalEntry, row: JournalRow, stored: CausalRecord, passed: FeedRow[]): void {
     const write = decodeWrite(entry.time, row, this.isFresh(entry, row));
     if (write === undefined) return;
-    const mayHaveMoved = kindOf(row.key) === "chunk" || hasMarker(stored);
+    const mayHaveMoved = isLarge(row.key, stored);
     if (this.isCurrent(write.record, stored)) {
       // An old entry can have the current values, but lack writes that they have replaced since.
       const last = this.#byKey.get(row.key);
@@ -327,6 +329,11 @@ function hasOtherRemoval(
   if (paths.every((path, at) => path === "" || path === known[at])) return false;
   const others = new Set([...known, ...dots.map(({ path }) => path)]);
   return paths.some((path) => dataTypeOfPath(path) !== undefined && !others.has(path));
+}
+
+/** Whether the row is the header or a chunk of a large collection. */
+function isLarge(key: Key, record: CausalRecord): boolean {
+  return kindOf(key) === "chunk" || hasMarker(record);
 }
 
 function isOvertaken({ record }: SeenWrite, last: SeenWrite): boolean {
