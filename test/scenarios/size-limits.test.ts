@@ -328,3 +328,18 @@ test("size limit: values count again when they return after a clock is set back"
     assert.equal(failureOf(sim, sim.client("c").put(key, "v", { node: "n1" })), "BUCKET_FULL");
   }
 });
+
+test("size limits: reports that arrive out of order do not cause ever more reports", () => {
+  const network = { delayMsMean: 100, inOrder: false };
+  const sim = cluster(CACHE, { nodes: 7, network, config: { requestTimeoutMs: 10_000 } });
+  write(sim, names("k", 40));
+  let reports = 0;
+  sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "size-limit" && reports++) });
+  for (const node of [...sim.nodes, ...sim.nodes]) {
+    sim.node(node).crash();
+    sim.node(node).restart();
+    sim.runFor(500);
+  }
+  // Each of seven nodes reports to six peers for 7 s, at most ten times per second.
+  assert.ok(reports <= 7 * 6 * 7 * 10, `${reports} reports`);
+});

@@ -59,6 +59,7 @@ export class LimitedBucket {
   /** The first pass waits for peers to connect, because they may show that this node is behind. */
   #firstPassAt: Instant = NEVER;
   #reportAt: Instant = NEVER;
+  #reportedAt: Instant = -NEVER;
   #sweepAt: Instant = NEVER;
   /** The wall-clock time at which a sweep has last stopped counting an expired key. */
   #uncountedAtMs = 0;
@@ -113,7 +114,8 @@ export class LimitedBucket {
     this.#isLru = policy === "lru";
     this.#firstPassAt = Math.min(this.#firstPassAt, now + REPORT_MS.changed);
     this.usage.onLayout();
-    this.#reportAt = now;
+    // Reports that arrive out of order change the coordinators, so each must not cause new ones.
+    this.#reportAt = Math.min(this.#reportAt, Math.max(now, this.#reportedAt + REPORT_MS.changed));
     this.#schedulePass(now);
   }
 
@@ -334,6 +336,7 @@ export class LimitedBucket {
     }
     // The last report of a burst is repeated soon, in case an earlier one has overtaken it.
     this.#reportAt = now + (this.#unreported > 0 ? REPORT_MS.changed : REPORT_MS.idle);
+    this.#reportedAt = now;
     this.#unreported = 0;
     this.#reportedEvictions = this.evictor.evictedCount;
   }
