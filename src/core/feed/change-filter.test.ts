@@ -107,3 +107,12 @@ test("filter: a member that a write has only found in its chunk is read from the
   const others = [3, 4].map((low) => ({ ...A, low }));
   assert.deepEqual([write(A), write(A, B), write(A, B, ...others)], [[false], [false], [true]]);
 });
+
+test("filter: a late removal from a chunk does not undo a later write to the header", () => {
+  const filter = new ChangeFilter(0);
+  const [cleared, rewritten, member] = [recordOf([A]), recordOf([A, B]), partPath("set", "ada")];
+  pass(filter, 1, [rowOf("k", rewritten, [member])], rewritten);
+  const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(keyOf("b", "k"), "1") };
+  const passed = pass(filter, 1, [chunk, rowOf("k", cleared, [])], rewritten);
+  assert.equal(passed.find(({ key }) => key === chunk.key)?.mayHaveMoved, true);
+});

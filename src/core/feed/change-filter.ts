@@ -125,8 +125,10 @@ export class ChangeFilter {
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
     }
     this.advance(entry.time);
+    const hasChunks = passed.some(({ key }) => kindOf(key) === "chunk");
+    const toRead = hasChunks ? [...concurrent, ...this.#outdatedHeaders(entry)] : concurrent;
     return passed.map((row) => {
-      return concurrent.includes(headerKeyOf(row.key)) ? { ...row, mayHaveMoved: true } : row;
+      return toRead.includes(headerKeyOf(row.key)) ? { ...row, mayHaveMoved: true } : row;
     });
   }
 
@@ -158,6 +160,18 @@ export class ChangeFilter {
       // A write that has found a small collection has no marker.
       const hasConflict = this.#byKey.get(key)?.conflict !== undefined;
       return markers > (hasConflict ? 0 : 1) ? key : [];
+    });
+  }
+
+  /**
+   * Returns the keys of the entry for which the consumer has a later write. That write may have put
+   * a part in another row, which the chunks of the entry do not show.
+   */
+  #outdatedHeaders({ rows }: JournalEntry): readonly Key[] {
+    return rows.flatMap(({ key, record }) => {
+      const last = kindOf(key) === "chunk" ? undefined : this.#byKey.get(key);
+      if (last === undefined || last.bytes === record) return [];
+      return decodeRecord(record)?.absorbs(knownOf(last)) === false ? key : [];
     });
   }
 
