@@ -6,8 +6,8 @@
  *     (c)   once that tombstone is durable, the evicted versions are not in the final record
  *     (d)   after the cluster has healed, every such bucket is within its limit
  *
- * Checker S1 verifies that the versions that were not evicted survive. Rule (c) assumes that no
- * node loses durable rows.
+ * Checker S1 verifies that the versions that were not evicted survive. Rule (c) does not apply if a
+ * node loses its disk before the tombstone has reached all replicas.
  */
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
@@ -15,6 +15,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
+import { losesDurableData } from "./data-loss-tracker.ts";
 import { mergedRecord, recordOf, valueOf } from "./stored-records.ts";
 
 interface Eviction {
@@ -35,7 +36,7 @@ class EvictionChecker extends BaseChecker {
   #started: Eviction | undefined = undefined;
   /** The evictions of each node that are not durable yet, by token. */
   readonly #pending: Map<NodeId, Map<number, Eviction>> = new Map();
-  readonly #durable: Eviction[] = [];
+  #durable: Eviction[] = [];
 
   constructor(run: RunView) {
     super(run);
@@ -50,7 +51,11 @@ class EvictionChecker extends BaseChecker {
         if (durable !== undefined) this.#durable.push(durable);
       },
       onCrash: (node) => this.#pending.delete(node),
-      onRestart: (node) => this.#pending.delete(node),
+      onRestart: (node, kind) => {
+        this.#pending.delete(node);
+        if (losesDurableData(kind))
+          this.#durable = this.#durable.filter((each) => this.#isReplicated(each));
+      },
     });
   }
 
@@ -74,6 +79,13 @@ class EvictionChecker extends BaseChecker {
         `bucket ${bucket} ends above its limit: ${live.length} keys, ${bytes} bytes`,
       );
     }
+  }
+
+  #isReplicated({ key, context }: Eviction): boolean {
+    return this.run.replicas(key).every((node) => {
+      const { dots = [] } = recordOf(this.run.row(node, key)) ?? {};
+      return !dots.some((dot) => contains(context, dot, dot.n));
+    });
   }
 
   #onEvicted(started: Eviction): void {
