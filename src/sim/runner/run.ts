@@ -431,7 +431,8 @@ class Run {
 
   /**
    * Faults can keep most replicas of a key from finishing even their first refill. The key then has
-   * no read quorum until they have, which takes a round trip for each partition and each source.
+   * no read quorum until they have, which takes a round trip for each page of each source. A
+   * partition has at least one page, and a page at least one row.
    */
   #awaitDistantRefills(): void {
     const sim = this.#sim;
@@ -440,9 +441,11 @@ class Run {
       return 2 * replicas.filter((node) => sim.isRefilling(node, id)).length < replicas.length;
     };
     const { partitionCount, ownersEach } = sim.layout;
-    const withinMs = partitionCount * ownersEach * 2 * sim.settings.regionDelayMs;
+    if (sim.settings.regionDelayMs === 0) return;
+    const rows = Math.max(...sim.members.map((node) => sim.contents(node).length));
+    const withinMs = (partitionCount + rows) * ownersEach * 2 * sim.settings.regionDelayMs;
     const targets = this.#targets;
-    if (withinMs > 0) sim.runUntil(() => targets.every(hasReadQuorum), { within: withinMs });
+    sim.runUntil(() => targets.every(hasReadQuorum), { within: withinMs });
   }
 
   /** Whether a replica is refilling the key, and all of its rows are damaged. */
