@@ -6,8 +6,10 @@
  *     ends whole   the same holds for the final state, even if a script's outcome is unknown
  *
  * The first two rules apply to requests that had the same coordinator while no replica lost rows.
- * The third applies if none ever did. S50 checks that a script sees all earlier acknowledged
- * writes, and that discarded runs leave no trace. Applies to `runner/transaction-run.ts`.
+ * The third applies if none ever did. A script that was not acknowledged may be only in hints, so
+ * for it, no other node may lose its disk either. S50 checks that a script sees all earlier
+ * acknowledged writes, and that discarded runs leave no trace. Applies to
+ * `runner/transaction-run.ts`.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -69,8 +71,10 @@ class TransactionsChecker extends BaseChecker {
         reads(key).find(({ entry }) => entry.invokedAt === history.at(-1)!.entry.invokedAt)?.fields;
       const final = { counter: lastRead(counter), log: lastRead(log) };
       const isIntact = this.#losses.anyLosses(counter) + this.#losses.anyLosses(log) === 0;
+      const hasLosses = [counter, log].some((key) => this.#losses.durableLossesAnywhere(key) > 0);
       for (const one of additions) {
-        if (isIntact) this.#checkWhole(one, final, "the final state");
+        const mayBeLost = one.entry.status !== "ok" && hasLosses;
+        if (isIntact && !mayBeLost) this.#checkWhole(one, final, "the final state");
         for (const other of additions) if (other !== one) this.#checkPair(one, other);
       }
     }
