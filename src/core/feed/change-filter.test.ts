@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Actor } from "../model/causality/actor.ts";
 import { createEntry } from "../model/causality/context.ts";
 import { encodeRecord } from "../model/causality/record-codec.ts";
-import { CausalRecord, REGISTER } from "../model/causality/record.ts";
+import { CausalRecord, MARKER, REGISTER } from "../model/causality/record.ts";
 import { registerPayload } from "../model/causality/register.ts";
-import { partPath } from "../model/crdt/data-type.ts";
+import { markerPath, partPath } from "../model/crdt/data-type.ts";
 import { chunkKeyOf, keyOf } from "../model/ring/key.ts";
 import { type JournalRow, NO_STAMP } from "../replication/journal/entry.ts";
 import { ChangeFilter, type FeedRow } from "./change-filter.ts";
@@ -115,4 +116,16 @@ test("filter: a late removal from a chunk does not undo a later write to the hea
   const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(keyOf("b", "k"), "1") };
   const passed = pass(filter, 1, [chunk, rowOf("k", cleared, [])], rewritten);
   assert.equal(passed.find(({ key }) => key === chunk.key)?.mayHaveMoved, true);
+});
+
+test("filter: a write that has not seen the chunks of a collection may be in two rows", () => {
+  const payload = registerPayload({ ms: 1, tick: 0 }, new Uint8Array(1));
+  const member = { ...A, n: 1, path: partPath("hash", "ada"), kind: REGISTER, payload };
+  const marker = { ...B, n: 1, path: markerPath("hash"), kind: MARKER, payload: EMPTY_BYTES };
+  const record = new CausalRecord(recordOf([A, B]).context, [member, marker]);
+  const mayHaveMoved = (...paths: readonly string[]): boolean | undefined => {
+    return pass(new ChangeFilter(0), 1, [rowOf("k", record, paths)], record)[0]?.mayHaveMoved;
+  };
+  assert.equal(mayHaveMoved(member.path, marker.path), false);
+  assert.equal(mayHaveMoved(member.path), true);
 });

@@ -28,7 +28,7 @@ import {
   REGISTER,
 } from "../model/causality/record.ts";
 import { hasOnlyValue } from "../model/causality/simple-overwrite.ts";
-import { dataTypeOfPath, hasMarker } from "../model/crdt/data-type.ts";
+import { dataTypeOfPath, hasMarker, isPartPath } from "../model/crdt/data-type.ts";
 import { headerKeyOf, type Key, kindOf } from "../model/ring/key.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
 import type { JournalEntry, JournalRow } from "../replication/journal/entry.ts";
@@ -154,12 +154,13 @@ export class ChangeFilter {
    * markers that it has seen with a new one.
    */
   #concurrentCollections({ rows }: JournalEntry): readonly Key[] {
-    return rows.flatMap(({ key, record }) => {
+    return rows.flatMap(({ key, record, paths }) => {
       if (kindOf(key) === "chunk" || hasOnlyValue(record)) return [];
-      const markers = decodeRecord(record)?.dots.filter(({ kind }) => kind === MARKER).length ?? 0;
+      const markers = decodeRecord(record)?.dots.filter(({ kind }) => kind === MARKER) ?? [];
+      if (markers.length !== 1) return markers.length > 1 ? key : [];
       // A write that has found a small collection has no marker.
-      const hasConflict = this.#byKey.get(key)?.conflict !== undefined;
-      return markers > (hasConflict ? 0 : 1) ? key : [];
+      const hasFoundSmall = !paths.includes(markers[0]!.path) && paths.some(isPartPath);
+      return hasFoundSmall || this.#byKey.get(key)?.conflict !== undefined ? key : [];
     });
   }
 
