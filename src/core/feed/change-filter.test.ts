@@ -129,3 +129,15 @@ test("filter: a write that has not seen the chunks of a collection may be in two
   assert.equal(mayHaveMoved(member.path, marker.path), false);
   assert.equal(mayHaveMoved(member.path), true);
 });
+
+test("filter: after a resume, a late write is followed by the repair that has replaced it", () => {
+  const filter = new ChangeFilter(0);
+  const [first, late, merged] = [recordOf([A], A), recordOf([B], B), recordOf([A, B], A)];
+  filter.replay({ time: 10, stamp: 1, origin: "rows", rows: [rowOf("k", first)] });
+  filter.replay({ time: 20, stamp: NO_STAMP, origin: "rows", rows: [rowOf("k", merged)] });
+  const passed = pass(filter, 1, [rowOf("k", late)], merged);
+  assert.deepEqual(
+    passed.map(({ record }) => encodeRecord(record)),
+    [late, merged].map((record) => encodeRecord(record)),
+  );
+});

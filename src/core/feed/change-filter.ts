@@ -101,9 +101,25 @@ export class ChangeFilter {
   /** Adds an entry that an earlier reader has passed on to the window. */
   replay(entry: JournalEntry): void {
     for (const row of entry.rows) {
-      if (this.isFresh(entry, row) && !this.#isCopy(row)) this.#onFresh(entry, row, []);
+      if (!this.isFresh(entry, row)) this.#replayRepair(entry, row);
+      else if (!this.#isCopy(row)) this.#onFresh(entry, row, []);
     }
     this.advance(entry.time);
+  }
+
+  /**
+   * A repair may be the only entry with the merge of concurrent writes. A late copy of one of those
+   * writes must then count as overtaken, or it would be the last state that the consumer gets.
+   */
+  #replayRepair({ time, origin }: JournalEntry, row: JournalRow): void {
+    const last = this.#byKey.get(row.key);
+    if (last === undefined || origin !== "rows") return;
+    const repair = decodeWrite(time, row, false);
+    if (repair === undefined || !isOvertaken(knownOf(last), repair)) return;
+    // The earlier reader may have dropped the repair, so its write does not count as seen.
+    this.#window.push(repair);
+    this.#bytes += repair.bytes.length;
+    this.#byKey.set(row.key, repair);
   }
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
@@ -208,7 +224,7 @@ export class ChangeFilter {
     if (write === undefined) return;
     const last = this.#byKey.get(row.key);
     // A replica that got the write from a repair has no paths for it, so another entry must tell.
-    if (write.paths.length === 0 && last !== undefined && isOvertaken(write, last)) return;
+    if (write.paths.length === 0 && last !== undefined && isOvertaken(write.record, last)) return;
     this.#remember(write);
     // A row whose tombstone was collected starts again, and never merges with its earlier states.
     if (last?.conflict !== undefined && last.conflict.since < time - WINDOW.us) {
@@ -351,7 +367,7 @@ function isLarge(key: Key, record: CausalRecord): boolean {
   return kindOf(key) === "chunk" || hasMarker(record);
 }
 
-function isOvertaken({ record }: SeenWrite, last: SeenWrite): boolean {
+function isOvertaken(record: CausalRecord, last: SeenWrite): boolean {
   return knownOf(last).absorbs(record) && !record.absorbs(knownOf(last));
 }
 
