@@ -53,8 +53,8 @@ class EvictionChecker extends BaseChecker {
       onCrash: (node) => this.#pending.delete(node),
       onRestart: (node, kind) => {
         this.#pending.delete(node);
-        if (losesDurableData(kind))
-          this.#durable = this.#durable.filter((each) => this.#isReplicated(each));
+        if (!losesDurableData(kind)) return;
+        this.#durable = this.#durable.filter((each) => this.#isReplicated(each));
       },
     });
   }
