@@ -32,14 +32,14 @@ const SIMULATION_SUITE = [
   /^src\/core\/replication\/(replica\/amnesia|anti-entropy\/(anti-entropy|recent-writes))\./,
   /^src\/(app-sim\/check|sim\/playground\/player|sim\/runner\/(full-)?run)\./,
 ];
-/** The long suite: tests that start many processes, or need programs other than Node.js. */
+/** The long suite: tests that start many processes, move much data, or need other programs. */
 const LONG_SUITE = [
   /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
-  /^test\/(adapters\/keyv|chaos\/chaos)\./,
-  /^test\/conformance\/((log|lmdb|file|custom)-engine\.|rocksdb-)/,
+  /^test\/(adapters\/(express-session|keyv)|chaos\/chaos)\./,
+  /^test\/conformance\//,
   /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,
-  /^test\/redis\/(keyspace-events|pubsub|socket-io|three-nodes|transactions)\./,
-  /^test\/redis\/stream-/,
+  /^test\/redis\/(keyspace-events|memory|pubsub|socket-io|three-nodes|transactions)\./,
+  /^test\/redis\/(stream-|untrusted-input)/,
 ];
 /** These end-to-end tests are in the quick suite, because they start few processes or none. */
 const QUICK_END_TO_END = [
@@ -125,6 +125,8 @@ let progressShownAt = 0;
 
 // Node.js 20 can deadlock while it waits for its optimizing compiler. Test files inherit this flag.
 process.execArgv.push("--no-concurrent-recompilation");
+// Source maps slow down the start of every process, so only selected files use them.
+if (positionals.length > 0) process.execArgv.push("--enable-source-maps");
 
 const queue = jobs.values();
 await Promise.all(
@@ -243,7 +245,7 @@ function listTests(folder: string): string[] {
 function createJobs(paths: readonly string[]): Job[] {
   const groups = new Map<string, string[]>();
   for (const path of paths) {
-    const name = SHARED.test(path) ? path.split("/").slice(0, -1).slice(0, 4).join("/") : path;
+    const name = SHARED.test(path) ? path.split("/").slice(0, -1).slice(0, 3).join("/") : path;
     groups.set(name, [...(groups.get(name) ?? []), path]);
   }
   return [...groups].map(([name, members]) => {
