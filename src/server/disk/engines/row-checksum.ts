@@ -3,8 +3,8 @@
  *
  *     stored   [CRC-32C of the row u32 | row]
  *
- * The checksum of a row starts from a hash of its key, so a corrupt key cannot pass for one that was
- * written. It does not cover the tree pages that lead to a row. See `OrderedEngine.mayHideRows`.
+ * The checksum of a row starts from a hash of its key, so it also detects a corrupt key. It does
+ * not cover the tree pages that lead to a row. See `OrderedEngine.mayHideRows`.
  */
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";
