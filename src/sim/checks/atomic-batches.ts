@@ -80,8 +80,8 @@ class AtomicBatchesChecker extends BaseChecker {
         readonly node: NodeId;
         readonly at: Instant;
         readonly rows: readonly Row[];
-        /** The rows that the node did not have when the message arrived. */
-        readonly lacked: readonly Row[];
+        /** The rows that the node did not have when the message arrived, and their merges. */
+        readonly lacked: readonly (Row & { readonly merged: CausalRecord })[];
         readonly isHint: boolean;
       }
     | undefined;
@@ -104,7 +104,11 @@ class AtomicBatchesChecker extends BaseChecker {
         const [rows, isHint] = [rowsIn(message), message.kind === "hint"];
         this.#handling = undefined;
         if (rows.length <= 1) return;
-        const lacked = rows.filter((row) => !this.#has(node, row, isHint));
+        const lacked = rows.flatMap((row) => {
+          if (this.#has(node, row, isHint)) return [];
+          const before = this.#stored(node, row, isHint) ?? EMPTY_RECORD;
+          return { ...row, merged: before.join(row.delta) };
+        });
         this.#handling = { node, at, rows, lacked, isHint };
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
@@ -186,12 +190,16 @@ class AtomicBatchesChecker extends BaseChecker {
 
   /**
    * A timer, or a message that has waited for the disk, can store one of the keys first. A write
-   * therefore counts as that of the message only if it adds one of the message's deltas.
+   * therefore counts as that of the message only if it adds one of the message's deltas, and no
+   * later write of that key.
    */
   #checkStored(node: NodeId): void {
     const handling = this.#handling;
     if (handling?.node !== node || handling.at !== this.run.now) return;
-    const added = handling.lacked.find((row) => this.#has(node, row, handling.isHint));
+    const added = handling.lacked.find((row) => {
+      const stored = this.#stored(node, row, handling.isHint);
+      return this.#covers(stored, row) && descends(row.merged.context, stored!.context);
+    });
     if (added === undefined) return;
     this.#handling = undefined;
     this.checked++;
@@ -202,11 +210,12 @@ class AtomicBatchesChecker extends BaseChecker {
   }
 
   #has(node: NodeId, row: Row, isHint: boolean): boolean {
+    return this.#covers(this.#stored(node, row, isHint), row);
+  }
+
+  #stored(node: NodeId, { key }: Row, isHint: boolean): CausalRecord | undefined {
     const { run } = this;
-    const stored = isHint
-      ? hintOf(run.hint(node, row.key))?.record
-      : recordOf(run.row(node, row.key));
-    return this.#covers(stored, row);
+    return isHint ? hintOf(run.hint(node, key))?.record : recordOf(run.row(node, key));
   }
 
   #checkPage(read: HistoryEntry, { entries, next }: RangeResult): void {
