@@ -141,3 +141,16 @@ test("filter: after a resume, a late write is followed by the repair that has re
     [late, merged].map((record) => encodeRecord(record)),
   );
 });
+
+test("filter: a chunk that arrives without the other rows of its write is read", () => {
+  const filter = new ChangeFilter(0);
+  const member = partPath("set", "ada");
+  const header = rowOf("k", recordOf([A]), [member]);
+  pass(filter, 1, [header], recordOf([A]));
+  const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(header.key, "1") };
+  const passed = pass(filter, 1, [chunk, header], recordOf([A]));
+  assert.deepEqual(
+    passed.map(({ key, mayHaveMoved }) => [key, mayHaveMoved]),
+    [[chunk.key, true]],
+  );
+});

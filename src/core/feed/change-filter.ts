@@ -141,8 +141,12 @@ export class ChangeFilter {
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
     }
     this.advance(entry.time);
-    const hasChunks = passed.some(({ key }) => kindOf(key) === "chunk");
-    const toRead = hasChunks ? [...concurrent, ...this.#outdatedHeaders(entry)] : concurrent;
+    const toRead = [...concurrent];
+    if (passed.length > 0 && entry.rows.some(({ key }) => kindOf(key) === "chunk")) {
+      // A write can move a part between its rows, so they show its state only together.
+      const others = entry.rows.filter((_, at) => actions[at] !== "pass");
+      toRead.push(...others.map(({ key }) => headerKeyOf(key)), ...this.#outdatedHeaders(entry));
+    }
     return passed.map((row) => {
       return toRead.includes(headerKeyOf(row.key)) ? { ...row, mayHaveMoved: true } : row;
     });
