@@ -24,7 +24,7 @@ export async function* snapshotOf(
   const id = digestOf(encodeRecord(record));
   if (dataType === "text" || !hasMarker(record)) {
     const paths = [...new Set(record.dots.map(({ path }) => path))];
-    return yield keyChangesOf([{ key, id, record, paths, isWhole: true, mayHaveMoved: false }]);
+    return yield keyChangesOf([{ key, id, record, paths, isWhole: true, needsRead: false }]);
   }
   const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   let parts = new Map<string, Uint8Array>();

@@ -23,6 +23,12 @@ function recordOf(seen: readonly Actor[], live?: Actor): CausalRecord {
   );
 }
 
+/** Returns a record in which the actor has added a member to a set. */
+function memberRecord(actor: Actor): CausalRecord {
+  const { context, dots } = recordOf([actor], actor);
+  return new CausalRecord(context, [{ ...dots[0]!, path: partPath("set", "ada") }]);
+}
+
 function rowOf(key: string, record: CausalRecord, paths: readonly string[] = [""]): JournalRow {
   return { key: keyOf("b", key), record: encodeRecord(record), writeId: undefined, paths };
 }
@@ -94,7 +100,7 @@ test("filter: a delete that changes nothing does not bring back a stale replica'
 test("filter: a member that a write has only found in its chunk is read from the collection", () => {
   const filter = new ChangeFilter(0);
   const payload = registerPayload({ ms: 1, tick: 0 }, new Uint8Array(1));
-  const write = (...actors: readonly Actor[]): readonly boolean[] => {
+  const write = (...actors: readonly Actor[]): boolean => {
     const dots = actors.map((actor, at) => {
       return { ...actor, n: 1, path: partPath("hash", `${at}`), kind: REGISTER, payload };
     });
@@ -103,10 +109,10 @@ test("filter: a member that a write has only found in its chunk is read from the
       ...rowOf("k", record, [dots.at(-1)!.path]),
       key: chunkKeyOf(keyOf("b", "k"), "1"),
     };
-    return pass(filter, 1, [row], record).map(({ mayHaveMoved }) => mayHaveMoved);
+    return pass(filter, 1, [row], record).some(({ needsRead }) => needsRead);
   };
   const others = [3, 4].map((low) => ({ ...A, low }));
-  assert.deepEqual([write(A), write(A, B), write(A, B, ...others)], [[false], [false], [true]]);
+  assert.deepEqual([write(A), write(A, B), write(A, B, ...others)], [false, false, true]);
 });
 
 test("filter: a late removal from a chunk does not undo a later write to the header", () => {
@@ -115,7 +121,7 @@ test("filter: a late removal from a chunk does not undo a later write to the hea
   pass(filter, 1, [rowOf("k", rewritten, [member])], rewritten);
   const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(keyOf("b", "k"), "1") };
   const passed = pass(filter, 1, [chunk, rowOf("k", cleared, [])], rewritten);
-  assert.equal(passed.find(({ key }) => key === chunk.key)?.mayHaveMoved, true);
+  assert.equal(passed.findLast(({ key }) => key === chunk.key)?.needsRead, true);
 });
 
 test("filter: a write that has not seen the chunks of a collection may be in two rows", () => {
@@ -123,11 +129,11 @@ test("filter: a write that has not seen the chunks of a collection may be in two
   const member = { ...A, n: 1, path: partPath("hash", "ada"), kind: REGISTER, payload };
   const marker = { ...B, n: 1, path: markerPath("hash"), kind: MARKER, payload: EMPTY_BYTES };
   const record = new CausalRecord(recordOf([A, B]).context, [member, marker]);
-  const mayHaveMoved = (...paths: readonly string[]): boolean | undefined => {
-    return pass(new ChangeFilter(0), 1, [rowOf("k", record, paths)], record)[0]?.mayHaveMoved;
+  const needsRead = (...paths: readonly string[]): boolean | undefined => {
+    return pass(new ChangeFilter(0), 1, [rowOf("k", record, paths)], record).at(-1)?.needsRead;
   };
-  assert.equal(mayHaveMoved(member.path, marker.path), false);
-  assert.equal(mayHaveMoved(member.path), true);
+  assert.equal(needsRead(member.path, marker.path), false);
+  assert.equal(needsRead(member.path), true);
 });
 
 test("filter: after a resume, a late write is followed by the repair that has replaced it", () => {
@@ -150,7 +156,38 @@ test("filter: a chunk that arrives without the other rows of its write is read",
   const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(header.key, "1") };
   const passed = pass(filter, 1, [chunk, header], recordOf([A]));
   assert.deepEqual(
-    passed.map(({ key, mayHaveMoved }) => [key, mayHaveMoved]),
-    [[chunk.key, true]],
+    passed.map(({ key, needsRead }) => [key, needsRead]),
+    [
+      [chunk.key, false],
+      [chunk.key, true],
+      [header.key, true],
+    ],
   );
+});
+
+test("filter: a member arrives even if the first replica had it before the write", () => {
+  const filter = new ChangeFilter(0);
+  const [record, member] = [memberRecord(A), partPath("set", "ada")];
+  pass(filter, 1, [rowOf("k", record, [])], record);
+  const copy = [rowOf("k", record, [member])];
+  assert.deepEqual(pass(filter, 1, copy, record)[0]?.paths, [member]);
+  assert.deepEqual(pass(filter, 1, copy, record), []);
+});
+
+test("filter: a collection is read for one window after an entry that is out of sequence", () => {
+  const filter = new ChangeFilter(0);
+  const reads = (second: number, chunk: string, stamp: number = second * 1e6): boolean[] => {
+    const record = memberRecord({ ...A, low: Number(chunk) });
+    const key = chunkKeyOf(keyOf("b", "k"), chunk);
+    const rows = [{ ...rowOf("k", record, [partPath("set", "ada")]), key }];
+    const entry = { time: second * 1e6, stamp, origin: "rows", rows } as const;
+    return filter.filter(entry, new Map([[key, record]]))!.map(({ needsRead }) => needsRead);
+  };
+  assert.deepEqual([reads(1, "1"), reads(1.1, "1")], [[false], []]);
+  assert.deepEqual(
+    [reads(2, "2", NO_STAMP), reads(2.1, "1"), reads(3, "3")],
+    [[false, true], [true], [false, true]],
+  );
+  for (let second = 4; second < 10; second++) filter.advance(second * 1e6);
+  assert.deepEqual([reads(10, "4"), reads(10.1, "4")], [[false], []]);
 });

@@ -12,8 +12,9 @@
  *
  * An entry that the store has replaced can be dropped, because the replacement has entries too.
  *
- * Concurrent writes can put a part of a large collection in two rows, and no single row shows their
- * merge. A copy is therefore checked instead of dropped if it may be where such writes have met.
+ * These rules see one row at a time, but a part of a large collection can be in several. Its
+ * entries show its parts only while it is in sequence: each entry is the next write, or an exact
+ * copy of one. For one window after any other entry, a read follows each part that is named.
  */
 import { bytesEqual } from "../base/bytes.ts";
 import { compareActors } from "../model/causality/actor.ts";
@@ -23,6 +24,7 @@ import {
   CausalRecord,
   compareDots,
   type Dot,
+  EMPTY_RECORD,
   EXPIRING,
   MARKER,
   REGISTER,
@@ -43,11 +45,8 @@ export interface FeedRow {
   readonly paths: readonly string[];
   /** False if the record is valid only at `paths`. */
   readonly isWhole: boolean;
-  /**
-   * Set for an old or concurrent entry of a large collection. Its parts may be stored in other rows
-   * too, so the caller must read them from the collection.
-   */
-  readonly mayHaveMoved: boolean;
+  /** Set if the caller must read the parts at `paths`, because other rows may have them too. */
+  readonly needsRead: boolean;
 }
 
 /** The merged metadata of rows, read from a majority of their replicas after the entries. */
@@ -85,6 +84,8 @@ export class ChangeFilter {
   readonly #byId: Map<number, SeenWrite> = new Map();
   /** The latest state that was passed on for each row. */
   readonly #byKey: Map<Key, SeenWrite> = new Map();
+  /** When each large collection last had an entry out of sequence, with the earliest first. */
+  readonly #outOfSequence: Map<Key, number> = new Map();
   #window: SeenWrite[] = [];
   #oldest = 0;
   #bytes = 0;
@@ -100,6 +101,7 @@ export class ChangeFilter {
 
   /** Adds an entry that an earlier reader has passed on to the window. */
   replay(entry: JournalEntry): void {
+    this.#checkSequence(entry);
     for (const row of entry.rows) {
       if (!this.isFresh(entry, row)) this.#replayRepair(entry, row);
       else if (!this.#isCopy(row)) this.#onFresh(entry, row, []);
@@ -124,32 +126,30 @@ export class ChangeFilter {
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
   keysToCheck(entry: JournalEntry): readonly Key[] {
-    const actions = this.#actionsFor(entry, this.#concurrentCollections(entry));
-    return entry.rows.flatMap(({ key }, at) => (actions[at] === "check" ? key : []));
+    return entry.rows.flatMap((row) => (this.#actionFor(entry, row) === "check" ? row.key : []));
   }
 
   /** Returns undefined, and changes nothing, if `stored` lacks a key of `keysToCheck`. */
   filter(entry: JournalEntry, stored: StoredVersions): readonly FeedRow[] | undefined {
-    const concurrent = this.#concurrentCollections(entry);
-    const actions = this.#actionsFor(entry, concurrent);
+    const actions = entry.rows.map((row) => this.#actionFor(entry, row));
     if (entry.rows.some(({ key }, at) => actions[at] === "check" && !stored.has(key))) {
       return undefined;
     }
+    this.#checkSequence(entry);
     const passed: FeedRow[] = [];
+    const reads: FeedRow[] = [];
     for (const [at, row] of entry.rows.entries()) {
+      const isInSequence = !this.#outOfSequence.has(headerKeyOf(row.key));
+      const [first, seen] = [passed.length, isInSequence ? undefined : this.#seen(row)];
       if (actions[at] === "pass") this.#onFresh(entry, row, passed);
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
+      if (isInSequence) continue;
+      const named = [row, seen, ...passed.slice(first)].flatMap((each) => each?.paths ?? []);
+      const read = readOf(row, [...new Set(named)]);
+      if (read !== undefined) reads.push(read);
     }
     this.advance(entry.time);
-    const toRead = [...concurrent];
-    if (passed.length > 0 && entry.rows.some(({ key }) => kindOf(key) === "chunk")) {
-      // A write can move a part between its rows, so they show its state only together.
-      const others = entry.rows.filter((_, at) => actions[at] !== "pass");
-      toRead.push(...others.map(({ key }) => headerKeyOf(key)), ...this.#outdatedHeaders(entry));
-    }
-    return passed.map((row) => {
-      return toRead.includes(headerKeyOf(row.key)) ? { ...row, mayHaveMoved: true } : row;
-    });
+    return passed.concat(reads);
   }
 
   /** Whether the row shows a state that no write before the window has replaced. */
@@ -164,49 +164,58 @@ export class ChangeFilter {
     return other === undefined && dot?.path === "" && [REGISTER, EXPIRING].includes(dot.kind);
   }
 
-  #isCopy({ writeId, record }: JournalRow): boolean {
-    const seen = this.#byId.get(numberOf(writeId ?? digestOf(record)));
-    return seen !== undefined && bytesEqual(seen.bytes, record);
+  /** Returns the row's write as an earlier entry has shown it. */
+  #seen({ writeId, record }: JournalRow): SeenWrite | undefined {
+    return this.#byId.get(numberOf(writeId ?? digestOf(record)));
   }
 
-  /**
-   * Returns the large collections whose headers show concurrent writes. Each write replaces the
-   * markers that it has seen with a new one.
-   */
-  #concurrentCollections({ rows }: JournalEntry): readonly Key[] {
-    return rows.flatMap(({ key, record, paths }) => {
-      if (kindOf(key) === "chunk" || hasOnlyValue(record)) return [];
-      const markers = decodeRecord(record)?.dots.filter(({ kind }) => kind === MARKER) ?? [];
-      if (markers.length !== 1) return markers.length > 1 ? key : [];
-      // A write that has found a small collection has no marker.
-      const hasFoundSmall = !paths.includes(markers[0]!.path) && paths.some(isPartPath);
-      return hasFoundSmall || this.#byKey.get(key)?.conflict !== undefined ? key : [];
-    });
+  #isCopy(row: JournalRow): boolean {
+    const seen = this.#seen(row);
+    return seen !== undefined && bytesEqual(seen.bytes, row.record);
   }
 
-  /**
-   * Returns the keys of the entry for which the consumer has a later write. That write may have put
-   * a part in another row, which the chunks of the entry do not show.
-   */
-  #outdatedHeaders({ rows }: JournalEntry): readonly Key[] {
-    return rows.flatMap(({ key, record }) => {
-      const last = kindOf(key) === "chunk" ? undefined : this.#byKey.get(key);
-      if (last === undefined || last.bytes === record) return [];
-      return decodeRecord(record)?.absorbs(knownOf(last)) === false ? key : [];
-    });
+  /** Notes the large collections for which the entry is out of sequence. */
+  #checkSequence(entry: JournalEntry): void {
+    if (!entry.rows.some((row) => this.#isLarge(row))) return;
+    const byHeader = new Map<Key, JournalRow[]>();
+    for (const row of entry.rows) {
+      const key = headerKeyOf(row.key);
+      if (!byHeader.get(key)?.push(row)) byHeader.set(key, [row]);
+    }
+    for (const [key, rows] of byHeader) {
+      if (!rows.some((row) => this.#isLarge(row))) continue;
+      const isFresh = rows.every((row) => this.isFresh(entry, row));
+      const isCopy = (row: JournalRow): boolean => {
+        return this.#isCopy(row) && hasSamePaths(row.paths, this.#seen(row)!.paths);
+      };
+      if (isFresh && (rows.every(isCopy) || rows.every((row) => this.#isNext(row)))) continue;
+      this.#outOfSequence.delete(key);
+      this.#outOfSequence.set(key, entry.time);
+    }
   }
 
-  #actionsFor(entry: JournalEntry, concurrent: readonly Key[]): readonly Action[] {
-    return entry.rows.map((row) => {
-      const action = this.#actionFor(entry, row);
-      if (action !== "drop" || row.paths.length === 0) return action;
-      const isRepair = kindOf(row.key) === "chunk" && !this.isFresh(entry, row);
-      return isRepair || concurrent.includes(headerKeyOf(row.key)) ? "check" : "drop";
-    });
+  #isLarge({ key, record }: JournalRow): boolean {
+    if (kindOf(key) === "chunk" || this.#outOfSequence.has(key)) return true;
+    const last = this.#byKey.get(key);
+    if (last !== undefined && hasMarker(knownOf(last))) return true;
+    return !hasOnlyValue(record) && hasMarker(decodeRecord(record) ?? EMPTY_RECORD);
+  }
+
+  /** Whether the row shows a new write that has seen all earlier ones, and nothing besides it. */
+  #isNext(row: JournalRow): boolean {
+    const record = decodeRecord(row.record);
+    if (record === undefined || this.#seen(row) !== undefined) return false;
+    // A write that has seen the whole collection replaces its markers with a new one.
+    const markers = record.dots.filter(({ kind }) => kind === MARKER);
+    if (markers.length > 1 || markers.some(({ path }) => !row.paths.includes(path))) return false;
+    const last = this.#byKey.get(row.key);
+    if (last === undefined) return true;
+    const isSuccessor = last.conflict === undefined && record.absorbs(last.record);
+    return isSuccessor && hasSamePaths(row.paths, changedPaths(last.record, record));
   }
 
   #actionFor(entry: JournalEntry, row: JournalRow): Action {
-    const seen = this.#byId.get(numberOf(row.writeId ?? digestOf(row.record)));
+    const seen = this.#seen(row);
     const last = this.#byKey.get(row.key);
     const isFresh = this.isFresh(entry, row);
     if (isFresh && (seen === undefined || (!seen.isFresh && entry.rows.length > 1))) return "pass";
@@ -217,8 +226,9 @@ export class ChangeFilter {
     const record = isCopy ? seen.record : decodeRecord(row.record);
     if (record === undefined) return "drop";
     if (isCopy || (last.conflict === undefined && last.record.absorbs(record))) {
-      // A replica that never had a member of a collection does not report its removal.
-      return hasOtherRemoval(row.paths, record, seen?.paths ?? []) ? "check" : "drop";
+      // A replica reports neither a part that it had already, nor the removal of one that it lacked.
+      const known = seen?.paths ?? record.dots.map(({ path }) => path);
+      return hasOtherPart(row.paths, known) ? "check" : "drop";
     }
     return isFresh && record.absorbs(knownOf(last)) ? "pass" : "check";
   }
@@ -240,10 +250,8 @@ export class ChangeFilter {
     const known = knownOf(last);
     if (known.absorbs(write.record)) {
       // The write was overtaken, so the consumer needs the newer state again.
-      if (write.paths.length > 0) {
-        const mayHaveMoved = isLarge(row.key, known);
-        passed.push(write, { ...last, record: known, paths: write.paths, mayHaveMoved });
-      }
+      const { paths } = write;
+      if (paths.length > 0) passed.push(write, { ...last, record: known, paths });
       return;
     }
     const { since = time, paths = last.paths } = last.conflict ?? {};
@@ -260,16 +268,13 @@ export class ChangeFilter {
       (hasOnlyValue(write.bytes) && hasOnlyValue(last.bytes) && write.paths.length > 0);
     const missed = isPlain ? [] : changedPaths(last.record, write.record);
     const paths = union(write.paths, union(missed, last?.conflict?.paths ?? []));
-    // The write has put its own parts in one row each, but not those that it has found there.
-    const hasFoundParts = paths.length > write.paths.length && isLarge(write.key, write.record);
-    passed.push({ ...write, paths, mayHaveMoved: write.mayHaveMoved || hasFoundParts });
+    passed.push({ ...write, paths });
     this.#byKey.set(write.key, write);
   }
 
   #onChecked(entry: JournalEntry, row: JournalRow, stored: CausalRecord, passed: FeedRow[]): void {
     const write = decodeWrite(entry.time, row, this.isFresh(entry, row));
     if (write === undefined) return;
-    const mayHaveMoved = isLarge(row.key, stored);
     if (this.isCurrent(write.record, stored)) {
       // An old entry can have the current values, but lack writes that they have replaced since.
       const last = this.#byKey.get(row.key);
@@ -277,7 +282,7 @@ export class ChangeFilter {
       const { context, dots, resets } = write.record;
       const joined = isLastCurrent ? joinContexts(context, knownOf(last).context) : context;
       const record = new CausalRecord(joined, dots, resets);
-      const latest = { ...write, record, mayHaveMoved };
+      const latest = { ...write, record };
       this.#remember(latest);
       return this.#passLatest(latest, passed);
     }
@@ -288,7 +293,7 @@ export class ChangeFilter {
       const isReported = isValueCurrent || dataTypeOfPath(path) !== undefined;
       return isReported && this.isCurrent(write.record, stored, path);
     });
-    if (paths.length > 0) passed.push({ ...write, paths, isWhole: false, mayHaveMoved });
+    if (paths.length > 0) passed.push({ ...write, paths, isWhole: false });
   }
 
   /** Compares live dots, because pruning and tombstone GC change the context of a stored record. */
@@ -316,6 +321,10 @@ export class ChangeFilter {
     if (time >= (steps.at(-1) ?? 0) + STEP_US) steps.push(time);
     if ((steps.length - 1) * STEP_US > WINDOW.us) {
       this.horizon = Math.max(this.horizon, steps.shift()!);
+    }
+    for (const [key, since] of this.#outOfSequence) {
+      if (since > this.horizon) break;
+      this.#outOfSequence.delete(key);
     }
     for (; this.#oldest < this.#window.length; this.#oldest++) {
       const write = this.#window[this.#oldest]!;
@@ -347,7 +356,7 @@ function decodeWrite(
     record,
     paths,
     isWhole: true,
-    mayHaveMoved: false,
+    needsRead: false,
     time,
     bytes,
     isFresh,
@@ -355,20 +364,26 @@ function decodeWrite(
   };
 }
 
-/** Whether the record has lost a part of a collection at one of `paths` that is not `known`. */
-function hasOtherRemoval(
-  paths: readonly string[],
-  { dots }: CausalRecord,
-  known: readonly string[],
-): boolean {
+/** Returns a row that tells the caller to read the parts at `paths`, if any can have moved. */
+function readOf(row: JournalRow, paths: readonly string[]): FeedRow | undefined {
+  const movable = paths.filter(isMovable);
+  const write = movable.length > 0 ? decodeWrite(0, row, false) : undefined;
+  return write && { ...write, paths: movable, isWhole: false, needsRead: true };
+}
+
+/** Whether the path is a part that can be in several rows. A list never uses a position again. */
+function isMovable(path: string): boolean {
+  return path !== "" && isPartPath(path) && dataTypeOfPath(path) !== "list";
+}
+
+function hasOtherPart(paths: readonly string[], known: readonly string[]): boolean {
   if (paths.every((path, at) => path === "" || path === known[at])) return false;
-  const others = new Set([...known, ...dots.map(({ path }) => path)]);
+  const others = new Set(known);
   return paths.some((path) => dataTypeOfPath(path) !== undefined && !others.has(path));
 }
 
-/** Whether the row is the header or a chunk of a large collection. */
-function isLarge(key: Key, record: CausalRecord): boolean {
-  return kindOf(key) === "chunk" || hasMarker(record);
+function hasSamePaths(left: readonly string[], right: readonly string[]): boolean {
+  return left.length === right.length && left.every((path, at) => path === right[at]);
 }
 
 function isOvertaken(record: CausalRecord, last: SeenWrite): boolean {

@@ -38,7 +38,7 @@ export interface PartsChange extends OfKey {
   readonly parts: Map<string, Uint8Array | undefined>;
   /** Undefined if the change does not show the expiry of the key. */
   expiresMs: number | undefined;
-  /** If set, the caller must replace the values of the parts. See `FeedRow.mayHaveMoved`. */
+  /** If set, the caller must replace the values of the parts. See `FeedRow.needsRead`. */
   needsRead: boolean;
 }
 
@@ -53,8 +53,9 @@ export function keyChangesOf(rows: readonly FeedRow[]): readonly KeyChange[] {
   const changes: KeyChange[] = [];
   const collections = new Map<string, PartsChange>();
   for (const [at, row] of rows.entries()) {
-    // A row appears twice if its write was overtaken.
-    if (rows[at - 1]?.key === row.key) collections.clear();
+    // A row appears twice if its write was overtaken, and the rows to read follow all others.
+    const before = rows[at - 1];
+    if (before?.key === row.key || before?.needsRead !== row.needsRead) collections.clear();
     const value = kindOf(row.key) === "chunk" ? undefined : valueChangeOf(row);
     if (value?.kind === "removal") changes.push(value);
     addParts(row, changes, collections);
@@ -82,7 +83,7 @@ function isExpiryPath(path: string): boolean {
 }
 
 function addParts(
-  { key: rowKey, id, record, paths, isWhole, mayHaveMoved }: FeedRow,
+  { key: rowKey, id, record, paths, isWhole, needsRead }: FeedRow,
   changes: KeyChange[],
   collections: Map<string, PartsChange>,
 ): void {
@@ -97,7 +98,7 @@ function addParts(
       dataType,
       parts: new Map(),
       expiresMs: undefined,
-      needsRead: false,
+      needsRead,
     };
     collections.set(`${dataType} ${key}`, change);
     changes.push(change);
@@ -109,9 +110,7 @@ function addParts(
     const part = new CausalRecord(record.context, dots, record.resets);
     const value = siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
     const change = changeOf(dataTypeOfPath(path)!);
-    const { parts, dataType } = change;
-    // A position in a list is never used again.
-    change.needsRead ||= mayHaveMoved && dataType !== "list";
+    const { parts } = change;
     // A counter can be in several rows.
     change.needsRead ||= value !== undefined && parts.get(partName(path)) !== undefined;
     // A write can remove a part from one row and store it in another.

@@ -259,7 +259,8 @@ class FeedChecker extends BaseChecker {
     const delivered = new Map<Key, CausalRecord>();
     const arrived = new Set<string>();
     for (const { time, rows } of writes) {
-      for (const row of new Map(rows.map((each) => [each.key, each])).values()) {
+      const states = rows.filter(({ needsRead }) => !needsRead);
+      for (const row of new Map(states.map((each) => [each.key, each])).values()) {
         const { key, record, isWhole } = row;
         const before = delivered.get(key);
         const count = arrived.size;

@@ -1,5 +1,10 @@
 /** Reads what some replicas store for a key, across all of its rows and without any request. */
-import { CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import {
+  CausalRecord,
+  compareDots,
+  compareResets,
+  EMPTY_RECORD,
+} from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import { isPartPath } from "../../core/model/crdt/data-type.ts";
 import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
@@ -18,8 +23,8 @@ export function storedParts(
     if (headerKeyOf(rowKey) !== key) continue;
     rows.set(rowKey, (rows.get(rowKey) ?? EMPTY_RECORD).join(decodeRow(row)!.record));
   }
-  const dots = [...rows.values()].flatMap((record) => record.dots);
-  const resets = [...rows.values()].flatMap((record) => record.resets);
+  const dots = [...rows.values()].flatMap((record) => record.dots).sort(compareDots);
+  const resets = [...rows.values()].flatMap((record) => record.resets).sort(compareResets);
   const parts = new Map<string, readonly Uint8Array[]>();
   for (const path of new Set(dots.map((dot) => dot.path).filter(isPartPath))) {
     const part = new CausalRecord(
