@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OverlayBug } from "#src/sim/subsystems/kademlia/overlay-bugs.ts";
-import { OVERLAY_BUGS } from "#src/sim/subsystems/kademlia/overlay-bugs.ts";
-import { OVERLAY_RULES } from "#src/sim/subsystems/kademlia/overlay-checker.ts";
-import { runOverlayScenario } from "#src/sim/subsystems/kademlia/overlay-scenario.ts";
+import type { OverlayBug } from "./overlay-bugs.ts";
+import { OVERLAY_BUGS } from "./overlay-bugs.ts";
+import { OVERLAY_RULES } from "./overlay-checker.ts";
+import { runOverlayScenario } from "./overlay-scenario.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 20);
 const BUG_SEEDS_MAX = 20;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { overlayIdOfPartition, overlayIdOfRecord } from "#src/core/kademlia/overlay-id.ts";
 import { planLayout } from "#src/core/model/ring/placement.ts";
 import { xorPlacement } from "#src/core/model/ring/token-placement.ts";
-import { OverlayCluster } from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
+import { OverlayCluster } from "#src/sim/subsystems/overlay-cluster.ts";
 import { measureOverlay } from "../support/overlay-experiments.ts";
 
 test("overlay: lookups succeed with a mean node lifetime of ten minutes (1,000 nodes)", (t) => {

@@ -5,10 +5,7 @@
 import type { Instant } from "#src/core/base/instant.ts";
 import type { Random } from "#src/core/base/random.ts";
 import { randomOverlayId } from "#src/core/kademlia/overlay-id.ts";
-import {
-  OverlayCluster,
-  type OverlayProcess,
-} from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
+import { OverlayCluster, type OverlayProcess } from "#src/sim/subsystems/overlay-cluster.ts";
 
 export interface OverlayExperiment {
   readonly seed: number;

@@ -7,7 +7,7 @@ import {
   OverlayCluster,
   type OverlayMessage,
   type OverlayProcess,
-} from "../subsystems/kademlia/overlay-cluster.ts";
+} from "../subsystems/overlay-cluster.ts";
 import { type PlaygroundAction, PlaygroundError } from "./actions.ts";
 import { Activity, PLAYGROUND_NETWORK } from "./activity.ts";
 import { counted } from "./narration.ts";

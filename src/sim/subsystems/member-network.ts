@@ -8,7 +8,7 @@
  * The membership simulator checks a cut both on send and on delivery, so a partition also drops
  * messages in flight.
  */
-import type { Random } from "../../../core/base/random.ts";
+import type { Random } from "../../core/base/random.ts";
 
 export interface MemberNetworkOptions {
   /** The minimum delay. An exponentially distributed delay with mean `delayMsMean` is added. */

@@ -9,10 +9,14 @@
  *
  * A bucket here is a k-bucket of the routing table, not a set of keys.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import type { LookupResult } from "../../../core/kademlia/lookup.ts";
-import type { OverlayId } from "../../../core/kademlia/overlay-id.ts";
-import type { OverlayCluster, OverlayMessage, OverlayProcess } from "./overlay-cluster.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import type { LookupResult } from "#src/core/kademlia/lookup.ts";
+import type { OverlayId } from "#src/core/kademlia/overlay-id.ts";
+import type {
+  OverlayCluster,
+  OverlayMessage,
+  OverlayProcess,
+} from "#src/sim/subsystems/overlay-cluster.ts";
 
 export const OVERLAY_RULES = ["K1", "K2", "K3", "K4", "K5"] as const;
 export type OverlayRule = (typeof OVERLAY_RULES)[number];

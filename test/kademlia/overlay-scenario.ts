@@ -5,20 +5,24 @@
  *     0 s         30 s                                        230 s           300 s
  *     all join    churn, forged messages and message loss     quiet           lookups
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import type { Random } from "../../../core/base/random.ts";
-import { type Contact, CONTACTS_MAX } from "../../../core/kademlia/messages.ts";
-import type { OverlayConfig } from "../../../core/kademlia/overlay-config.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import type { Random } from "#src/core/base/random.ts";
+import { type Contact, CONTACTS_MAX } from "#src/core/kademlia/messages.ts";
+import type { OverlayConfig } from "#src/core/kademlia/overlay-config.ts";
 import {
   type OverlayId,
   overlayIdOfNode,
   overlayIdOfRecord,
   randomOverlayId,
-} from "../../../core/kademlia/overlay-id.ts";
-import type { Overlay } from "../../../core/kademlia/overlay.ts";
-import { nodeId } from "../../../core/model/ring/node-id.ts";
+} from "#src/core/kademlia/overlay-id.ts";
+import type { Overlay } from "#src/core/kademlia/overlay.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { type OverlayFinding, OverlayChecker } from "./overlay-checker.ts";
-import { OverlayCluster, type OverlayMessage, type OverlayProcess } from "./overlay-cluster.ts";
+import {
+  OverlayCluster,
+  type OverlayMessage,
+  type OverlayProcess,
+} from "#src/sim/subsystems/overlay-cluster.ts";
 
 /** Compresses an hour of a real overlay into about a minute. */
 const FAST_CONFIG: Partial<OverlayConfig> = {

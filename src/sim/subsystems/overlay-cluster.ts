@@ -6,21 +6,21 @@
  *
  * A bucket here is a k-bucket of the routing table, not a set of keys.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import { Random } from "../../../core/base/random.ts";
-import { compareDistance } from "../../../core/kademlia/distance.ts";
-import type { OverlayDestination } from "../../../core/kademlia/env.ts";
-import type { Contact, KademliaReply, KademliaRequest } from "../../../core/kademlia/messages.ts";
-import { DEFAULT_OVERLAY, type OverlayConfig } from "../../../core/kademlia/overlay-config.ts";
+import type { Instant } from "../../core/base/instant.ts";
+import { Random } from "../../core/base/random.ts";
+import { compareDistance } from "../../core/kademlia/distance.ts";
+import type { OverlayDestination } from "../../core/kademlia/env.ts";
+import type { Contact, KademliaReply, KademliaRequest } from "../../core/kademlia/messages.ts";
+import { DEFAULT_OVERLAY, type OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import {
   overlayIdOfNode,
   type OverlayId,
   OVERLAY_ID_BITS,
-} from "../../../core/kademlia/overlay-id.ts";
-import { Overlay } from "../../../core/kademlia/overlay.ts";
-import { nodeId } from "../../../core/model/ring/node-id.ts";
-import { EventLoop, WakeTimer } from "../event-loop.ts";
-import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
+} from "../../core/kademlia/overlay-id.ts";
+import { Overlay } from "../../core/kademlia/overlay.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
+import { EventLoop, WakeTimer } from "./event-loop.ts";
+import { MemberNetwork, type MemberNetworkOptions } from "./member-network.ts";
 
 export interface OverlayMessage<Body = KademliaRequest | KademliaReply> {
   /** The request id, which the reply echoes. */

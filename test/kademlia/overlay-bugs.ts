@@ -2,14 +2,14 @@
  * Injected bugs in the Kademlia overlay, which prove that the rules of `overlay-checker.ts` work.
  * Like those in `sim/mutations`, each is patched in for the duration of a test.
  */
-import { RpcTable } from "../../../core/kademlia/rpc-table.ts";
-import { ContactManager } from "../../../core/kademlia/contact-maintenance.ts";
-import { RecordStore } from "../../../core/kademlia/record-store.ts";
-import { BucketRefresher } from "../../../core/kademlia/bucket-refresher.ts";
-import { Republisher } from "../../../core/kademlia/republisher.ts";
-import { RoutingTable } from "../../../core/kademlia/routing-table.ts";
-import type { Undo } from "../../mutations/patch.ts";
-import { patchMethod, undoAll } from "../../mutations/patch.ts";
+import { RpcTable } from "#src/core/kademlia/rpc-table.ts";
+import { ContactManager } from "#src/core/kademlia/contact-maintenance.ts";
+import { RecordStore } from "#src/core/kademlia/record-store.ts";
+import { BucketRefresher } from "#src/core/kademlia/bucket-refresher.ts";
+import { Republisher } from "#src/core/kademlia/republisher.ts";
+import { RoutingTable } from "#src/core/kademlia/routing-table.ts";
+import type { Undo } from "#src/sim/mutations/patch.ts";
+import { patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
 import type { OverlayRule } from "./overlay-checker.ts";
 
 export interface OverlayBug {
