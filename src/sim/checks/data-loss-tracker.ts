@@ -88,7 +88,7 @@ export class DataLossTracker {
   /** Like `durableLossSince`, but for any node, since a non-replica may have stored a hint. */
   durableLossAnywhereSince(entry: HistoryEntry): boolean {
     return (
-      this.durableLossesAnywhere(entry.key) !== this.#countsAtInvokeOf(entry).durableLossesAnywhere
+      this.#durableLossesAnywhere(entry.key) !== this.#countsAtInvokeOf(entry).durableLossesAnywhere
     );
   }
 
@@ -99,7 +99,7 @@ export class DataLossTracker {
 
   #onInvoke(entry: HistoryEntry): void {
     const { key } = entry;
-    const durableLossesAnywhere = this.durableLossesAnywhere(key);
+    const durableLossesAnywhere = this.#durableLossesAnywhere(key);
     this.#countsAtInvoke.set(entry, {
       durableLossesAnywhere,
       durableLosses: this.durableLosses(key),
@@ -137,7 +137,7 @@ export class DataLossTracker {
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
 
-  durableLossesAnywhere(key: Key): number {
+  #durableLossesAnywhere(key: Key): number {
     const damaged =
       (this.#replicaDamageByKey.get(key) ?? 0) + (this.#nonReplicaDamageByKey.get(key) ?? 0);
     return damaged + this.#durableLossTotal;

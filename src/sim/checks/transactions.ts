@@ -7,16 +7,17 @@
  *
  * The first two rules apply to requests that had the same coordinator while no replica lost rows.
  * The third applies if none ever did. A script that was not acknowledged may be only in hints, so
- * for it, no other node may lose its disk either. S50 checks that a script sees all earlier
+ * for it, no node may lose a hint of its keys either. S50 checks that a script sees all earlier
  * acknowledged writes, and that discarded runs leave no trace. Applies to
  * `runner/transaction-run.ts`.
  */
-import type { Key } from "../../core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { CollectionEntry } from "../cluster/collection-history.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { DataLossTracker } from "./data-loss-tracker.ts";
+import { DataLossTracker, losesDurableData } from "./data-loss-tracker.ts";
 
 const COUNTER = ".counter";
 
@@ -43,16 +44,38 @@ class TransactionsChecker extends BaseChecker {
   readonly #losses = this.track(new DataLossTracker(this.run));
   /** The coordinator of each acknowledged request, with the number of losses before it. */
   readonly #terms: Map<HistoryEntry, string> = new Map();
+  /** The nodes that have stored a hint of each key, and the keys whose hints a fault has hit. */
+  readonly #hintHolders: Map<Key, Set<NodeId>> = new Map();
+  readonly #lostHints: Set<Key> = new Set();
 
   constructor(run: RunView) {
     super(run);
     this.observe({
+      onHint: (node, { key }) => {
+        const header = headerKeyOf(key);
+        this.#hintHolders.set(header, (this.#hintHolders.get(header) ?? new Set()).add(node));
+      },
+      onRestart: (node, kind) => {
+        if (losesDurableData(kind)) this.#loseHints(node, [...this.#hintHolders.keys()]);
+      },
+      onFault: (kind, node, key) => {
+        if (kind === "row-damaged" && key !== undefined) this.#loseHints(node!, [headerKeyOf(key)]);
+      },
       onReply: (entry) => {
         if (entry.status !== "ok" || this.#losses.anyLossSince(entry)) return;
         const term = `${entry.receipt!.coordinator} ${this.#losses.anyLosses(entry.key)}`;
         this.#terms.set(entry, term);
       },
     });
+  }
+
+  #loseHints(node: NodeId, keys: readonly Key[]): void {
+    for (const key of keys) if (this.#hintHolders.get(key)?.has(node)) this.#lostHints.add(key);
+  }
+
+  #hasLostHint(key: Key): boolean {
+    const isMember = (node: NodeId): boolean => this.run.layout.nodes.some(({ id }) => id === node);
+    return this.#lostHints.has(key) || ![...(this.#hintHolders.get(key) ?? [])].every(isMember);
   }
 
   protected override checkFinalState({ collectionHistory: history }: RunView): void {
@@ -71,9 +94,9 @@ class TransactionsChecker extends BaseChecker {
         reads(key).find(({ entry }) => entry.invokedAt === history.at(-1)!.entry.invokedAt)?.fields;
       const final = { counter: lastRead(counter), log: lastRead(log) };
       const isIntact = this.#losses.anyLosses(counter) + this.#losses.anyLosses(log) === 0;
-      const hasLosses = [counter, log].some((key) => this.#losses.durableLossesAnywhere(key) > 0);
+      const hasLostHint = [counter, log].some((key) => this.#hasLostHint(key));
       for (const one of additions) {
-        const mayBeLost = one.entry.status !== "ok" && hasLosses;
+        const mayBeLost = one.entry.status !== "ok" && hasLostHint;
         if (isIntact && !mayBeLost) this.#checkWhole(one, final, "the final state");
         for (const other of additions) if (other !== one) this.#checkPair(one, other);
       }
