@@ -58,6 +58,16 @@ test("fallbacks: a read finds a hint on a fallback that was once unresponsive", 
   assert.equal(kindOrCode(cluster.get("a", { r: 2 })), "found");
 });
 
+test("fallbacks: a hint that a full disk has rejected is not reported as stored", () => {
+  const cluster = withoutB(5);
+  const hintHolder = firstFallback(cluster);
+  cluster.runFor(2_000);
+  const before = cluster.at(hintHolder).eventsOf("hint-stored").length;
+  cluster.at(hintHolder).disk = "full";
+  cluster.put("c", "v", { w: 3 });
+  assert.equal(cluster.at(hintHolder).eventsOf("hint-stored").length, before);
+});
+
 test("fallbacks: a read tries the next fallback when the first does not respond", () => {
   const cluster = withoutB(3);
   const mute = firstFallback(cluster);

@@ -328,12 +328,16 @@ export class Handoff implements Subsystem, DeadlineTarget {
     if (this.#isPastHintWindow(now, target)) return "full";
     const first = rows[0]!.key;
     this.#hintedSince.set(target, this.#missingSince(now, target));
-    const rejection = this.#hints.store(this.#partitionOf(first), rows, target, stored, effects);
+    const keys = rows.map(({ key }) => key);
+    const report = (at: Instant, result: DiskWriteResult): void => {
+      if (result === "durable") {
+        for (const key of keys) this.#deps.effects.emit({ kind: "hint-stored", key, target });
+      }
+      stored(at, result);
+    };
+    const rejection = this.#hints.store(this.#partitionOf(first), rows, target, report, effects);
     if (rejection !== undefined) return rejection;
-    for (const { key } of rows) {
-      this.#deps.onHintStored(key);
-      this.#deps.effects.emit({ kind: "hint-stored", key, target });
-    }
+    for (const key of keys) this.#deps.onHintStored(key);
     this.#deliveries.get(target)?.onHintStored();
     if (this.#deps.isConnected(target) || !this.#isHolder(target, first)) {
       this.#scheduleDelivery(now, target);
