@@ -31,6 +31,7 @@ const operator = addToken("operator", ["admin"]);
 const monitor = addToken("monitor", ["monitor"]);
 const revoked = addToken("revoked", ["read *"]);
 const slow = addToken("slow", ["read *"], { rate: 1 });
+const counter = addToken("counter", ["read *"], { rate: 1 });
 const expired = addToken("expired", ["read *"], { expiresMs: 1 });
 const [port0 = 0, port1 = 0, redisPort = 0, sparePort = 0] = await freePorts(4);
 const cluster = [at(port0), at(port1)];
@@ -180,6 +181,15 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
   } finally {
     await Promise.all([narrow.close(), admin.close()]);
   }
+});
+
+test("auth: a count of keys counts toward the rate limit", async (t) => {
+  const client = await RemoteClient.connect(cluster, { token: counter });
+  t.after(() => client.close());
+  const counts = Array.from({ length: 20 }, () => {
+    return client.admin(nodeId("db-0"), "keys.count", { partitions: [0] }, 5_000);
+  });
+  await assert.rejects(Promise.all(counts), /limited to 1 requests per second/);
 });
 
 test("auth: rate limits and revocation apply to open connections", async () => {

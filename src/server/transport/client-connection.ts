@@ -310,7 +310,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const { id } = request;
     const { access } = this.frames;
     const permission = adminPermission(method, params);
-    const isCounted = permission === undefined || method === "kademlia.rpc";
+    const isCounted = permission !== "admin" && permission !== "monitor";
     const denial =
       (permission && access?.checkPermission(permission, "", method)) ??
       (isCounted ? access?.checkRate() : undefined);
