@@ -8,12 +8,14 @@
  *                       local read in every other region returns that write
  *
  * The rules do not apply to a key that is evicted, or that a replica reports as damaged because of
- * disk corruption in the fault phase.
+ * disk corruption in the fault phase. A put to a full cache may wait once for a peer in its region,
+ * while that region has yet to receive the evictions of another.
  */
 import type { Random } from "../../core/base/random.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
+import { PEER_WAIT_MS } from "../../core/replication/size-limit/evictor.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
@@ -161,18 +163,30 @@ export class RegionOutage {
     const endsAt = sim.now + ms;
     while (sim.now < endsAt && this.#findings.length === 0) {
       for (const region of sim.layout.regions) {
+        const waitMs = this.#lacksEvictions(region) ? PEER_WAIT_MS : 0;
         const operation = this.#sendLocal(this.#random.pick(this.#nodesIn(region)));
         this.#complete(operation);
         const { key, node, status, code, invokedAt } = operation.entry;
         this.#keys.add(key);
         const elapsedMs = sim.now - invokedAt;
         if (this.#excused.has(key)) continue;
-        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs) continue;
+        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs + waitMs) continue;
         const request = `the local ${operation.entry.operation} of ${key} through ${node}`;
         this.#fail(`${request} ended with ${code ?? status} after ${Math.round(elapsedMs)} ms`);
       }
       sim.runFor(ROUND_MS);
     }
+  }
+
+  /** Whether the nodes of the region may disagree about the size of the cache. */
+  #lacksEvictions(region: string): boolean {
+    const sim = this.#sim;
+    if (sim.layout.catalogue.get("overwrite")?.policy !== "lru") return false;
+    return sim.hints.some(({ node, key }) => {
+      return (
+        sim.regionOf(node) !== region && this.#excused.has(key) && bucketOf(key) === "overwrite"
+      );
+    });
   }
 
   #sendLocal(node: NodeId): ClientOperation {

@@ -21,7 +21,7 @@ import type { UsageReport } from "./messages.ts";
 /** A node evicts a key only if it has at least this fraction of the age of the oldest one. */
 const AGE_RATIO_MIN = 0.8;
 /** A peer with older keys is ignored after it has not evicted for this long. It may be paused. */
-const PEER_WAIT_MS = 300;
+export const PEER_WAIT_MS = 300;
 /** One pass may always evict this fraction of the keys that fit in the bucket. */
 const STEP_RATIO = 0.01;
 /** An excess is large if it exceeds this fraction of the keys that fit in the bucket. */
