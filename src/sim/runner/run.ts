@@ -504,9 +504,13 @@ class Run {
     // Requests beyond the in-flight limit take turns. In each turn, a request waits to retry, and
     // may cross the link between regions four times: to its coordinator, to the replicas, and back.
     const requests = probes.length + probes.filter(({ goal }) => goal === "read-write").length;
-    const turns = Math.floor(requests / sim.config.inFlightMax);
-    // A refilling coordinator waits for a read quorum before it writes without one.
-    const waitMs = probes.some(({ goal }) => goal === "write") ? sim.config.requestTimeoutMs : 0;
+    // A refilling coordinator waits for a read quorum before it writes without one. Its writes then
+    // all need an epoch at once, and a tiny lease has only a few.
+    const writes = probes.filter(({ goal }) => goal === "write").length;
+    const waitMs = writes > 0 ? sim.config.requestTimeoutMs : 0;
+    const turns = Math.floor(
+      Math.max(requests / sim.config.inFlightMax, writes / sim.settings.leaseBlock),
+    );
     const turnMs = RETRY_AFTER_MS + 4 * sim.settings.regionDelayMs + waitMs;
     const within = SUCCEED_WITHIN_MS + turns * turnMs;
     const areDone = (): boolean => {
