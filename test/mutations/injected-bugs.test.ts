@@ -25,12 +25,29 @@ import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
-/** The rarest bug shows in about one run in thirteen. */
 const SEEDS_MAX = 100;
+/**
+ * The search for a rare bug starts at the seed that last found it. That only saves time: after a
+ * change to the protocol, the search goes on from there.
+ */
+const FIRST_SEEDS: Readonly<Record<string, number>> = {
+  "gc-ignores-replicas": 11,
+  "index-ignores-commit-log": 11,
+  "index-lacks-copied-rows": 94,
+  "log-not-moved": 18,
+  "no-speculative-reads": 11,
+  "range-check-trusts-local-rows": 52,
+  "range-short-read": 14,
+  "refill-ends-early": 18,
+  "script-ignores-conflicts": 18,
+  "stale-load-cached": 30,
+  "unique-ignores-proposals": 9,
+  "unlimited-retry-budget": 8,
+};
 
 for (const [name, bug] of INJECTED_BUGS) {
   test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {
-    const seed = firstFound(bug);
+    const seed = firstFound(bug, FIRST_SEEDS[name] ?? 1);
     assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);
     assert.deepEqual(findingsWithout(bug, seed), []);
@@ -64,10 +81,10 @@ test("removing an injected bug restores the original behavior", () => {
   assert.equal(runSeed(1).traceHash, traceHash);
 });
 
-function firstFound(bug: InjectedBug): number | undefined {
+function firstFound(bug: InjectedBug, first: number): number | undefined {
   const undo = bug.apply();
   try {
-    for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+    for (let seed = first; seed < first + SEEDS_MAX; seed++) {
       if (findingsOf(bug, seed).some(({ checker }) => checker === bug.checker)) return seed;
     }
     return undefined;
