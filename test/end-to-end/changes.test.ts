@@ -112,6 +112,36 @@ for (const mode of ["overwrite", "linearizable"] as const) {
   });
 }
 
+test("changes: a copy of a large collection ends right if the feed must read it", async (t) => {
+  const cluster = await startCluster({ partitions: 16, request: { recordBytesMax: 2 ** 21 } });
+  t.after(() => cluster.close());
+  await using db = await connect(cluster.addresses);
+  const orders = db.bucket<string>("orders");
+  // In this mode, a write repairs the replicas that have yet to apply the one before it.
+  await orders.configure({ mode: "linearizable", ...JOURNAL });
+  const names = Array.from({ length: 40 }, (_, at) => `f${at}`);
+  const large = "x".repeat(70_000);
+  const changes = await changesOf(orders, async () => {
+    for (const key of ["refilled", "replaced"]) {
+      for (const name of names) await orders.fieldMap(key).set(name, "first");
+    }
+    await orders.put("replaced", "text");
+    await orders.delete("refilled");
+    // These values do not fit in one response.
+    for (const name of names) await orders.fieldMap("refilled").set(name, large);
+  });
+  const copy = new Map<string, unknown>();
+  const ids = new Set<string>();
+  for (const change of changes) {
+    if (change.type !== "collection" || ids.has(change.id)) continue;
+    ids.add(change.id);
+    const pathOf = (name: unknown): string => `${String(change.key)} ${String(name)}`;
+    for (const { name, value } of change.members) copy.set(pathOf(name), value === large);
+    for (const name of change.removed) copy.delete(pathOf(name));
+  }
+  assert.deepEqual(copy, new Map(names.map((name) => [`refilled ${name}`, true])));
+});
+
 test("changes: a cursor resumes after a restart, and the feed goes on without a node", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "gramme-changes-"));
   t.after(() => rmSync(root, { recursive: true, force: true }));

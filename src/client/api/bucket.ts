@@ -935,11 +935,11 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
     };
-    const read: ChangesSource<V>["readParts"] = async (change, signal) => {
+    const read: ChangesSource<V>["readParts"] = async (parts, signal) => {
       const { readParts } = await import("./snapshot.ts");
-      const handle = requestHandle(this.#ref(toUserKey(change.key)), change.dataType);
+      const handle = requestHandle(this.#ref(toUserKey(parts.key)), parts.dataType);
       const r = this.mode === "linearizable" ? undefined : "quorum";
-      return readParts(change, handle, { signal, r });
+      return readParts(parts, handle, { signal, r });
     };
     const source = { ...journals, bucket: this.name, rules, leaseMs, consumer, contents };
     return new Changes<V, Keys>({ ...source, readParts: read }, options);

@@ -7,7 +7,8 @@
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
 import { ChangeFilter } from "../../core/feed/change-filter.ts";
-import { changesToRead, type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
+import { type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
+import { readsFor, withReads } from "../../core/feed/part-reads.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
@@ -146,12 +147,13 @@ export class ChangeReader<V> {
       step = steps.next(stored);
     }
     this.#source.feeds.resize(this.#entry, filter.bytes);
-    for (const change of changesToRead(step.value)) {
-      while (await readParts(change, this.#options.signal).then(() => false, isRetryable)) {
-        yield* waitFor(change.key);
+    const reads = readsFor(step.value);
+    for (const read of reads) {
+      while (await readParts(read, this.#options.signal).then(() => false, isRetryable)) {
+        yield* waitFor(read.key);
       }
     }
-    const changes = step.value.flatMap((write) => this.#changesOf(write));
+    const changes = withReads(step.value, reads).flatMap((write) => this.#changesOf(write));
     const cursor = formatCursor(batch.positionAt(Infinity, filter.horizon));
     if (batch.hasGap) changes.push({ type: "gap", cursor });
     yield { changes, cursor, waitsFor: batch.waitsFor };

@@ -1,5 +1,6 @@
 /** The options, the source and the results of a change feed. */
-import type { KeyChange, PartsChange } from "../../core/feed/key-changes.ts";
+import type { KeyChange } from "../../core/feed/key-changes.ts";
+import type { PartsRead } from "../../core/feed/part-reads.ts";
 import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
@@ -59,6 +60,6 @@ export interface ChangesSource<V> {
   readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
-  /** Replaces the values in a change with those that its collection has now. */
-  readonly readParts: (change: PartsChange, signal: AbortSignal) => Promise<void>;
+  /** Sets the parts to the values that their collection has now. */
+  readonly readParts: (read: PartsRead, signal: AbortSignal) => Promise<void>;
 }

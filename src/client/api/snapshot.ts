@@ -1,5 +1,6 @@
 /** Reads the present state of a key for a change feed: for its snapshot, or after an old entry. */
-import { type KeyChange, keyChangesOf, type PartsChange } from "../../core/feed/key-changes.ts";
+import { type KeyChange, keyChangesOf } from "../../core/feed/key-changes.ts";
+import type { PartsRead } from "../../core/feed/part-reads.ts";
 import { digestOf, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { type DataType, dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
@@ -54,17 +55,27 @@ export async function* snapshotOf(
   if (parts.size > 0) yield take();
 }
 
-/** Replaces the values in a change with those that its collection has now. */
+/** Sets the parts to the values that their collection has now. */
 export async function readParts(
-  { parts }: PartsChange,
+  { parts }: PartsRead,
   handle: CollectionHandle,
   options: GetOptions,
 ): Promise<void> {
-  try {
-    const stored = await handle.parts([...parts.keys()], options);
-    for (const name of parts.keys()) parts.set(name, stored.get(name));
-  } catch (error) {
-    // The key has been replaced since, and the feed will report that.
-    if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+  const names = [...parts.keys()];
+  for (let from = 0, count = MEMBERS_PER_CHANGE; from < names.length;) {
+    const page = names.slice(from, from + count);
+    let stored: ReadonlyMap<string, Uint8Array> | undefined;
+    try {
+      stored = await handle.parts(page, options);
+    } catch (error) {
+      if (GrammeError.is(error, "VALUE_TOO_LARGE") && page.length > 1) {
+        count = page.length >> 1;
+        continue;
+      }
+      // A key that has another type now has none of the parts.
+      if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+    }
+    for (const name of page) parts.set(name, stored?.get(name));
+    from += page.length;
   }
 }

@@ -226,7 +226,7 @@ export class ChangeFilter {
     const record = isCopy ? seen.record : decodeRecord(row.record);
     if (record === undefined) return "drop";
     if (isCopy || (last.conflict === undefined && last.record.absorbs(record))) {
-      // A replica reports neither a part that it had already, nor the removal of one that it lacked.
+      // A replica omits a part that it had already, and the removal of one that it lacked.
       const known = seen?.paths ?? record.dots.map(({ path }) => path);
       return hasOtherPart(row.paths, known) ? "check" : "drop";
     }

@@ -6,7 +6,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { ChangeFilter, FeedRow, StoredVersions } from "./change-filter.ts";
 import type { FeedPosition } from "./cursor.ts";
 import type { MergedEntries } from "./journal-merge.ts";
-import { type KeyChange, keyChangesOf, type PartsChange } from "./key-changes.ts";
+import { type KeyChange, keyChangesOf } from "./key-changes.ts";
 
 /** The rows of one atomic write. */
 export interface FeedWrite {
@@ -55,13 +55,6 @@ export function* filterWrites(
   }
   filter.advance(merged.positionAt(Infinity, filter.horizon).time);
   return writes;
-}
-
-/** Returns the changes whose parts the caller must read from their collections. */
-export function changesToRead(writes: readonly FeedWrite[]): readonly PartsChange[] {
-  return writes.flatMap(({ changes }) => {
-    return changes.flatMap((each) => (each.kind === "collection" && each.needsRead ? each : []));
-  });
 }
 
 /** Merges the metadata that replicas have returned for a key, if they are a majority. */

@@ -9,20 +9,15 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import { ChangeFilter } from "../../core/feed/change-filter.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
-import {
-  changesToRead,
-  type FeedWrite,
-  filterWrites,
-  majorityVersion,
-} from "../../core/feed/feed-writes.ts";
+import { type FeedWrite, filterWrites, majorityVersion } from "../../core/feed/feed-writes.ts";
 import {
   JournalMerge,
   type MergedEntries,
   type PlannedRead,
 } from "../../core/feed/journal-merge.ts";
+import { type PartsRead, readsFor, withReads } from "../../core/feed/part-reads.ts";
 import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
 import { type CausalRecord, compareDots, type Dot } from "../../core/model/causality/record.ts";
-import type { PartsChange } from "../../core/feed/key-changes.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -170,22 +165,25 @@ export class FeedConsumer extends JournalClient {
     const steps = filterWrites(merged, this.#filter!);
     const versions = new Map<Key, CausalRecord>();
     const proceed = (step: ReturnType<typeof steps.next>): void => {
+      const retry = (): void => this.sim.after(PAUSE_MS.meanWhenHealed, () => proceed(step));
       this.#isFiltering = true;
       if (step.done !== true) {
         const stored = new Map(step.value.flatMap((key) => this.#versionOf(key)));
         for (const [key, version] of stored) versions.set(key, version);
         if (stored.size === step.value.length) return proceed(steps.next(stored));
-      } else if (changesToRead(step.value).every((change) => this.#readParts(change))) {
+      } else {
+        const reads = readsFor(step.value);
+        if (!reads.every((read) => this.#readParts(read))) return retry();
         this.#isFiltering = false;
         for (const row of step.value.flatMap(({ rows }) => rows)) {
           const { dots = [] } = versions.get(row.key) ?? {};
           const isStored = (dot: Dot): boolean => dots.some((each) => compareDots(each, dot) === 0);
           if (row.record.dots.every(isStored)) this.record.confirmed.add(row);
         }
-        this.#deliver(step.value, merged);
+        this.#deliver(withReads(step.value, reads), merged);
         return done();
       }
-      this.sim.after(PAUSE_MS.meanWhenHealed, () => proceed(step));
+      retry();
     };
     proceed(steps.next());
   }
@@ -213,7 +211,7 @@ export class FeedConsumer extends JournalClient {
   }
 
   /** Stands in for a quorum read of the collection. Returns false if that would fail. */
-  #readParts({ key, dataType, parts }: PartsChange): boolean {
+  #readParts({ key, dataType, parts }: PartsRead): boolean {
     const { sim } = this;
     const nodes = sim.replicas(key).filter((node) => sim.isUp(node) && !sim.isRefilling(node, key));
     if (2 * nodes.length <= sim.layout.ownersEach) return false;
