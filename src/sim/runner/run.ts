@@ -517,16 +517,21 @@ class Run {
       for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
       return probes.every(({ isDone }) => isDone);
     };
-    const feasibilityChanges = (): number =>
-      probes.reduce((sum, probe) => sum + probe.feasibilityChanges, 0);
+    // Each step of a partition's move needs a new ballot, which takes long between regions.
+    const logEpochOf = ({ target: { id, mode } }: LivenessProbe): number => {
+      const isDistant = mode === "linearizable" && sim.settings.regionDelayMs > 0;
+      return isDistant ? sim.layout.epochOf(sim.layout.partitioner.of(id)) : 0;
+    };
+    const changes = (): number =>
+      probes.reduce((sum, probe) => sum + probe.feasibilityChanges + logEpochOf(probe), 0);
     // Extend the deadline when feasibility changes. An infeasible probe may have blocked the others
     // on a node with a low in-flight limit, and a probe that a repair made feasible has only just
     // started.
     let before: number;
     do {
-      before = feasibilityChanges();
+      before = changes();
       if (sim.runUntil(areDone, { within })) break;
-    } while (feasibilityChanges() > before && this.#isHealthy);
+    } while (changes() > before && this.#isHealthy);
     return within;
   }
 
