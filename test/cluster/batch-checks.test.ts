@@ -5,6 +5,7 @@ import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { ABSENT_VERSION, addVersions, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
 import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { encodeQuery } from "#src/core/model/crdt/query.ts";
+import { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
@@ -115,6 +116,23 @@ test("batch checks: of two inserts into an empty range, one commits, even on a f
     );
     cluster.finish();
   }
+});
+
+test("batch checks: an isolated put that is stored is not reported as safe to repeat", () => {
+  const indexes = { byName: { paths: ["@partitionKey", "name"], unique: true } };
+  const cluster = new SmallCluster({ catalogue: new Catalogue([["orders", { indexes }]]) });
+  const id = cluster.submit("a", { operation: "put", key: ONE, value: bytesOf("first") });
+  const writes = cluster.drop({ kind: "write" });
+  // The other replicas get a concurrent value, so the put needs a second commit.
+  cluster.submit("b", { operation: "put", key: ONE, value: bytesOf("other"), forwarded: true });
+  cluster.run("a");
+  // A batch that the coordinator cannot store blocks that commit.
+  cluster.at("a").disk = "full";
+  cluster.submit("a", batch({ items: [put(ONE, "x"), put(TWO, "x")] }, { mode: "siblings" }));
+  assert.notDeepEqual(cluster.drop({ kind: "write" }), []);
+  for (const { from, to, message } of writes) cluster.receive(from, to, message);
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
 });
 
 test("batch checks: a range of several pages is checked up to its last key, within a limit", () => {

@@ -14,6 +14,7 @@ import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { siblingsOf } from "#src/core/model/causality/register.ts";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import type { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
@@ -50,6 +51,7 @@ export interface ClusterOptions {
   readonly owners?: number;
   readonly others?: number;
   readonly config?: Partial<NodeConfig>;
+  readonly catalogue?: Catalogue;
   readonly epochs?: (name: string) => EpochLease;
 }
 
@@ -228,10 +230,12 @@ export class SmallCluster {
   readonly replies: Map<number, Outcome> = new Map();
   readonly timings: Map<number, RequestTiming> = new Map();
   readonly #owners: number;
+  readonly #catalogue: Catalogue | undefined;
   #lastRequest = 0;
 
   constructor(options: ClusterOptions = {}) {
     this.#owners = options.owners ?? 3;
+    this.#catalogue = options.catalogue;
     const names = OWNER_NAMES.slice(0, this.#owners);
     names.push(...OTHER_NAMES.slice(0, options.others ?? 0));
     const layout = this.layout(1, names, this.#owners);
@@ -247,6 +251,7 @@ export class SmallCluster {
     return new Layout({
       epoch,
       clusterId,
+      catalogue: this.#catalogue,
       strategy: "by-hand",
       replicas,
       partitionCount: PARTITIONS,

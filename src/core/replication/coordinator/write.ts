@@ -207,13 +207,13 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     const { plan, hasCommitted } = this.#progress;
     plan.end?.(now, outcome);
     if (outcome.kind !== "failed") return outcome;
-    if (outcome.code === "OVERLOADED" && plan.isIsolated === true) {
-      // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
-      return { ...outcome, needed: outcome.needed || 1 };
+    if (hasCommitted) {
+      const detail = `the write was stored but not completed, so repeat it: ${outcome.detail}`;
+      return failed("OUTCOME_UNKNOWN", detail, outcome);
     }
-    if (!hasCommitted) return outcome;
-    const detail = `the write was stored but not completed, so repeat it: ${outcome.detail}`;
-    return failed("OUTCOME_UNKNOWN", detail, outcome);
+    if (outcome.code !== "OVERLOADED" || plan.isIsolated !== true) return outcome;
+    // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
+    return { ...outcome, needed: outcome.needed || 1 };
   }
 
   /** An open read fails by itself, with a more exact reason than this operation has. */
