@@ -9,7 +9,7 @@
  *
  * The rules do not apply to a key that is evicted, or that a replica reports as damaged because of
  * disk corruption in the fault phase. A put to a full cache may wait once for a peer in its region,
- * while that region has yet to receive the evictions of another.
+ * while its nodes count different sizes.
  */
 import type { Random } from "../../core/base/random.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
@@ -163,7 +163,7 @@ export class RegionOutage {
     const endsAt = sim.now + ms;
     while (sim.now < endsAt && this.#findings.length === 0) {
       for (const region of sim.layout.regions) {
-        const waitMs = this.#lacksEvictions(region) ? PEER_WAIT_MS : 0;
+        const waitMs = this.#disagreesOnSize(region) ? PEER_WAIT_MS : 0;
         const operation = this.#sendLocal(this.#random.pick(this.#nodesIn(region)));
         this.#complete(operation);
         const { key, node, status, code, invokedAt } = operation.entry;
@@ -178,15 +178,13 @@ export class RegionOutage {
     }
   }
 
-  /** Whether the nodes of the region may disagree about the size of the cache. */
-  #lacksEvictions(region: string): boolean {
-    const sim = this.#sim;
-    if (sim.layout.catalogue.get("overwrite")?.policy !== "lru") return false;
-    return sim.hints.some(({ node, key }) => {
-      return (
-        sim.regionOf(node) !== region && this.#excused.has(key) && bucketOf(key) === "overwrite"
-      );
+  /** Whether the nodes of the region count different sizes for the cache. */
+  #disagreesOnSize(region: string): boolean {
+    const sizes = this.#nodesIn(region).map((node) => {
+      const usage = this.#sim.node(node).bucketUsage.find(({ bucket }) => bucket === "overwrite");
+      return `${usage?.keys} ${usage?.bytes}`;
     });
+    return new Set(sizes).size > 1;
   }
 
   #sendLocal(node: NodeId): ClientOperation {
