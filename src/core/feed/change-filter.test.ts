@@ -191,3 +191,19 @@ test("filter: a collection is read for one window after an entry that is out of 
   for (let second = 4; second < 10; second++) filter.advance(second * 1e6);
   assert.deepEqual([reads(10, "4"), reads(10.1, "4")], [[false], []]);
 });
+
+test("filter: a write that a new leader has stamped again stays in the window", () => {
+  const filter = new ChangeFilter(0);
+  const [first, second] = [recordOf([A], A), recordOf([A, B], B)];
+  const count = (time: number, stamp: number, record: CausalRecord): number => {
+    const rows = [rowOf("k", record)];
+    const entry = { time: time * 1e6, stamp: stamp * 1e6, origin: "rows", rows } as const;
+    return filter.filter(entry, new Map([[rows[0]!.key, second]]))!.length;
+  };
+  assert.deepEqual([count(1, 1, first), count(1, 1, second)], [1, 1]);
+  for (const time of [2, 3, 4]) filter.advance(time * 1e6);
+  assert.equal(count(5, 5, first), 0);
+  for (let time = 6; time < 10; time++) filter.advance(time * 1e6);
+  assert.ok(filter.horizon < 5e6);
+  assert.equal(count(9.5, 5, first), 0);
+});

@@ -105,6 +105,7 @@ export class ChangeFilter {
     for (const row of entry.rows) {
       if (!this.isFresh(entry, row)) this.#replayRepair(entry, row);
       else if (!this.#isCopy(row)) this.#onFresh(entry, row, []);
+      else this.#onDropped(entry, row);
     }
     this.advance(entry.time);
   }
@@ -119,8 +120,7 @@ export class ChangeFilter {
     const repair = decodeWrite(time, row, false);
     if (repair === undefined || !isOvertaken(knownOf(last), repair)) return;
     // The earlier reader may have dropped the repair, so its write does not count as seen.
-    this.#window.push(repair);
-    this.#bytes += repair.bytes.length;
+    this.#keep(repair);
     this.#byKey.set(row.key, repair);
   }
 
@@ -143,6 +143,7 @@ export class ChangeFilter {
       const [first, seen] = [passed.length, isInSequence ? undefined : this.#seen(row)];
       if (actions[at] === "pass") this.#onFresh(entry, row, passed);
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
+      else this.#onDropped(entry, row);
       if (isInSequence) continue;
       const named = [row, seen, ...passed.slice(first)].flatMap((each) => each?.paths ?? []);
       const read = readOf(row, [...new Set(named)]);
@@ -260,6 +261,22 @@ export class ChangeFilter {
     this.#byKey.set(row.key, write);
   }
 
+  /**
+   * A new leader of a commit log stamps the log's last entries again. Copies with that stamp count
+   * as fresh for another window, so the filter must remember the write and its row for that long.
+   */
+  #onDropped({ time, stamp }: JournalEntry, row: JournalRow): void {
+    const last = this.#byKey.get(row.key);
+    const seen = this.#seen(row);
+    if (seen === undefined || stamp <= seen.time + STEP_US) return;
+    for (const write of new Set([seen, last ?? seen])) {
+      const renewed = { ...write, time };
+      this.#keep(renewed);
+      if (write === seen) this.#byId.set(numberOf(seen.id), renewed);
+      if (write === last) this.#byKey.set(row.key, renewed);
+    }
+  }
+
   /** The member that wrote the entry may have had some changes before the consumer. */
   #passLatest(write: SeenWrite, passed: FeedRow[]): void {
     const last = this.#byKey.get(write.key);
@@ -311,6 +328,10 @@ export class ChangeFilter {
 
   #remember(write: SeenWrite): void {
     this.#byId.set(numberOf(write.id), write);
+    this.#keep(write);
+  }
+
+  #keep(write: SeenWrite): void {
     this.#window.push(write);
     this.#bytes += write.bytes.length;
   }
