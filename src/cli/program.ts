@@ -251,6 +251,8 @@ export async function createProgram(isNeeded: (name: string) => boolean): Promis
     .version(VERSION, "-v, --version", "print the version")
     .helpOption("-h, --help", "show help")
     .addHelpText("after", OVERVIEW)
+    // Otherwise, a command's argument that starts with -v, as a context may, prints the version.
+    .enablePositionalOptions()
     .exitOverride();
   for (const [topic, entries] of Object.entries(TOPICS)) {
     program.commandsGroup(`${topic}:`);

@@ -149,6 +149,14 @@ test("cli: every command has help with examples", async () => {
   assert.match((await gramme(["--version"])).stdout, /^\d+\.\d+\.\d+\n$/);
 });
 
+test("cli: an argument of a command is never taken for --version", async () => {
+  for (const args of [["--context", "-vAAA"], ["--if-version", "-vAAA"], ["-v"], ["--version"]]) {
+    const { code, stdout } = await gramme(["put", "k", "v", "--node", "127.0.0.1:1", ...args]);
+    assert.equal(stdout, "");
+    assert.equal(code, args.length === 1 ? 2 : 3, args.join(" "));
+  }
+});
+
 test("cli: the help of every command fits in 80 columns", async () => {
   for (const [command, page] of await (cachedPages ??= helpPages())) {
     assert.deepEqual(page.match(/^.{81,}/gm), null, command);
