@@ -122,7 +122,7 @@ function checkRows(engine: Engine, completed: readonly number[]): number {
 function storedNumber(engine: Engine, index: number): number {
   const read = (key: Key): number => {
     const row = engine.get(WRITER_PARTITION, key);
-    assert.notEqual(row, "damaged");
+    assert.notEqual(row, "damaged", "a row is corrupt, or a write was applied partially");
     return row instanceof Uint8Array ? numberIn(row) : -1;
   };
   const [number, other] = writerKeys(index).map(read) as [number, number];

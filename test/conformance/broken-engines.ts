@@ -1,5 +1,6 @@
 /** Variants of the example engine that each break one rule of the contract. */
 import type { EngineChange, EngineDatabase, StorageEngine } from "gramme";
+import { parseKey } from "#src/server/disk/engines/database-keys.ts";
 import { fileEngine } from "../../examples/file-engine.ts";
 
 /** Returns the example engine with some methods of its database replaced. */
@@ -27,13 +28,14 @@ export const buffering: StorageEngine = modifiedEngine((database) => {
   };
 });
 
-/** Postpones the first change of each write until the next one, so a kill always splits a write. */
+/** Postpones the first row of each write until the next one, so a kill always splits a write. */
 export const nonAtomic: StorageEngine = modifiedEngine((database) => {
   let postponed: EngineChange[] = [];
   return {
     write: async (changes) => {
-      await database.write([...postponed, ...changes.slice(1)]);
-      postponed = changes.slice(0, 1);
+      const row = changes.find(({ key }) => parseKey(Buffer.from(key).toString("latin1")).isRow);
+      await database.write([...postponed, ...changes.filter((change) => change !== row)]);
+      postponed = row === undefined ? [] : [row];
     },
   };
 });

@@ -21,7 +21,7 @@ function urlOf(specifier: string): string {
 
 for (const [exportName, pattern, message] of [
   ["buffering", "kills", /was completed, but -?\d+ is stored/],
-  ["nonAtomic", "kills", /a scan does not match the rows|a write was applied partially/],
+  ["nonAtomic", "kills", /a write was applied partially/],
   ["forwardOnly", "both directions", /deep-equal/],
 ] as const) {
   test(`the suite rejects the engine ${exportName}`, () => {
