@@ -12,6 +12,8 @@ import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { answered, done } from "../support/answered.ts";
 
+type Eviction = Parameters<Evictor["evict"]>;
+
 const LIMIT = 100;
 const CACHE: BucketSettings = { maxKeys: LIMIT, policy: "lru" };
 
@@ -303,6 +305,28 @@ test("size limit: a local write to a full cache does not wait for another region
     assert.ok(liveCount(sim) <= 1.2 * LIMIT, `${liveCount(sim)} keys`);
   }
   assertAtLimit(sim);
+});
+
+test("size limit: a write waits only briefly for peers that do not evict", (t) => {
+  const sim = cluster(CACHE, { nodes: 3 });
+  const isOwn = (key: string): boolean => sim.layout.ownersOf(keyIn("overwrite", key))[0] === "n1";
+  const old = names("old", 2 * LIMIT).filter((key) => !isOwn(key));
+  write(sim, old.slice(0, LIMIT));
+  sim.runFor(5_000);
+  // The peers have the oldest keys, and act as if they counted a size within the limit.
+  const { evict } = Evictor.prototype;
+  t.mock.method(Evictor.prototype, "evict", function (this: Evictor, ...args: Eviction) {
+    if (sim.layout.ownersOf(args[2])[0] === "n1") evict.apply(this, args);
+  });
+  const waits = names("new", LIMIT)
+    .filter(isOwn)
+    .map((key) => {
+      const startedAt = sim.now;
+      done(sim, sim.client("c").put(key, "v", { node: "n1" }));
+      return sim.now - startedAt;
+    });
+  const longest = Math.max(...waits);
+  assert.ok(longest > 50 && longest < sim.config.fallbackDelayMs, `${longest} ms`);
 });
 
 test("size limit: two regions do not both evict the same excess", () => {

@@ -13,7 +13,6 @@ import type { WatchAction } from "../../core/replication/key-watch/key-watches.t
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type {
   LogRecoveryCommand,
@@ -85,10 +84,6 @@ export class NodeHandle {
   /** The replication lag to each other region. Empty if the node is not running. */
   get regionLag(): readonly RegionLag[] {
     return this.#deps.host.regionLag;
-  }
-
-  get bucketUsage(): readonly BucketUsageReport[] {
-    return this.#deps.host.bucketUsage;
   }
 
   /** How much the node slows down client writes, from 0 to 2. */

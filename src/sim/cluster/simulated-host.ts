@@ -30,7 +30,6 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { Node } from "../../core/node/node.ts";
@@ -271,10 +270,6 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   get regionLag(): readonly RegionLag[] {
     return this.#node?.regionLag(this.#scheduler.now + this.#originMs) ?? [];
-  }
-
-  get bucketUsage(): readonly BucketUsageReport[] {
-    return this.#node?.bucketUsage() ?? [];
   }
 
   get layoutReport(): ChangeReport | undefined {

@@ -8,14 +8,12 @@
  *                       local read in every other region returns that write
  *
  * The rules do not apply to a key that is evicted, or that a replica reports as damaged because of
- * disk corruption in the fault phase. A put to a full cache may wait once for a peer in its region,
- * while its nodes count different sizes.
+ * disk corruption in the fault phase.
  */
 import type { Random } from "../../core/base/random.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { PEER_WAIT_MS } from "../../core/replication/size-limit/evictor.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
@@ -163,28 +161,18 @@ export class RegionOutage {
     const endsAt = sim.now + ms;
     while (sim.now < endsAt && this.#findings.length === 0) {
       for (const region of sim.layout.regions) {
-        const waitMs = this.#disagreesOnSize(region) ? PEER_WAIT_MS : 0;
         const operation = this.#sendLocal(this.#random.pick(this.#nodesIn(region)));
         this.#complete(operation);
         const { key, node, status, code, invokedAt } = operation.entry;
         this.#keys.add(key);
         const elapsedMs = sim.now - invokedAt;
         if (this.#excused.has(key)) continue;
-        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs + waitMs) continue;
+        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs) continue;
         const request = `the local ${operation.entry.operation} of ${key} through ${node}`;
         this.#fail(`${request} ended with ${code ?? status} after ${Math.round(elapsedMs)} ms`);
       }
       sim.runFor(ROUND_MS);
     }
-  }
-
-  /** Whether the nodes of the region count different sizes for the cache. */
-  #disagreesOnSize(region: string): boolean {
-    const sizes = this.#nodesIn(region).map((node) => {
-      const usage = this.#sim.node(node).bucketUsage.find(({ bucket }) => bucket === "overwrite");
-      return `${usage?.keys} ${usage?.bytes}`;
-    });
-    return new Set(sizes).size > 1;
   }
 
   #sendLocal(node: NodeId): ClientOperation {

@@ -21,7 +21,9 @@ import type { UsageReport } from "./messages.ts";
 /** A node evicts a key only if it has at least this fraction of the age of the oldest one. */
 const AGE_RATIO_MIN = 0.8;
 /** A peer with older keys is ignored after it has not evicted for this long. It may be paused. */
-export const PEER_WAIT_MS = 300;
+const PEER_WAIT_MS = 300;
+/** Stalled writes wait less, because a peer that counts a smaller size will never evict for them. */
+const STALLED_PEER_WAIT_MS = 100;
 /** One pass may always evict this fraction of the keys that fit in the bucket. */
 const STEP_RATIO = 0.01;
 /** An excess is large if it exceeds this fraction of the keys that fit in the bucket. */
@@ -81,7 +83,7 @@ export class Evictor {
   /** Ends the waits that have not timed out, because the bucket is within its limit again. */
   onWithinLimit(now: Instant): void {
     for (const peer of this.#peers.values()) {
-      if (!hasTimedOut(now, peer)) peer.awaitedSince = undefined;
+      if (!hasTimedOut(now, peer, PEER_WAIT_MS)) peer.awaitedSince = undefined;
     }
   }
 
@@ -152,13 +154,14 @@ export class Evictor {
   }
 
   /** Returns the age of the oldest key of each peer that can be expected to evict. */
-  #peerAges(now: Instant, isLocal: boolean): number[] {
+  #peerAges(now: Instant, stallsWrites: boolean): number[] {
     const layout = this.#deps.layout();
+    const waitMs = stallsWrites ? STALLED_PEER_WAIT_MS : PEER_WAIT_MS;
     const ages: number[] = [];
     for (const [id, peer] of this.#peers) {
-      if (isLocal && layout.regionOf(id) !== layout.regionOf(this.#deps.self)) continue;
+      if (stallsWrites && layout.regionOf(id) !== layout.regionOf(this.#deps.self)) continue;
       if (!this.#deps.isUp(id)) this.#peers.delete(id);
-      else if (peer.oldestUsedAt !== undefined && !hasTimedOut(now, peer)) {
+      else if (peer.oldestUsedAt !== undefined && !hasTimedOut(now, peer, waitMs)) {
         peer.awaitedSince ??= now;
         ages.push(Math.floor(now - peer.oldestUsedAt));
       }
@@ -195,6 +198,6 @@ export class Evictor {
   }
 }
 
-function hasTimedOut(now: Instant, { awaitedSince }: Peer): boolean {
-  return awaitedSince !== undefined && now - awaitedSince > PEER_WAIT_MS;
+function hasTimedOut(now: Instant, { awaitedSince }: Peer, waitMs: number): boolean {
+  return awaitedSince !== undefined && now - awaitedSince > waitMs;
 }
