@@ -11,6 +11,7 @@ import { EXIT } from "./shared/exit-codes.ts";
 import { reportFailure } from "./shared/failure.ts";
 import {
   dropServiceVariables,
+  rejectMissingValues,
   warnAboutRepeatedFlags,
   warnAboutUnknownVariables,
 } from "./shared/ignored-input.ts";
@@ -25,6 +26,7 @@ async function main(args: readonly string[]): Promise<void> {
   dropServiceVariables();
   warnAboutRepeatedFlags(program);
   program.hook("preAction", async (_, command) => {
+    rejectMissingValues(command, args);
     // A warning would corrupt the prompt while the shell completes a word.
     if (requested !== "completion") await warnAboutUnknownVariables(command);
   });

@@ -157,6 +157,21 @@ test("cli: an argument of a command is never taken for --version", async () => {
   }
 });
 
+test("cli: an empty path or a missing value is a usage error", async () => {
+  for (const [args, message] of [
+    [["dev", "--data-dir", ""], /--data-dir is empty/],
+    [["backup", ""], /is empty/],
+    [["tokens", "create", "a", "--allow", "admin", "--file", ""], /--file is empty/],
+    [["restore", "x", "-b", "a", "--as", "--dry-run"], /--as has no value before --dry-run/],
+    [["put", "k", "v", "-b", "--json"], /--bucket has no value before --json/],
+  ] as const) {
+    const { code, stderr } = await gramme(args);
+    assert.match(stderr, message);
+    assert.equal(code, 2);
+  }
+  assert.equal((await gramme(["get", "k", "--bucket=--json", "-n", "127.0.0.1:1"])).code, 3);
+});
+
 test("cli: the help of every command fits in 80 columns", async () => {
   for (const [command, page] of await (cachedPages ??= helpPages())) {
     assert.deepEqual(page.match(/^.{81,}/gm), null, command);

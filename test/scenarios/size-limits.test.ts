@@ -314,7 +314,7 @@ test("size limit: a write waits only briefly for peers that do not evict", (t) =
   write(sim, old.slice(0, LIMIT));
   sim.runFor(5_000);
   // The peers have the oldest keys, and act as if they counted a size within the limit.
-  const { evict } = Evictor.prototype;
+  const evict = Reflect.get(Evictor.prototype, "evict");
   t.mock.method(Evictor.prototype, "evict", function (this: Evictor, ...args: Eviction) {
     if (sim.layout.ownersOf(args[2])[0] === "n1") evict.apply(this, args);
   });

@@ -1,6 +1,6 @@
 /**
  * Reports input that a command would otherwise ignore: repeated flags, flags that have no effect in
- * the chosen mode, and misspelled environment variables.
+ * the chosen mode, missing values, and misspelled environment variables.
  */
 import type { Command } from "commander";
 import { CommandError, EXIT } from "./exit-codes.ts";
@@ -9,6 +9,7 @@ import { printStderr } from "./output.ts";
 /** Kubernetes injects such variables for every Service, and one may be named gramme. */
 const SERVICE_VARIABLE = /_SERVICE_(HOST$|PORT)|_PORT_\d+_(TCP|UDP|SCTP)/;
 const SERVICE_URL = /^(tcp|udp|sctp):\/\//;
+const PATH = /<(file|dir|path|location)>/;
 
 /** Throws if one of these flags is on the command line. A variable or a default does not count. */
 export function rejectFlags(command: Command, flags: readonly string[], reason: string): void {
@@ -17,6 +18,33 @@ export function rejectFlags(command: Command, flags: readonly string[], reason: 
     if (command.getOptionValueSource(option.attributeName()) !== "cli") continue;
     throw new CommandError(EXIT.usage, `${option.long} ${reason}`, `remove ${option.long}`);
   }
+}
+
+/**
+ * Throws for what an unset shell variable leaves behind: an empty path, or a flag that has taken
+ * the next flag as its value, as in `--as --dry-run`.
+ */
+export function rejectMissingValues(command: Command, args: readonly string[]): void {
+  for (const option of command.options) {
+    const name = option.attributeName();
+    // An empty variable counts as unset, unless it would replace a default.
+    if (command.getOptionValueSource(name) !== "cli" && option.defaultValue === undefined) continue;
+    for (const value of [command.getOptionValue(name) as unknown].flat()) {
+      if (value === "" && PATH.test(option.flags)) throw emptyPath(option.long!);
+      const flag = command.options.find(({ long }) => long === value)?.long;
+      if (flag === undefined || args.includes(`${option.long}=${flag}`)) continue;
+      const hint = `pass a value, or write ${option.long}=${flag} if that is the value`;
+      throw new CommandError(EXIT.usage, `${option.long} has no value before ${flag}`, hint);
+    }
+  }
+  for (const [index, argument] of command.registeredArguments.entries()) {
+    const name = `<${argument.name()}>`;
+    if (command.args[index] === "" && PATH.test(name)) throw emptyPath(name);
+  }
+}
+
+function emptyPath(name: string): CommandError {
+  return new CommandError(EXIT.usage, `${name} is empty`, "pass a path");
 }
 
 /**

@@ -22,7 +22,7 @@ import type { UsageReport } from "./messages.ts";
 const AGE_RATIO_MIN = 0.8;
 /** A peer with older keys is ignored after it has not evicted for this long. It may be paused. */
 const PEER_WAIT_MS = 300;
-/** Stalled writes wait less, because a peer that counts a smaller size will never evict for them. */
+/** Stalled writes wait less, because a peer that counts a smaller size does not evict for them. */
 const STALLED_PEER_WAIT_MS = 100;
 /** One pass may always evict this fraction of the keys that fit in the bucket. */
 const STEP_RATIO = 0.01;
