@@ -3,11 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
+import { rowsOf } from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { Network } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/index.ts";
 import { KEY, mutate, puts, send, sizeOf, start, SUMMARY } from "../support/large-collection.ts";
+
+type Sent = Parameters<Network["send"]>;
 
 /** Waits until tombstone GC has left this many rows in the cluster. */
 function expectRowCount(sim: Simulation, expected: number): void {
@@ -113,6 +117,31 @@ test("large collections: a key is cleared only when it has expired by every repl
   assert.equal(sizeOf(sim, second), 100);
   sim.node(first!).restart();
   expectRowCount(sim, 0);
+});
+
+test("large collections: a read that overlaps a write to an expired key shows no old part", (t) => {
+  const sim = start(2_000);
+  const [, second, third] = sim.replicas(KEY);
+  mutate(sim, [{ kind: "expire-after", ms: 100 }]);
+  sim.runFor(200);
+  // The second replica synchronizes with the third, and then gets only the new header.
+  let isLossy = true;
+  const deliver = Reflect.get(Network.prototype, "send");
+  t.mock.method(Network.prototype, "send", function (this: Network, ...args: Sent) {
+    const [source, target, message] = args;
+    const isToSecond = sim.nodes[target] === second && sim.nodes[source] !== third;
+    const isHeader = message.kind === "write" && rowsOf(message).some(({ key }) => key === KEY);
+    if (!isLossy || !isToSecond || isHeader) deliver.apply(this, args);
+  });
+  sim.network.hold(third!, second!);
+  const query = clientRequest({ operation: "query", key: KEY, value: SUMMARY, forwarded: true });
+  const read = sim.client("reader").send(query, second!);
+  sim.runFor(30);
+  mutate(sim, puts(0, 1));
+  isLossy = false;
+  sim.network.release(third!, second!);
+  sim.runUntil(() => read.isDone, { within: 5_000 });
+  assert.equal(read.outcome!.kind === "parts" && read.outcome!.summary.size, 1);
 });
 
 test("large collections: a write keeps the TTL if the coordinator has only the header", () => {

@@ -31,6 +31,7 @@ export function createCollections(
     config,
     job: node.scheduler.job("scans"),
     isConnected: node.isUp,
+    wallMs,
     expiryCutoffMs: () => Math.floor(expiryCutoffMs(wallMs())),
   };
   return new Collections(

@@ -41,6 +41,7 @@ export interface CollectionsEnv {
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
   readonly gcEpoch: () => number;
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+  readonly wallMs: () => number;
   /** The time before which an expired key may be collected. */
   readonly expiryCutoffMs: () => number;
   /** Runs a mutation without steps on this node as of `wallMs`, with a read of all replicas. */

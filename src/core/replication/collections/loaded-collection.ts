@@ -46,6 +46,11 @@ export class LoadedCollection {
   keptUntil: Instant = 0;
   /** Increases whenever rows turn out to have lost writes, through a full disk or damage. */
   rollbacks = 0;
+  /**
+   * Increases whenever the index loses an expired header. This replica may have missed the earlier
+   * writes of that clearing, so a sync that started before it can leave expired parts visible.
+   */
+  clearings = 0;
   /** The chunks that the last step of a removal has emptied, until enough replicas store that. */
   unconfirmed: readonly RowChange[] = [];
   /**
@@ -187,6 +192,10 @@ export class LoadedCollection {
     });
   }
 
+  get #isExpired(): boolean {
+    return this.#index?.isExpired(this.#env.wallMs()) === true;
+  }
+
   #matches(row: number, record: RowRead): boolean {
     const digest = typeof record === "object" ? digestOf(record) : ABSENT_DIGEST;
     return sameDigest(digest, this.digests.get(row));
@@ -195,7 +204,9 @@ export class LoadedCollection {
   #onRow(row: number, record: RowRead): void {
     // The index drops the row's parts, so a request that has synchronized must not answer from it.
     if (record === DAMAGED && !this.digests.damaged.has(row)) this.rollbacks++;
+    const wasExpired = row === HEADER_ROW && this.#isExpired;
     this.#setRow(row, record, false);
+    if (wasExpired && !this.#isExpired) this.clearings++;
     this.#reportSize();
   }
 

@@ -40,6 +40,7 @@ export class CollectionRead extends CoordinatorOperation {
   /** Whether the local rows were damaged, so that they may lack writes even after a repair. */
   #wasDamaged = false;
   #rollbacks = 0;
+  #clearings = 0;
   /** The result of a session read, while it is written back. */
   #result: Outcome | undefined = undefined;
 
@@ -49,18 +50,7 @@ export class CollectionRead extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    this.#enqueue(now, (at, index) => {
-      this.#isQueued = false;
-      const collection = this.#collection(at);
-      this.#wasDamaged = collection.isDamaged;
-      this.#rollbacks = collection.rollbacks;
-      const digest = collection.digest();
-      if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
-      this.#countSelf(at);
-      if (this.#tracker.isMet) return this.onSynced(at, index);
-      this.#scheduleRetry(at);
-      this.#proceed(at);
-    });
+    this.#enqueue(now, (at, index) => this.#startSyncs(at, index));
   }
 
   onDeadline(now: Instant): void {
@@ -105,6 +95,26 @@ export class CollectionRead extends CoordinatorOperation {
     this.#collection(now).enqueue(now, (at, index) => {
       if (!this.hasResponded) run(at, index);
     });
+  }
+
+  #startSyncs(now: Instant, index: Collection): void {
+    const collection = this.#collection(now);
+    this.#isQueued = false;
+    this.#wasDamaged = collection.isDamaged;
+    this.#rollbacks = collection.rollbacks;
+    this.#clearings = collection.clearings;
+    const digest = collection.digest();
+    if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
+    this.#countSelf(now);
+    if (this.#tracker.isMet) return this.onSynced(now, index);
+    this.#scheduleRetry(now);
+    this.#proceed(now);
+  }
+
+  #resetTracker(tracker: QuorumTracker): void {
+    this.#tracker = tracker;
+    this.#syncing = 0;
+    this.#retrying = 0;
   }
 
   #countSelf(now: Instant): void {
@@ -184,8 +194,11 @@ export class CollectionRead extends CoordinatorOperation {
   }
 
   #runAfterSync(now: Instant, index: Collection): void {
-    if (this.#collection(now).rollbacks === this.#rollbacks) return this.onSynced(now, index);
-    this.#finish(now, cannotStore(this.env));
+    const { rollbacks, clearings } = this.#collection(now);
+    if (rollbacks !== this.#rollbacks) return this.#finish(now, cannotStore(this.env));
+    if (clearings === this.#clearings) return this.onSynced(now, index);
+    this.#resetTracker(readTracker(this.admitted, this.admitted.readNeeded));
+    this.#startSyncs(now, index);
   }
 
   protected onSynced(now: Instant, index: Collection): void {
@@ -196,10 +209,8 @@ export class CollectionRead extends CoordinatorOperation {
     const outcome = queryOutcome(env, admitted.request, view, undefined, receipt);
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
-    this.#tracker = writeTracker(admitted);
+    this.#resetTracker(writeTracker(admitted));
     this.#isQueued = false;
-    this.#syncing = 0;
-    this.#retrying = 0;
     this.#scheduleRetry(now);
     this.#proceed(now);
   }

@@ -179,6 +179,7 @@ export interface LocalReplica {
 export interface LocalCollection {
   readonly isDamaged: boolean;
   readonly rollbacks: number;
+  readonly clearings: number;
   unconfirmed: readonly RowChange[];
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
   index(now: Instant): Collection | undefined;

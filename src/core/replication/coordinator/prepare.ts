@@ -76,7 +76,7 @@ export interface PreparedRow {
 
 class PreparedKey {
   readonly open: OpenKey;
-  /** The rollback count of a large collection at its read, or -1 for the read of a single row. */
+  /** The `generationOf` a large collection at its read, or -1 for the read of a single row. */
   readAt: number | undefined = undefined;
   hasQuorum = false;
   hadMismatch = false;
@@ -356,7 +356,7 @@ export class PreparedKeys {
     }
     const { readAt, hasQuorum } = prepared;
     if (!hasQuorum) return !this.#needsQuorum && (readAt !== undefined || this.#hasGivenUp);
-    return readAt === (this.collection(now, key)?.rollbacks ?? readAt);
+    return readAt === (generationOf(this.collection(now, key)) ?? readAt);
   }
 
   #hasIndex(now: Instant, key: Key): boolean {
@@ -403,7 +403,7 @@ export class PreparedKeys {
       if (failure !== undefined && (isRequired || failure.code !== "QUORUM_NOT_MET")) {
         return this.#onReady(at, failure);
       }
-      prepared.readAt = collection?.rollbacks ?? -1;
+      prepared.readAt = generationOf(collection) ?? -1;
       prepared.hasQuorum = failure === undefined;
       // The log has already put the rows of a linearizable bucket on a majority.
       prepared.hadMismatch = hadMismatch && this.#term === undefined;
@@ -494,6 +494,11 @@ export class PreparedKeys {
       timer: write.timer,
     };
   }
+}
+
+/** Returns a number that increases whenever the earlier syncs of a collection stop counting. */
+function generationOf(collection: LocalCollection | undefined): number | undefined {
+  return collection && collection.rollbacks + collection.clearings;
 }
 
 type OnRead = (now: Instant, failure: Failed | undefined, hadMismatch?: boolean) => void;
