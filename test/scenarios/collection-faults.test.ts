@@ -244,6 +244,22 @@ test("collection faults: the repair of a damaged header does not leave the chunk
   assert.ok(header instanceof Uint8Array && isMarkedRow(header));
 });
 
+test("collection faults: a majority suffices to empty a damaged chunk that has no other copy", () => {
+  const sim = start(40, { nodes: 5, replicas: 5 });
+  const [first] = replicasOf(sim);
+  // A replica that is refilling cannot answer either, and its refill waits for this chunk.
+  sim.node(sim.replicas(KEY)[4]!).crash();
+  dropMessages(sim, ({ kind }) => kind === "anti-entropy" || kind.startsWith("write"));
+  send(sim, { ...mutation(puts(40, 100)), w: 1 });
+  const chunk = chunksOf(sim, first).at(-1)!;
+  sim.node(first).stop();
+  sim.node(first).restart();
+  sim.runFor(1_000);
+  assert.ok(sim.node(first).damage(chunk));
+  sizeOf(sim);
+  assert.ok(!sim.node(first).isDamaged(chunk));
+});
+
 test("collection faults: a damaged chunk that the check of the marker finds is repaired", () => {
   const sim = start(100);
   const [first] = replicasOf(sim);

@@ -103,7 +103,7 @@ export class LoadedCollection {
     return isCurrent && !this.isDamaged ? this.digests.total : undefined;
   }
 
-  /** Empties the rows that are still unreadable. Call it only if no other replica has them. */
+  /** Empties the rows that are still unreadable. Call it only after a sync with a majority. */
   resetDamagedRows(): void {
     for (const row of Array.from(this.digests.damaged)) {
       this.#env.store.merge(this.partition, rowKeyOf(this.key, row), encodeRecord(EMPTY_RECORD));

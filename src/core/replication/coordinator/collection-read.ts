@@ -126,8 +126,12 @@ export class CollectionRead extends CoordinatorOperation {
       this.#wasDamaged && (admitted.regions === undefined || this.#collection(now).isDamaged);
     if (this.#result === undefined && isDamaged) {
       const others = bitCount(this.#tracker.acked & ~(1 << self));
-      if (others === 0 || others < replicas.length - 1) return;
-      this.#collection(now).resetDamagedRows();
+      // This is the rule for a single row, which `QuorumRead` explains.
+      const isMajority = admitted.regions === undefined && others * 2 > replicas.length;
+      if (!isMajority && (others === 0 || others < replicas.length - 1)) return;
+      const collection = this.#collection(now);
+      // A row that was damaged after the syncs began has not been requested from anyone.
+      if (collection.rollbacks === this.#rollbacks) collection.resetDamagedRows();
     }
     if (!env.isRefilling(rowId.partition)) this.#tracker.accept(self);
   }
