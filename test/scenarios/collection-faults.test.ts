@@ -260,6 +260,23 @@ test("collection faults: a majority suffices to empty a damaged chunk that has n
   assert.ok(!sim.node(first).isDamaged(chunk));
 });
 
+test("collection faults: accepting the loss of a damaged chunk ends a refill, and keeps the rest", () => {
+  const sim = start(0);
+  const [first, second, third] = replicasOf(sim);
+  sim.node(second).crash();
+  sim.runFor(100);
+  mutate(sim, puts(0, 100));
+  assert.ok(sim.node(third).damage(chunksOf(sim, third)[0]!));
+  sim.node(first).crash();
+  sim.node(second).restart();
+  sim.node(first).restart("new-identity");
+  sim.runFor(10_000);
+  assert.ok(sim.isRefilling(first, KEY));
+  sim.node(first).acceptLosses();
+  sim.runFor(5_000);
+  assert.equal(sizeOf(sim), 100 - HEADER_PARTS);
+});
+
 test("collection faults: a damaged chunk that the check of the marker finds is repaired", () => {
   const sim = start(100);
   const [first] = replicasOf(sim);

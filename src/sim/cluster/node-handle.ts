@@ -184,6 +184,13 @@ export class NodeHandle {
     this.#deps.host.boot(boot);
   }
 
+  /** Restarts the node with `--trust-restored-data`, so that its refill skips damaged rows. */
+  acceptLosses(): void {
+    this.stop();
+    this.#deps.host.trustsRestoredData = true;
+    this.restart();
+  }
+
   /** Pauses the process like SIGSTOP. Inputs are queued, not lost. */
   pause(): void {
     this.#assertUp("pause");

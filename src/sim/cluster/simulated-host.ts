@@ -132,6 +132,8 @@ const GRID_STEP_MS = 1 / 1024;
 const SCRIPT_STEP_MS_MEAN = 0.3;
 const ORIGIN_MS_MAX = 1_000_000;
 export class SimulatedHost implements Effects<Message, CoreEvent> {
+  /** The flag `--trust-restored-data`, which takes effect at the next boot. */
+  trustsRestoredData = false;
   readonly index: number;
   readonly id: NodeId;
   readonly storage: SimulatedStorage;
@@ -512,6 +514,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
         intervalMs: shared.config.antiEntropyIntervalMs,
       },
       seeds: [],
+      trustRestoredData: this.trustsRestoredData,
       epochs,
       random: bootRandom.fork("node"),
       rows: this.storage,

@@ -21,7 +21,7 @@ import { BlockingWorkload } from "./blocking-run.ts";
 import { CollectionWorkload } from "./collection-run.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
@@ -430,6 +430,21 @@ class Run {
   }
 
   /**
+   * A put cannot replace the damaged row of a large collection without a quorum. Accepts its loss
+   * on each node whose refill waits for one, and returns whether there was such a node.
+   */
+  #acceptLostParts(): boolean {
+    const sim = this.#sim;
+    const collections = new Set(sim.collectionHistory.map(({ key }) => key));
+    const lost = sim.keys.filter((key) => {
+      return collections.has(headerKeyOf(key)) && this.#blocksRefill(key);
+    });
+    const blocked = sim.nodes.filter((node) => lost.some((key) => sim.isRefilling(node, key)));
+    for (const node of blocked) sim.node(node).acceptLosses();
+    return blocked.length > 0;
+  }
+
+  /**
    * Faults can keep most replicas of a key from finishing even their first refill. The key then has
    * no read quorum until they have, which takes a round trip for each page of each source. A
    * partition has at least one page, and a page at least one row.
@@ -547,6 +562,9 @@ class Run {
     const sim = this.#sim;
     const isDone = (): boolean => sim.converged && sim.hints.length === 0;
     this.#until(isDone, CONVERGE_WITHIN_MS, () => this.#readDivergentKeys());
+    if (!isDone() && this.#acceptLostParts()) {
+      this.#until(isDone, CONVERGE_WITHIN_MS, () => this.#readDivergentKeys());
+    }
     for (const { node, key } of sim.hints) {
       const detail = `${node} still stores a hint for ${key} after ${CONVERGE_WITHIN_MS} ms`;
       this.#report("liveness", "L1", detail);
