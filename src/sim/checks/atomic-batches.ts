@@ -198,7 +198,7 @@ class AtomicBatchesChecker extends BaseChecker {
     if (handling?.node !== node || handling.at !== this.run.now) return;
     const added = handling.lacked.find((row) => {
       const stored = this.#stored(node, row, handling.isHint);
-      return this.#covers(stored, row) && descends(row.merged.context, stored!.context);
+      return this.#includes(stored, row) && descends(row.merged.context, stored!.context);
     });
     if (added === undefined) return;
     this.#handling = undefined;
@@ -273,11 +273,12 @@ class AtomicBatchesChecker extends BaseChecker {
   }
 
   #hasAll(node: NodeId, rows: readonly Row[]): boolean {
-    return rows.every((row) => {
-      const record = recordOf(this.run.row(node, row.key));
-      // A node that lacks a delete may still have seen every dot that the delete covers.
-      return this.#covers(record, row) && !record!.dots.some((dot) => isSuperseded(row.delta, dot));
-    });
+    return rows.every((row) => this.#includes(recordOf(this.run.row(node, row.key)), row));
+  }
+
+  /** A record that lacks a delete may still have seen every dot that the delete covers. */
+  #includes(record: CausalRecord | undefined, row: Row): boolean {
+    return this.#covers(record, row) && !record!.dots.some((dot) => isSuperseded(row.delta, dot));
   }
 
   #covers(record: CausalRecord | undefined, { key, delta }: Row): boolean {
