@@ -223,7 +223,8 @@ class Search {
       const { sentAt, token, accesses, endedAt } = all[at]!;
       if (sentAt > firstEnd || (token ?? 0) > first.token) continue;
       const after = apply(cells, accesses);
-      if (after === undefined || (after === cells && endedAt === Infinity)) continue;
+      if (after === undefined || (endedAt === Infinity && !endsLastingValue(cells, after)))
+        continue;
       // An optional command whose place has passed has not taken effect.
       const rest = left.filter(
         (other) => other !== at && (all[other]!.token ?? Infinity) >= (token ?? 0),
@@ -249,6 +250,11 @@ class Search {
     }
     return false;
   }
+}
+
+/** An optional command is of no other use: nobody has read its values, and a TTL ends by itself. */
+function endsLastingValue(before: Cells, after: Cells): boolean {
+  return [...before].some(([cell, { value, ttl }]) => !ttl && after.get(cell)?.value !== value);
 }
 
 /** Returns undefined if a read contradicts the cells, and `before` itself if nothing changes. */
