@@ -28,3 +28,16 @@ test("wait queues: a consumer that fails passes its turn, and waits for the rech
   change(true);
   assert.deepEqual(log, ["second", "first"]);
 });
+
+test("wait queues: attempts that outlast the recheck delay do not follow each other forever", () => {
+  const key = "list" as Key;
+  const log: string[] = [];
+  const queues = new WaitQueues((_, action) => log.push(action));
+  const waiter: Waiter = { keys: [key], consumes: true, attempt: () => log.push("attempt") };
+  queues.add(waiter);
+  queues.onChanged({ kind: "watched-key-changed", key, isRecheck: false });
+  queues.onMiss(waiter, "later");
+  assert.deepEqual(log.splice(0), ["attempt", "watch", "attempt"]);
+  queues.onMiss(waiter, "later");
+  assert.deepEqual(log, ["recheck"]);
+});

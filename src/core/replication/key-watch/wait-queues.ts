@@ -83,7 +83,9 @@ export class WaitQueues {
       const queue = this.#queues.get(key)!;
       if (!queue.isWatched) this.#watch(key, "watch");
       queue.isWatched = true;
-      if (miss === "later" || miss === "failed") this.#watch(key, "recheck");
+      // A recheck that is due during the next attempt would start yet another one, without a pause.
+      const isDeferred = miss === "later" && !state.changed.has(key);
+      if (isDeferred || miss === "failed") this.#watch(key, "recheck");
       if (miss === "failed") {
         queue.failed.add(waiter);
         state.changed.delete(key);
