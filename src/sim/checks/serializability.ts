@@ -223,8 +223,8 @@ class Search {
       const { sentAt, token, accesses, endedAt } = all[at]!;
       if (sentAt > firstEnd || (token ?? 0) > first.token) continue;
       const after = apply(cells, accesses);
-      if (after === undefined || (endedAt === Infinity && !endsLastingValue(cells, after)))
-        continue;
+      if (after === undefined) continue;
+      if (endedAt === Infinity && !endsLastingValue(cells, after)) continue;
       // An optional command whose place has passed has not taken effect.
       const rest = left.filter(
         (other) => other !== at && (all[other]!.token ?? Infinity) >= (token ?? 0),
