@@ -24,7 +24,8 @@ const ACCOUNTS = Array.from({ length: 20 }, (_, at) => `account ${at}`);
 const ELEMENTS = Array.from({ length: 8_000 }, (_, at) => `e${at}`);
 const TELLERS = ["teller 0", "teller 1"];
 const WITHIN_MS = 120_000;
-const QUICK_GC = { partitions: 16, tombstones: { gcEpochMs: 100, gcIntervalMs: 50 } };
+/** GC aborts a request that lasts for two epochs, so an epoch is as long as the default timeout. */
+const QUICK_GC = { partitions: 16, tombstones: { gcEpochMs: 1_000, gcIntervalMs: 50 } };
 
 interface Period {
   readonly from: string;

@@ -51,14 +51,15 @@ test("tombstones: are collected on all nodes, and deleted keys do not reappear",
     const texts = store.bucket("texts", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
     await texts.put("stays", "v", { w: "all" });
-    for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
+    // GC starts during the deletes, and it aborts a request that lasts for two of its short epochs.
+    for (let n = 0; n < KEYS; n++) await eventually("a delete", () => texts.delete(`k${n}`));
     // Each node keeps only the live key and the row that stores its GC epoch.
     await become(dev, (nodes) =>
       nodes.every(({ keys, tombstones }) => keys! <= 2 && tombstones!.gcEpoch > 0),
     );
     for (let n = 0; n < KEYS; n++) assert.equal(await texts.get(`k${n}`, { r: "all" }), undefined);
     assert.equal(await texts.get("stays", { r: "all" }), "v");
-    await texts.put("k7", "again");
+    await eventually("a put", () => texts.put("k7", "again"));
     assert.equal(await texts.get("k7", { r: "all" }), "again");
     await store.close();
   } finally {

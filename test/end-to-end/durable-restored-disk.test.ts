@@ -16,6 +16,7 @@ import { BootMarker } from "#src/server/disk/boot-marker.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const ARGS = [
@@ -42,7 +43,10 @@ async function write(store: Store): Promise<void> {
 
 async function deleteAndCollect(cluster: DurableCluster, store: Store): Promise<void> {
   const texts = store.bucket("texts", text);
-  for (let n = 0; n < KEYS; n++) await texts.delete(`gone${n}`, { ...LONG_TIMEOUT, w: "all" });
+  // GC starts during the deletes, and it aborts a request that lasts for two of its short epochs.
+  for (let n = 0; n < KEYS; n++) {
+    await eventually("a delete", () => texts.delete(`gone${n}`, { ...LONG_TIMEOUT, w: "all" }));
+  }
   await waitUntil("tombstones are collected", async () => {
     const nodes = await Promise.all(cluster.indices.map((index) => cluster.status(index)));
     const areGone = nodes.every(({ keys }) => keys <= KEYS + 64 + 1);
