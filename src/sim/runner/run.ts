@@ -451,16 +451,19 @@ class Run {
    */
   #awaitDistantRefills(): void {
     const sim = this.#sim;
-    const hasReadQuorum = ({ id }: WorkloadKey): boolean => {
-      const replicas = sim.replicas(id);
-      return 2 * replicas.filter((node) => sim.isRefilling(node, id)).length < replicas.length;
-    };
     const { partitionCount, ownersEach } = sim.layout;
     if (sim.settings.regionDelayMs === 0) return;
     const rows = Math.max(...sim.members.map((node) => sim.contents(node).length));
     const withinMs = (partitionCount + rows) * ownersEach * 2 * sim.settings.regionDelayMs;
     const targets = this.#targets;
-    sim.runUntil(() => targets.every(hasReadQuorum), { within: withinMs });
+    sim.runUntil(() => targets.every((each) => this.#hasReadQuorum(each)), { within: withinMs });
+  }
+
+  /** Whether most replicas of the key are not refilling it. */
+  #hasReadQuorum({ id }: WorkloadKey): boolean {
+    const sim = this.#sim;
+    const replicas = sim.replicas(id);
+    return 2 * replicas.filter((node) => sim.isRefilling(node, id)).length < replicas.length;
   }
 
   /** Whether a replica is refilling the key, and all of its rows are damaged. */
@@ -527,7 +530,12 @@ class Run {
       Math.max(requests / sim.config.inFlightMax, writes / sim.settings.leaseBlock),
     );
     const turnMs = RETRY_AFTER_MS + 4 * sim.settings.regionDelayMs + waitMs;
-    const within = SUCCEED_WITHIN_MS + turns * turnMs;
+    // A refill needs an epoch for each damaged row that it replaces. When a tiny lease is used up,
+    // the refill requests its page again, and its keys may have no read quorum meanwhile.
+    const blocked = probes.filter(({ target }) => !this.#hasReadQuorum(target)).length;
+    const { leaseBlock, rebalance } = sim.settings;
+    const refillMs = Math.floor(blocked / leaseBlock) * rebalance.repeatMs;
+    const within = SUCCEED_WITHIN_MS + turns * turnMs + refillMs;
     const areDone = (): boolean => {
       for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
       return probes.every(({ isDone }) => isDone);
