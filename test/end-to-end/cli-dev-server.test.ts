@@ -71,6 +71,16 @@ test("dev server: it forwards a request that declares a trailer but cannot have 
   assert.match(String(response), /^HTTP\/1.1 204 /, dev.running.stderr);
 });
 
+test("dev server: it survives clients that disconnect before the node responds", async () => {
+  const { hostname, port } = new URL(dev.url);
+  for (let count = 0; count < 20; count++) {
+    const socket = connect(Number(port), hostname).resume();
+    await once(socket.end("GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n"), "close");
+  }
+  assert.equal((await dev.fetch("v1/status")).status, 200);
+  assert.equal(dev.running.process.exitCode, null, dev.running.stderr);
+});
+
 test("dev server: a cut separates the nodes, outlasts a restart, and heals", async () => {
   // n0 dials n1 and n1 dials n2, so this covers both directions.
   const links = ["n0", "n2"].map((id) => [id, "n1"] as const);

@@ -215,7 +215,9 @@ function forward(
     const upstream = send({ ...options, ...target, method, headers }, (reply) => {
       const { connection: _, ...replyHeaders } = reply.headers;
       response.writeHead(reply.statusCode!, replyHeaders);
-      pipeline(reply, response, () => {});
+      // Newer versions of Node.js throw in `pipeline` if the client has already disconnected.
+      if (response.destroyed) reply.destroy();
+      else pipeline(reply, response, () => {});
       resolve("responded");
     });
     upstream.on("error", ({ code }: NodeJS.ErrnoException) => {
