@@ -44,7 +44,12 @@ async function boot(
 
 async function filledDirectory(): Promise<string> {
   const dir = temporaryDirectory();
-  assert.deepEqual(await boot(dir, (engine) => engine.write(WRITES, 1)), []);
+  const fill = async (engine: Engine, opened: OpenedEngine): Promise<void> => {
+    engine.write(WRITES, 1);
+    // The next boot would resume an unfinished scrub, possibly behind the row that a test corrupts.
+    while (opened.lastScrub === undefined) await nextTick();
+  };
+  assert.deepEqual(await boot(dir, fill), []);
   return dir;
 }
 
