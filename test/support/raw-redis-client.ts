@@ -63,7 +63,13 @@ export class RawRedisClient implements Disposable {
   async send(...lines: readonly string[]): Promise<string> {
     const end = `$${END.length}\r\n${END}\r\n`;
     this.socket.write(`${lines.join("\r\n")}\r\nECHO "${END}"\r\n`, "latin1");
-    while (!this.#received.endsWith(end)) await once(this.socket, "data");
+    while (!this.#received.endsWith(end)) {
+      if (this.socket.closed) {
+        const [sent, received] = [lines.join("; "), this.#received].map((text) => text.slice(-500));
+        throw new Error(`the connection closed during "${sent}", after these replies: ${received}`);
+      }
+      await this.#dataOrClose();
+    }
     return this.#take().slice(0, -end.length);
   }
 
@@ -76,6 +82,16 @@ export class RawRedisClient implements Disposable {
 
   [Symbol.dispose](): void {
     this.socket.destroy();
+  }
+
+  async #dataOrClose(): Promise<void> {
+    const done = new AbortController();
+    const { signal } = done;
+    try {
+      await Promise.race(["data", "close"].map((event) => once(this.socket, event, { signal })));
+    } finally {
+      done.abort();
+    }
   }
 
   #take(): string {
