@@ -260,6 +260,29 @@ test("forward: a replica that disconnects before responding is skipped immediate
   cluster.finish();
 });
 
+test("forward: a write is not lost if its ping crosses the replica's shutdown", () => {
+  const cluster = quietCluster();
+  const id = cluster.submit("x", { operation: "put", value: bytesOf("v") });
+  const { node } = cluster.at("a");
+  node.leave(cluster.now);
+  cluster.deliver({ from: "x", to: "a" });
+  cluster.deliver({ from: "a" });
+  cluster.deliver({ kind: "pong", to: "a" });
+  assert.equal(node.openRequests, 0, "a exits now");
+  cluster.drop({ to: "a" });
+  for (const name of "xbc") cluster.disconnect(name, "a");
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+});
+
+test("forward: two nodes that shut down together do not wait for each other", () => {
+  const cluster = quietCluster();
+  const nodes = [cluster.at("a").node, cluster.at("b").node];
+  for (const node of nodes) node.leave(cluster.now);
+  cluster.run();
+  for (const node of nodes) assert.equal(node.openRequests, 0);
+});
+
 test("forward: a write that was not forwarded yet is canceled when its client disconnects", () => {
   const cluster = quietCluster();
   const id = cluster.submit("x", { operation: "put" });

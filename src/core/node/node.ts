@@ -33,7 +33,6 @@ import type { DropReason } from "../protocol/events.ts";
 import {
   type RejectReason,
   type RequestBatch,
-  pong,
   rejected,
   requestBatch,
   writeAck,
@@ -433,7 +432,7 @@ export class Node {
       case "hint-read":
         return this.#handler.onHintRead(from, message);
       case "ping":
-        return this.#effects.send(from, pong(message.id));
+        return this.#peerEvents.onPing(from, message.id);
       case "pong":
         this.#peerEvents.onPong(from, message.id);
         return this.#coordinator.onPong(now, from, message.id);

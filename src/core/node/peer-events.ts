@@ -8,7 +8,7 @@ import type { Membership } from "../cluster/membership/membership.ts";
 import type { Reachability } from "../cluster/membership/reachability.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
-import { type Hello, ping } from "../protocol/messages.ts";
+import { type Hello, ping, pong } from "../protocol/messages.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
@@ -36,6 +36,7 @@ export class PeerEventDispatcher {
   readonly #deps: PeerEventDeps;
   /** Peers that may have sent requests before they learned that this node is shutting down. */
   readonly #leaveUnacked: Set<NodeId> = new Set();
+  #isShuttingDown = false;
 
   constructor(deps: PeerEventDeps) {
     this.#deps = deps;
@@ -98,12 +99,21 @@ export class PeerEventDispatcher {
    */
   leave(now: Instant): void {
     const { membership, peers, effects } = this.#deps;
+    this.#isShuttingDown = true;
     membership.leave(now);
     for (const peer of membership.members()) {
       if (!peers.isConnected(peer) || !peers.isResponsive(peer)) continue;
       this.#leaveUnacked.add(peer);
       effects.send(peer, ping(LEAVE_PING_ID));
     }
+  }
+
+  /**
+   * A peer forwards a request when it gets the pong. That request would arrive after the peer has
+   * acknowledged the shutdown, so this node could exit without a response.
+   */
+  onPing(from: NodeId, id: number): void {
+    if (!this.#isShuttingDown || id === LEAVE_PING_ID) this.#deps.effects.send(from, pong(id));
   }
 
   onPong(from: NodeId, id: number): void {
