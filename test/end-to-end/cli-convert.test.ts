@@ -147,6 +147,33 @@ test("convert: saves the readable rows of a corrupt RocksDB table", async () => 
   assert.equal(await store.bucket("b").count(), keys.length - damaged);
 });
 
+test("convert: saves the rows behind a corrupt LMDB key, at which a range fails", async () => {
+  const options = { dataDir: join(root, "unordered"), engine: "lmdb" } as const;
+  const keys = Array.from({ length: 300 }, (_, i) => `{one partition}${1_000 + i}`);
+  {
+    await using store = await open({ dataDir: options.dataDir });
+    await Promise.all(keys.map((key) => store.bucket("b", text).put(key, key.slice(-4))));
+  }
+  await convert(options.dataDir, "lmdb");
+  const path = join(options.dataDir, "lmdb", "data.mdb");
+  const bytes = fs.readFileSync(path);
+  // The row now sorts after its partition. The leaf entry has another byte before the bucket.
+  const row = `\x01b/${keys[150]!}`;
+  assert.ok(bytes.includes(row));
+  while (bytes.includes(row)) bytes[bytes.indexOf(row)] = 0x7f;
+  fs.writeFileSync(path, bytes);
+
+  assert.equal((await gramme(["convert", options.dataDir, "--engine", "lmdb"])).code, 6);
+  const [conversion] = await convert(options.dataDir, "lmdb", "--skip-damaged");
+  const [rows, ranges] = conversion!.skipped;
+  assert.equal(ranges, "an unreadable range in 1 partition");
+  // The corrupt key can also misdirect the search for other rows of its page.
+  const damaged = Number.parseInt(rows!);
+  assert.ok(damaged > 0 && damaged < keys.length / 4, rows);
+  await using store = await open(options);
+  assert.equal(await store.bucket("b").count(), keys.length - damaged);
+});
+
 test("convert: skipped rows cause a refill even if the node never stopped cleanly", async () => {
   const settings = { ...STORAGE_DEFAULTS, dir: join(root, "crashed") };
   const owner = { clusterId: "c", nodeId: "n0", layout: "" };

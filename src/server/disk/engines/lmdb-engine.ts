@@ -10,8 +10,8 @@
  * LMDB allows several processes to open one directory, so the caller must lock it.
  */
 import { rejectAsMissing } from "./optional-package.ts";
-import { LibraryRanges } from "./library-ranges.ts";
-import type { StorageEngine } from "./storage-engine.ts";
+import { asBuffer, LibraryRanges } from "./library-ranges.ts";
+import type { EngineKeyRange, StorageEngine } from "./storage-engine.ts";
 
 const OPTIONS = {
   // Treat the path as a directory even if its name contains a dot.
@@ -40,7 +40,11 @@ export const lmdbEngine: StorageEngine = {
         await database.prefetch([key]);
         return database.getBinary(key);
       },
-      entries: (range) => ranges.entries(range),
+      entries: (range) => {
+        const entries = ranges.entries(range);
+        checkKeyOrder(database, range, entries.length);
+        return entries;
+      },
       prefetch: (range) => ranges.prefetch(range),
       write: async (changes) => {
         try {
@@ -61,6 +65,37 @@ export const lmdbEngine: StorageEngine = {
     };
   },
 };
+
+interface KeySource {
+  getKeys(options: {
+    start: Uint8Array;
+    reverse: boolean;
+    exclusiveStart: boolean;
+    limit: number;
+  }): Iterable<Uint8Array>;
+}
+
+/**
+ * Throws unless the `count` keys of a range, and two more on each side, are in order. LMDB does not
+ * verify its pages. A corrupt key can misdirect the search for the start of a range, or end the
+ * range early, and intact rows would then be missing without an error.
+ */
+function checkKeyOrder(database: KeySource, range: EngineKeyRange, count: number): void {
+  const start = asBuffer(range.reverse ? range.lt : range.gte);
+  const read = (reverse: boolean, limit: number): Uint8Array[] => [
+    ...database.getKeys({ start, reverse, exclusiveStart: reverse, limit }),
+  ];
+  // For the library, an empty start means either end of the database.
+  const below = start.length === 0 ? [] : read(true, range.reverse ? count + 2 : 2);
+  const above = read(false, range.reverse ? 2 : count + 2);
+  const isAscending = (key: Uint8Array, index: number, keys: readonly Uint8Array[]): boolean =>
+    index === 0 || Buffer.compare(keys[index - 1]!, key) < 0;
+  const isOrdered =
+    [...below.toReversed(), start].every(isAscending) &&
+    above.every(isAscending) &&
+    Buffer.compare(start, above[0] ?? start) <= 0;
+  if (!isOrdered) throw new Error("the keys of a corrupt page are out of order");
+}
 
 /** The package provides the cause of a failed commit as a promise attached to the error. */
 async function causeOf(error: unknown): Promise<unknown> {
