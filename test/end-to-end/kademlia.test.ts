@@ -259,6 +259,63 @@ test("kademlia: a first node without its data stops, and rejoins with a seed", a
   assert.equal(await eventually("the refill", () => db.get("key", { r: "all" })), "value");
 });
 
+test("kademlia: a first node without its data stops, even if its layout is newer", async (t) => {
+  const [port, other] = (await freePorts(2)).map(at) as [string, string];
+  const node = { id: "n0", listen: port, kademlia: true, partitions: 16 };
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  const first = await open({ node });
+  await using second = await open({
+    node: { id: "n1", listen: other, kademlia: true, seeds: [port] },
+  });
+  await eventually("the join", async () => assert.equal(second.layout().change, null), 60_000);
+  await first.close();
+  // The second cluster makes its layout changes at an address that no member knows.
+  {
+    await using unseen = await open({ node: { ...node, listen: "127.0.0.1:0", dataDir } });
+    for (let index = 0; unseen.layout().epoch <= second.layout().epoch; index++) {
+      await unseen.bucket(`b${index}`).configure({ ttlMs: 60_000 });
+    }
+  }
+  let failure: unknown;
+  const onFatal = (error: Error): void => void (failure = error);
+  const alone = await open({ node: { ...node, dataDir }, onFatal }).catch(onFatal);
+  t.after(() => alone?.close());
+  await eventually("the stop", async () => {
+    assert.match(String(failure), /has started a cluster by itself/);
+  });
+});
+
+test("kademlia: a node that is alone again ignores the layout of a removed member", async (t) => {
+  const [port, other, proxyPort] = (await freePorts(3)) as [number, number, number];
+  const node = { id: "n0", listen: at(port), kademlia: true, partitions: 16 };
+  await using first = await open({ node });
+  const hasNodes = (count: number) => async (): Promise<void> => {
+    const { nodes, change } = first.layout();
+    assert.deepEqual([nodes.length, change], [count, null]);
+  };
+  {
+    const member = { id: "n1", listen: at(other), kademlia: true, seeds: [at(port)] };
+    await using _ = await open({ node: member, onFatal: () => {} });
+    await eventually("the join", hasNodes(2), 60_000);
+    const remove = ["layout", "apply", "--remove", "n1", "--force", "--node", at(port)];
+    const { code, stderr } = await gramme(remove, { withinMs: 60_000 });
+    assert.equal(code, 0, stderr);
+    await eventually("the removal", hasNodes(1), 60_000);
+  }
+  const proxy = await TcpProxy.start(proxyPort, port);
+  t.after(() => proxy.close());
+  // An outdated layout of n1 lists both nodes. Only n2, which was never a member, gets a query.
+  for (const id of ["n1", "n2"]) {
+    const peer = new RawConnection(at(port));
+    peer.sendHandshake({ ...NODE, nodeId: nodeId(id), layoutEpoch: 2, address: at(proxyPort) });
+    await eventually("the rejection", async () => assert.ok(peer.isClosed));
+  }
+  await eventually("the end of the query", async () => {
+    assert.deepEqual([proxy.dialCount, proxy.socketCount], [1, 0]);
+  });
+});
+
 test("kademlia: a client leaves a node that has stopped responding", async (t) => {
   const { stores, addresses } = await startNodes(t, 2);
   const [listen] = (await freePorts(1)).map(at);

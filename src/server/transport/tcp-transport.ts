@@ -265,7 +265,7 @@ export class TcpTransport
     const isAlone = layout.nodes.every(({ id }) => !isOtherNode(id, this.id));
     const isNewer = remote.layoutEpoch > layout.epoch;
     if (layout.node(remote.nodeId) === undefined && (!isNewer || isAlone)) {
-      if (isNewer && workerOf(this.id) === 0) {
+      if (isAlone && workerOf(this.id) === 0) {
         void this.#stopIfMemberOf(remote.nodeId, remote.address);
       }
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
@@ -493,20 +493,26 @@ export class TcpTransport
 
   /**
    * The first node of a cluster that has grown starts a second cluster if it loses its data. The
-   * clients of the first cluster would then write to it, and those writes would be lost.
+   * clients of the first cluster would then write to it, and those writes would be lost. The
+   * epochs of two clusters are unrelated, so the evidence is a member that this node has never had.
    */
   async #stopIfMemberOf(peer: NodeId, address: string): Promise<void> {
+    const isKnown = (): boolean => {
+      const layout = this.#host.layout();
+      return layout.node(peer) !== undefined || layout.removed.includes(peer);
+    };
     const endpoint = parseAddress(address);
-    if ("problem" in endpoint) return;
+    if ("problem" in endpoint || isKnown()) return;
     const result = await queryNode(LAYOUT_QUERY, endpoint, this.#pollOptions(this.#closing.signal));
     if ("problem" in result || this.#host.state !== "running") return;
     // The peer may have joined this node's cluster while the query was running.
-    if (this.#host.layout().node(peer) !== undefined) return;
+    if (isKnown()) return;
     const { clusterId, nodes, change } = result.response;
     const own = formatAddress(this.#deps.advertise);
     if (!nodes.some((node) => node.id === this.id && node.address === own)) return;
+    if (!nodes.some((node) => node.id === peer)) return;
     // A joining node can get the next layout from another worker before this one has stored it.
-    const isNext = change !== undefined && result.response.epoch <= this.#host.layout().epoch + 1;
+    const isNext = change !== undefined && result.response.epoch === this.#host.layout().epoch + 1;
     if (isNext && this.#host.layout().nodes.length > 1) return;
     this.#host.failed(
       `${nodeName(this.id)} has started a cluster by itself, but it is a member of cluster ` +
