@@ -5,7 +5,9 @@ import { freePorts } from "../nodes.ts";
 import { Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
 import { RespClient } from "./resp-client.ts";
-import { eventually, NODE_COUNT, type Store } from "./store.ts";
+import { eventually, NODE_COUNT, type Operation, type Store } from "./store.ts";
+
+const STALLED_AFTER_MS = 1_000;
 
 export async function startKvrocks(dir: string): Promise<Store> {
   const ports = await freePorts(NODE_COUNT);
@@ -29,9 +31,33 @@ export async function startKvrocks(dir: string): Promise<Store> {
     });
   }
   const clients = new Connections<RespClient>();
+  const connectionOf = (caller: number): RespClient =>
+    clients.get(caller, () => new RespClient(ports[0]!, true));
+  // Kvrocks 2.14 occasionally stops responding on a connection that uses `WAIT`, although its
+  // replicas have every write. The request is then repeated on a new connection.
+  const send = async (caller: number, operation: Operation, key: string): Promise<unknown> => {
+    const client = connectionOf(caller);
+    let hasStalled = false;
+    const timer = setTimeout(() => {
+      hasStalled = true;
+      client.close();
+    }, STALLED_AFTER_MS);
+    try {
+      return await client[operation](key);
+    } catch (error) {
+      if (!hasStalled) throw error;
+      console.error(`Kvrocks did not respond to a ${operation}, so the client reconnects.`);
+      return await connectionOf(caller)[operation](key);
+    } finally {
+      clearTimeout(timer);
+    }
+  };
   return {
     pids: servers.pids,
-    client: async (caller) => clients.get(caller, () => new RespClient(ports[0]!, true)),
+    client: async (caller) => ({
+      put: (key) => send(caller, "put", key),
+      get: (key) => send(caller, "get", key),
+    }),
     leader: async () => servers.pids[0]!,
     async stop() {
       clients.close();
