@@ -29,7 +29,7 @@ export async function testDocker(name: string, image: string): Promise<void> {
       await docker("run", "--detach", `--name=${name}`, ...sandbox, ...ports, image);
       await untilHealthy();
       assert.equal(await docker("exec", name, "id", "-u"), "1000");
-      await docker("exec", name, "test", "-f", "/var/lib/gramme/rocksdb/CURRENT");
+      await docker("exec", name, "sh", "-c", "test -f /var/lib/gramme/rocksdb/CURRENT");
     });
     await step("serve the CLI, curl and redis-cli", async () => {
       await writeKeys(address, "single");
