@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { zipfRanks } from "../../test/support/zipf.ts";
 import { freePorts } from "../nodes.ts";
+import { KvrocksClients } from "../stores/kvrocks.ts";
 import { cpuMicroseconds, startServers } from "../stores/processes.ts";
 import { type Command, RespClient } from "../stores/resp-client.ts";
 import { eventually } from "../stores/store.ts";
@@ -143,26 +144,20 @@ export async function startKvrocks(dir: string, keys: number): Promise<Target & 
     while (!/link_status:up/.test(await ask(port, "INFO", "replication"))) await sleep(1_000);
   }
   await untilIdle(pids);
-  const clients = Array.from({ length: CALLERS }, () => new RespClient(ports[0]!, true));
+  const clients = new KvrocksClients(ports[0]!);
   const write = (caller: number, command: Command): Promise<unknown> =>
-    clients[caller]!.commands([command], true);
+    clients.send(caller, (client) => client.commands([command], true));
   return {
     pids,
-    read: (caller, key) => clients[caller]!.get(key),
+    read: (caller, key) => clients.send(caller, (client) => client.get(key)),
     update: (caller, key) => write(caller, ["SET", key, valueText()]),
     insert: (caller, [group, at]) => write(caller, ["HSET", group, fieldOf(at), valueText()]),
     scan: (caller, [group, at], limit) =>
-      clients[caller]!.command(
-        "HRANGEBYLEX",
-        group,
-        `[${fieldOf(at)}`,
-        "+",
-        "LIMIT",
-        "0",
-        `${limit}`,
+      clients.send(caller, (client) =>
+        client.command("HRANGEBYLEX", group, `[${fieldOf(at)}`, "+", "LIMIT", "0", `${limit}`),
       ),
     async [Symbol.asyncDispose]() {
-      for (const client of clients) client.close();
+      clients.close();
       await Promise.all(servers.map((server) => server.stop()));
       for (const cgroup of cgroups) cgroup.remove();
     },

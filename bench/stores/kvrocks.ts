@@ -5,7 +5,7 @@ import { freePorts } from "../nodes.ts";
 import { Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
 import { RespClient } from "./resp-client.ts";
-import { eventually, NODE_COUNT, type Operation, type Store } from "./store.ts";
+import { eventually, NODE_COUNT, type Store } from "./store.ts";
 
 const STALLED_AFTER_MS = 1_000;
 
@@ -30,33 +30,12 @@ export async function startKvrocks(dir: string): Promise<Store> {
       if (!info.includes("link_status:up")) throw new Error(`port ${port} does not replicate`);
     });
   }
-  const clients = new Connections<RespClient>();
-  const connectionOf = (caller: number): RespClient =>
-    clients.get(caller, () => new RespClient(ports[0]!, true));
-  // Kvrocks 2.14 occasionally stops responding on a connection that uses `WAIT`, although its
-  // replicas have every write. The request is then repeated on a new connection.
-  const send = async (caller: number, operation: Operation, key: string): Promise<unknown> => {
-    const client = connectionOf(caller);
-    let hasStalled = false;
-    const timer = setTimeout(() => {
-      hasStalled = true;
-      client.close();
-    }, STALLED_AFTER_MS);
-    try {
-      return await client[operation](key);
-    } catch (error) {
-      if (!hasStalled) throw error;
-      console.error(`Kvrocks did not respond to a ${operation}, so the client reconnects.`);
-      return await connectionOf(caller)[operation](key);
-    } finally {
-      clearTimeout(timer);
-    }
-  };
+  const clients = new KvrocksClients(ports[0]!);
   return {
     pids: servers.pids,
     client: async (caller) => ({
-      put: (key) => send(caller, "put", key),
-      get: (key) => send(caller, "get", key),
+      put: (key) => clients.send(caller, (client) => client.put(key)),
+      get: (key) => clients.send(caller, (client) => client.get(key)),
     }),
     leader: async () => servers.pids[0]!,
     async stop() {
@@ -64,4 +43,39 @@ export async function startKvrocks(dir: string): Promise<Store> {
       await servers.stop();
     },
   };
+}
+
+/**
+ * One connection for each caller. Kvrocks 2.14 occasionally stops responding on a connection that
+ * uses `WAIT`, although its replicas have every write. The request is then repeated on a new one.
+ */
+export class KvrocksClients {
+  readonly #connections: Connections<RespClient> = new Connections();
+  readonly #open: () => RespClient;
+
+  constructor(port: number) {
+    this.#open = () => new RespClient(port, true);
+  }
+
+  async send<T>(caller: number, request: (client: RespClient) => Promise<T>): Promise<T> {
+    const client = this.#connections.get(caller, this.#open);
+    let hasStalled = false;
+    const timer = setTimeout(() => {
+      hasStalled = true;
+      client.close();
+    }, STALLED_AFTER_MS);
+    try {
+      return await request(client);
+    } catch (error) {
+      if (!hasStalled) throw error;
+      console.error("Kvrocks did not respond, so the client reconnects.");
+      return await request(this.#connections.get(caller, this.#open));
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  close(): void {
+    this.#connections.close();
+  }
 }
