@@ -177,7 +177,7 @@ class ChaosRun {
     const healedAt = this.#now();
     const disconnected = await this.#untilConnected(HEAL_WITHIN_MS);
     if (disconnected !== undefined) {
-      this.#problems.push(`L1: the cluster did not heal in time: ${disconnected}`);
+      this.#problems.push(`recovery: the cluster did not heal in time: ${disconnected}`);
     }
     this.#log.record("healed", { afterMs: Math.round(this.#now() - healedAt) });
     // Earlier requests may still fail, and this machine may not sustain the full load.
@@ -215,7 +215,7 @@ class ChaosRun {
     });
     for (const { unread = [] } of await Promise.all(shares)) {
       for (const { key, reason } of unread) {
-        this.#problems.push(`L1: ${key} cannot be read: ${reason}`);
+        this.#problems.push(`recovery: ${key} cannot be read: ${reason}`);
       }
     }
   }

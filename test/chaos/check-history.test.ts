@@ -193,7 +193,7 @@ test("chaos checkers: accept a correct history", () => {
   assert.deepEqual(builder.violatedRules(), []);
 });
 
-test("chaos checker S20: allows a second dot only if the coordinator has logged it", () => {
+test("chaos checker replayed-values: allows a second dot only if the coordinator has logged it", () => {
   for (const isLogged of [true, false]) {
     const builder = new HistoryBuilder();
     const first = builder.put("v1", EMPTY_CONTEXT, UNKNOWN);
@@ -201,17 +201,17 @@ test("chaos checker S20: allows a second dot only if the coordinator has logged 
     const second = builder.repeat(first, isLogged);
     builder.delete(first, { inputContext: first });
     builder.get(["v1"], second);
-    assert.equal(builder.violatedRules().includes("S20"), !isLogged);
+    assert.equal(builder.violatedRules().includes("replayed-values"), !isLogged);
   }
 });
 
-test("chaos checker S1: detects an acknowledged write that no replica has", () => {
+test("chaos checker lost-writes: detects an acknowledged write that no replica has", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT, {}, []);
-  assert.deepEqual(builder.violatedRules(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["lost-writes"]);
 });
 
-test("chaos checker S1: allows a deleted key to be collected, but not a later write", () => {
+test("chaos checker lost-writes: allows a deleted key to be collected, but not a later write", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.delete(seen);
@@ -219,7 +219,7 @@ test("chaos checker S1: allows a deleted key to be collected, but not a later wr
   assert.deepEqual(builder.violatedRules(), []);
   builder.put("v2", seen);
   builder.rows.fill(EMPTY_RECORD);
-  assert.deepEqual(builder.violatedRules(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["lost-writes"]);
 });
 
 test("chaos checkers: accept a key that is written again after it was collected", () => {
@@ -243,22 +243,22 @@ test("chaos checkers: accept a context that shrinks only if a node logged the pr
   builder.put("v3", pruned);
   assert.deepEqual(builder.violatedRules(), []);
   builder.events.length = 0;
-  assert.deepEqual(builder.violatedRules(), ["S1", "S8", "S9"]);
+  assert.deepEqual(builder.violatedRules(), ["lost-writes", "sessions", "regular-reads"]);
 });
 
-test("chaos checker S1: detects a live value that GC removed, even if a write follows", () => {
+test("chaos checker lost-writes: detects a live value that GC removed, even if a write follows", () => {
   for (const removal of ["collect", "prune"] as const) {
     const builder = new HistoryBuilder();
     builder.put("v1", EMPTY_CONTEXT);
     builder.startEpoch();
     builder[removal]();
-    assert.deepEqual(builder.violatedRules(), ["S1"], removal);
+    assert.deepEqual(builder.violatedRules(), ["lost-writes"], removal);
     builder.put("v2", EMPTY_CONTEXT);
-    assert.deepEqual(builder.violatedRules(), ["S1"], removal);
+    assert.deepEqual(builder.violatedRules(), ["lost-writes"], removal);
   }
 });
 
-test("chaos checker S3: detects a value that returns after its tombstone was collected", () => {
+test("chaos checker resurrection: detects a value that returns after its tombstone was collected", () => {
   for (const place of ["read", "row"]) {
     const builder = new HistoryBuilder();
     const seen = builder.put("v1", EMPTY_CONTEXT);
@@ -268,11 +268,11 @@ test("chaos checker S3: detects a value that returns after its tombstone was col
     builder.crash();
     if (place === "read") builder.get(["v1"], seen);
     else builder.rows.fill(live!);
-    assert.deepEqual(builder.violatedRules(), ["S3"], place);
+    assert.deepEqual(builder.violatedRules(), ["resurrection"], place);
   }
 });
 
-test("chaos checker S3: compares reads whose contexts were pruned", () => {
+test("chaos checker resurrection: compares reads whose contexts were pruned", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   builder.startEpoch();
@@ -280,28 +280,28 @@ test("chaos checker S3: compares reads whose contexts were pruned", () => {
   const pruned = builder.prune();
   builder.get(["v3"], builder.put("v3", pruned, UNKNOWN));
   builder.get(["v2"], second);
-  assert.deepEqual(builder.violatedRules(), ["S3"]);
+  assert.deepEqual(builder.violatedRules(), ["resurrection"]);
 });
 
-test("chaos checker S1: detects a value that disappeared without being replaced", () => {
+test("chaos checker lost-writes: detects a value that disappeared without being replaced", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.forget(seen);
-  assert.deepEqual(builder.violatedRules(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["lost-writes"]);
   // A blind delete with an unknown outcome may have removed the value.
   builder.delete(EMPTY_CONTEXT, UNKNOWN);
   assert.deepEqual(builder.violatedRules(), []);
 });
 
-test("chaos checker S1: a write may not replace a value that was not returned with its context", () => {
+test("chaos checker lost-writes: a write may not replace a value that was not returned with its context", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   const second = builder.put("v2", EMPTY_CONTEXT, { mode: "siblings" });
   builder.delete(joinContexts(first, second), { inputContext: first });
-  assert.deepEqual(builder.violatedRules(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["lost-writes"]);
 });
 
-test("chaos checker S1: detects a replaced value in the final state", () => {
+test("chaos checker lost-writes: detects a replaced value in the final state", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   const kept = builder.rows.slice();
@@ -310,20 +310,20 @@ test("chaos checker S1: detects a replaced value in the final state", () => {
     const { context, dots } = builder.rows[owner]!;
     builder.rows[owner] = new CausalRecord(context, [...row.dots, ...dots]);
   }
-  assert.ok(builder.violatedRules().includes("S1"));
+  assert.ok(builder.violatedRules().includes("lost-writes"));
 });
 
-test("chaos checker S2: detects a value that was never put or whose put failed", () => {
+test("chaos checker phantom-values: detects a value that was never put or whose put failed", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.get(["v0"], seen);
-  assert.ok(builder.violatedRules().includes("S2"));
+  assert.ok(builder.violatedRules().includes("phantom-values"));
   const other = new HistoryBuilder();
   other.put("v1", EMPTY_CONTEXT, FAILED);
-  assert.deepEqual(other.violatedRules(), ["S2"]);
+  assert.deepEqual(other.violatedRules(), ["phantom-values"]);
 });
 
-test("chaos checker S3: detects a value returned after an earlier read saw it removed", () => {
+test("chaos checker resurrection: detects a value returned after an earlier read saw it removed", () => {
   const build = (isKilled: boolean, stored = ALL): readonly string[] => {
     const builder = new HistoryBuilder();
     const first = builder.put("v1", EMPTY_CONTEXT);
@@ -334,7 +334,7 @@ test("chaos checker S3: detects a value returned after an earlier read saw it re
     builder.get(["v1"], first);
     return builder.violatedRules();
   };
-  assert.deepEqual(build(false), ["S3"]);
+  assert.deepEqual(build(false), ["resurrection"]);
   assert.deepEqual(
     build(true),
     [],
@@ -347,13 +347,13 @@ test("chaos checker S3: detects a value returned after an earlier read saw it re
   );
 });
 
-test("chaos checker S5: detects replicas that differ at the end", () => {
+test("chaos checker convergence: detects replicas that differ at the end", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT, {}, [0, 1]);
-  assert.deepEqual(builder.violatedRules(), ["S5"]);
+  assert.deepEqual(builder.violatedRules(), ["convergence"]);
 });
 
-test("chaos checker S9: detects a read that misses an acknowledged write, unless it used fallbacks", () => {
+test("chaos checker regular-reads: detects a read that misses an acknowledged write, unless it used fallbacks", () => {
   const build = (hinted: number): readonly string[] => {
     const builder = new HistoryBuilder();
     const first = builder.put("v1", EMPTY_CONTEXT);
@@ -362,11 +362,11 @@ test("chaos checker S9: detects a read that misses an acknowledged write, unless
     builder.get(["v1"], first, { receipt });
     return builder.violatedRules();
   };
-  assert.deepEqual(build(0), ["S9", "S20"]);
+  assert.deepEqual(build(0), ["regular-reads", "replayed-values"]);
   assert.deepEqual(build(0b100), []);
 });
 
-test("chaos checker B3: detects a request that never completed", () => {
+test("chaos checker leaks: detects a request that never completed", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT);
   builder.put(
@@ -375,5 +375,5 @@ test("chaos checker B3: detects a request that never completed", () => {
     { status: "open", completedAt: undefined, context: undefined },
     [],
   );
-  assert.deepEqual(builder.violatedRules(), ["B3"]);
+  assert.deepEqual(builder.violatedRules(), ["leaks"]);
 });

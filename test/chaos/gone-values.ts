@@ -1,5 +1,5 @@
 /**
- * Checker S3 (no resurrection), using the history, the GC log and the final rows.
+ * Checker `resurrection` (no resurrection), using the history, the GC log and the final rows.
  *
  *     put v ──▶ context C       every context that includes C has seen v
  *     get 1 ──▶ context ⊇ C, without v          v was removed
@@ -32,7 +32,7 @@ export function goneValues(run: RunView, eventLog: EventLog): Checker {
 }
 
 class GoneValues extends BaseChecker {
-  readonly id = "S3";
+  readonly id = "resurrection";
   readonly rule = "a value that a read saw removed is never read again and is absent at the end";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #puts: Map<string, HistoryEntry> = new Map();

@@ -1,5 +1,6 @@
 /**
- * Checker S1 (no acknowledged write is lost), using the history, the GC log and the final rows.
+ * Checker `lost-writes` (no acknowledged write is lost), using the history, the GC log and the
+ * final rows.
  *
  * For each key, let F be the merged final record of all its replicas:
  *
@@ -37,7 +38,7 @@ export function lostAcks(run: RunView, eventLog: EventLog): Checker {
 }
 
 class LostAcks extends BaseChecker {
-  readonly id = "S1";
+  readonly id = "lost-writes";
   readonly rule =
     "an acknowledged write is present at the end, unless a write that saw it replaced it";
   readonly #eventLog: EventLog;

@@ -149,7 +149,7 @@ export class Report {
       .filter(isFailure)
       .map(({ key, operation, sequence, code }) => {
         const description = `${operation} ${sequence} failed with ${code}`;
-        return `L1: ${key}: ${description} after all faults had ended`;
+        return `recovery: ${key}: ${description} after all faults had ended`;
       });
   }
 }

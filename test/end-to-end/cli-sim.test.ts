@@ -90,14 +90,14 @@ test("cli: sim --blocking checks blocking pops", async () => {
   const { code, stdout } = await gramme(["sim", "--blocking", "--seed", "3", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["S54"]! > 0);
+  assert.ok(checked["queues"]! > 0);
 });
 
 test("cli: sim --sequential compares replies with a single server", async () => {
   const { code, stdout } = await gramme(["sim", "--sequential", "--seed", "2", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["S58"]! > 0);
+  assert.ok(checked["sequences"]! > 0);
 });
 
 test("cli: sim --regions destroys a region", async () => {
@@ -117,7 +117,7 @@ test("cli: sim detects, names and shrinks an injected bug", async () => {
   const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 11, stderr);
-  assert.match(stdout, /seed \d+: S1 /);
+  assert.match(stdout, /seed \d+: lost-writes /);
   assert.match(stdout, /the smallest run that fails the same way/);
   const again =
     /replay with {2}gramme sim --nodes 3 --duration 3s --inject-bug newest-only --seed \d+ --trace/;
@@ -137,7 +137,7 @@ test("cli: sim detects a nondeterministic run", async () => {
   for (const { findings } of failed) {
     assert.deepEqual(
       findings.map(({ checker }) => checker),
-      ["S19"],
+      ["determinism"],
     );
   }
 });

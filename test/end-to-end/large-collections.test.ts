@@ -79,10 +79,10 @@ test("large collections: a restore treats the header and its chunks as one key",
 
 test("large collections: the simulator checks them", async () => {
   for (const [flag, checker] of [
-    ["--collections", "S50"],
-    ["--transactions", "S53"],
-    ["--journal", "S61"],
-    ["--indexes", "S63"],
+    ["--collections", "collections"],
+    ["--transactions", "transactions"],
+    ["--journal", "change-feeds"],
+    ["--indexes", "index-queries"],
   ] as const) {
     const { code, stdout } = await gramme(["sim", flag, "--seed", "3", "--json"]);
     assert.equal(code, 0);

@@ -150,7 +150,7 @@ test("the simulator checks linearizable buckets", async () => {
   const { code, stdout } = await gramme(["sim", "--linearizable", "--seed", "1", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["S59"]! > 0);
+  assert.ok(checked["serializability"]! > 0);
 });
 
 test("linearizable: a node that lost its disk votes again after recovery", async () => {

@@ -24,7 +24,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "never-republished",
     {
       description: "records are never republished",
-      rule: "K1",
+      rule: "stored-values",
       apply: () =>
         undoAll([
           patchMethod(Republisher.prototype, "onDeadline", () => () => {}),
@@ -36,7 +36,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "rpc-timeout-ignored",
     {
       description: "a request to an unresponsive node never times out",
-      rule: "K2",
+      rule: "call-bounds",
       apply: () => patchMethod(RpcTable.prototype, "onTimeout", () => () => {}),
     },
   ],
@@ -44,7 +44,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "first-value-kept",
     {
       description: "a node keeps the first value of a record instead of the newest one",
-      rule: "K1",
+      rule: "stored-values",
       apply: () =>
         patchMethod(
           RecordStore.prototype,
@@ -60,7 +60,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "oversized-replies",
     {
       description: "a response contains more than k contacts",
-      rule: "K3",
+      rule: "contact-limits",
       apply: () =>
         patchMethod(
           RoutingTable.prototype,
@@ -76,7 +76,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "unverified-contacts-added",
     {
       description: "the sender of a request becomes a contact without address verification",
-      rule: "K4",
+      rule: "phantom-contacts",
       apply: () =>
         patchMethod(
           ContactManager.prototype,
@@ -92,7 +92,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     "no-self-lookup",
     {
       description: "nodes neither look up their own id nor verify unknown senders",
-      rule: "K5",
+      rule: "closest-nodes",
       apply: () =>
         undoAll([
           patchMethod(BucketRefresher.prototype, "onReply", () => () => {}),

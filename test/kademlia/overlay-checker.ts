@@ -1,11 +1,11 @@
 /**
  * Checks the invariants of the Kademlia overlay. Each rule has an injected bug that it must find.
  *
- *     K1  after faults end, FIND_VALUE returns the value that was stored last
- *     K2  every call ends, in bounded time and with a bounded number of queries
- *     K3  no reply or bucket has more than k contacts
- *     K4  every contact is a node that really existed at that address
- *     K5  after faults end, a lookup finds exactly the closest nodes
+ * - `stored-values`: after faults end, FIND_VALUE returns the value that was stored last
+ * - `call-bounds`: every call ends, in bounded time and with a bounded number of queries
+ * - `contact-limits`: no reply or bucket has more than k contacts
+ * - `phantom-contacts`: every contact is a node that really existed at that address
+ * - `closest-nodes`: after faults end, a lookup finds exactly the closest nodes
  *
  * A bucket here is a k-bucket of the routing table, not a set of keys.
  */
@@ -18,7 +18,13 @@ import type {
   OverlayProcess,
 } from "#src/sim/subsystems/overlay-cluster.ts";
 
-export const OVERLAY_RULES = ["K1", "K2", "K3", "K4", "K5"] as const;
+export const OVERLAY_RULES = [
+  "stored-values",
+  "call-bounds",
+  "contact-limits",
+  "phantom-contacts",
+  "closest-nodes",
+] as const;
 export type OverlayRule = (typeof OVERLAY_RULES)[number];
 
 export interface OverlayFinding {
@@ -42,17 +48,17 @@ export class OverlayChecker {
 
   onMessage({ body }: OverlayMessage): void {
     if (body.kind !== "nodes" || body.contacts.length <= this.#cluster.config.bucketSize) return;
-    this.#report("K3", `a reply has ${body.contacts.length} contacts`);
+    this.#report("contact-limits", `a reply has ${body.contacts.length} contacts`);
   }
 
   onNoResponse(kind: string, since: Instant): void {
-    this.#report("K2", `the ${kind} started at ${since} has not ended`);
+    this.#report("call-bounds", `the ${kind} started at ${since} has not ended`);
   }
 
   checkValue(expected: string, { record }: LookupResult): void {
     if (record?.value === expected) return;
     this.#report(
-      "K1",
+      "stored-values",
       `${expected} was stored last, but the lookup found ${record?.value ?? "nothing"}`,
     );
   }
@@ -64,10 +70,10 @@ export class OverlayChecker {
       for (const { contact: known } of overlay.table.entries()) {
         const name = `${known.node}@${known.address}`;
         if (!this.#realContacts.has(name)) {
-          this.#report("K4", `${contact.node} has the nonexistent contact ${name}`);
+          this.#report("phantom-contacts", `${contact.node} has the nonexistent contact ${name}`);
         }
         const { length } = overlay.table.bucketOf(known.id).entries;
-        if (length > bucketSize) this.#report("K3", `a bucket has ${length} contacts`);
+        if (length > bucketSize) this.#report("contact-limits", `a bucket has ${length} contacts`);
       }
     }
   }
@@ -86,10 +92,10 @@ export class OverlayChecker {
       .join();
     const found = closest.map(({ node }) => node).join();
     if (found !== expected) {
-      this.#report("K5", `${client.contact.node} found ${found}, not ${expected}`);
+      this.#report("closest-nodes", `${client.contact.node} found ${found}, not ${expected}`);
     }
     if (queried.length > this.#cluster.config.lookupQueriesMax) {
-      this.#report("K2", `a lookup queried ${queried.length} nodes`);
+      this.#report("call-bounds", `a lookup queried ${queried.length} nodes`);
     }
   }
 

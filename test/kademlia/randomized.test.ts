@@ -28,7 +28,7 @@ for (const [name, bug] of OVERLAY_BUGS) {
 
 test("every overlay rule has an injected bug", () => {
   const rules = new Set([...OVERLAY_BUGS.values()].map(({ rule }) => rule));
-  assert.deepEqual([...rules].toSorted(), [...OVERLAY_RULES]);
+  assert.deepEqual(rules, new Set(OVERLAY_RULES));
 });
 
 function firstFound({ apply, rule }: OverlayBug): number | undefined {

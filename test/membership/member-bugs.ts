@@ -25,7 +25,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "no-refutation",
     {
       description: "a suspected node never refutes the suspicion",
-      rule: "M1",
+      rule: "member-views",
       apply: () => patchMethod(LocalMember.prototype, "refute", () => () => {}),
     },
   ],
@@ -33,7 +33,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "synced-dead-state-trusted",
     {
       description: "a dead state received in a sync is accepted without suspicion",
-      rule: "M3",
+      rule: "stale-deaths",
       apply: () =>
         patchMethod(
           MemberStates.prototype,
@@ -49,7 +49,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "local-stall-ignored",
     {
       description: "a node counts its own stall against its peers",
-      rule: "M2",
+      rule: "false-deaths",
       apply: stallIgnored,
     },
   ],
@@ -57,7 +57,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "suspicion-never-shrinks",
     {
       description: "confirmations do not shorten a suspicion",
-      rule: "M6",
+      rule: "crash-detection",
       apply: () => patchGetter(Suspicion.prototype, "confirmations", () => 0),
     },
   ],
@@ -65,7 +65,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "dead-never-contacted",
     {
       description: "dead members are never contacted",
-      rule: "M1",
+      rule: "member-views",
       apply: () => patchMethod(Rejoin.prototype, "contactMissing", () => () => {}),
     },
   ],
@@ -73,7 +73,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "seeds-contacted-once",
     {
       description: "seeds are contacted only once",
-      rule: "M1",
+      rule: "member-views",
       apply: seedsContactedOnce,
     },
   ],
@@ -81,7 +81,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "address-never-updated",
     {
       description: "a member's first address is never updated",
-      rule: "M1",
+      rule: "member-views",
       apply: () =>
         patchMethod(
           Membership.prototype,
@@ -97,7 +97,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "unlimited-retransmits",
     {
       description: "a gossip update is retransmitted forever",
-      rule: "M5",
+      rule: "gossip-ends",
       apply: () =>
         patchMethod(
           BroadcastQueue.prototype,
@@ -113,7 +113,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     "oversized-packets",
     {
       description: "a packet carries all pending updates, regardless of size",
-      rule: "M4",
+      rule: "message-sizes",
       apply: () =>
         patchMethod(
           BroadcastQueue.prototype,

@@ -1,20 +1,21 @@
 /**
  * Checks the invariants of the membership protocol.
  *
- *     M1  after faults end, every member has a correct view of every other member
- *     M2  an observer does not declare a member dead that has been up, running and reachable since
- *         before the suspicion, or long enough to refute it, however long the observer stalled
- *     M3  a death is accepted only from recent gossip. A member that learns of it later has
- *         possibly stale state and may only suspect.
- *     M4  no message exceeds its size limit
- *     M5  after faults end, no member has pending gossip updates
- *     M6  all members detect a crash in a healthy cluster in time
+ * - `member-views`: after faults end, every member has a correct view of every other member
+ * - `false-deaths`: an observer does not declare a member dead that has been up, running and
+ *   reachable since before the suspicion, or long enough to refute it, however long the observer
+ *   stalled
+ * - `stale-deaths`: a death is accepted only from recent gossip. A member that learns of it later
+ *   has possibly stale state and may only suspect.
+ * - `message-sizes`: no message exceeds its size limit
+ * - `gossip-ends`: after faults end, no member has pending gossip updates
+ * - `crash-detection`: all members detect a crash in a healthy cluster in time
  *
- * M2 and M3 need the ground truth, so the scenario reports each fault that it injects to the
- * checker.
+ * `false-deaths` and `stale-deaths` need the ground truth, so the scenario reports each fault that
+ * it injects to the checker.
  *
- * In rule M4, a sync is a message that exchanges the full membership state, and a packet is any
- * other message.
+ * In rule `message-sizes`, a sync is a message that exchanges the full membership state, and a
+ * packet is any other message.
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
@@ -22,7 +23,13 @@ import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { MemberCluster, ObservedEvent } from "./member-cluster.ts";
 import type { NetworkCut } from "#src/sim/subsystems/member-network.ts";
 
-export type MemberRule = "M1" | "M2" | "M3" | "M4" | "M5" | "M6";
+export type MemberRule =
+  | "member-views"
+  | "false-deaths"
+  | "stale-deaths"
+  | "message-sizes"
+  | "gossip-ends"
+  | "crash-detection";
 
 export interface MemberFinding {
   readonly rule: MemberRule;
@@ -50,8 +57,8 @@ interface Fault {
 export class MemberChecker {
   readonly findings: MemberFinding[] = [];
   /**
-   * Set if messages are lost at random, which makes M2, M5 and M6 probabilistic, so they are
-   * skipped.
+   * Set if messages are lost at random, which makes `false-deaths`, `gossip-ends` and
+   * `crash-detection` probabilistic, so they are skipped.
    */
   isLossy = false;
   readonly #cluster: MemberCluster;
@@ -87,13 +94,19 @@ export class MemberChecker {
   checkConverged(): void {
     const cluster = this.#cluster;
     if (!cluster.runUntil(() => this.#findMismatch() === undefined, QUIET_MS_MAX)) {
-      this.#report("M1", `${this.#findMismatch()} after ${QUIET_MS_MAX / 1_000} s without faults`);
+      this.#report(
+        "member-views",
+        `${this.#findMismatch()} after ${QUIET_MS_MAX / 1_000} s without faults`,
+      );
     }
     cluster.runFor(30_000);
     if (this.isLossy) return;
     for (const { index, isUp, membership } of cluster.processes) {
       if (!isUp || membership.pendingUpdates === 0) continue;
-      this.#report("M5", `n${index} has ${membership.pendingUpdates} pending gossip updates`);
+      this.#report(
+        "gossip-ends",
+        `n${index} has ${membership.pendingUpdates} pending gossip updates`,
+      );
     }
   }
 
@@ -103,7 +116,7 @@ export class MemberChecker {
     this.onUnavailable(index, cluster.now, Number.POSITIVE_INFINITY);
     if (cluster.runUntil(() => cluster.allSee(index, "dead"), DETECTED_MS_MAX)) return;
     this.#report(
-      "M6",
+      "crash-detection",
       `not all members detected the crash of n${index} in ${DETECTED_MS_MAX / 1_000} s`,
     );
   }
@@ -112,12 +125,15 @@ export class MemberChecker {
     const { traffic, config } = this.#cluster;
     if (traffic.packetBytesMax > config.packetBytesMax) {
       this.#report(
-        "M4",
+        "message-sizes",
         `a packet of ${traffic.packetBytesMax} bytes exceeds ${config.packetBytesMax}`,
       );
     }
     if (traffic.syncBytesMax > SYNC_BYTES_MAX) {
-      this.#report("M4", `a sync of ${traffic.syncBytesMax} bytes exceeds ${SYNC_BYTES_MAX}`);
+      this.#report(
+        "message-sizes",
+        `a sync of ${traffic.syncBytesMax} bytes exceeds ${SYNC_BYTES_MAX}`,
+      );
     }
   }
 
@@ -136,7 +152,10 @@ export class MemberChecker {
     const declaredAt = this.#declaredAt.get(claim) ?? Number.NEGATIVE_INFINITY;
     if (at - declaredAt <= GOSSIP_MS_MAX + STALL_MS_MAX) return;
     const ageMs = at - declaredAt;
-    this.#report("M3", `n${by} marked ${claim} dead ${ageMs} ms after it was last declared dead`);
+    this.#report(
+      "stale-deaths",
+      `n${by} marked ${claim} dead ${ageMs} ms after it was last declared dead`,
+    );
   }
 
   #checkVerdict(at: Instant, observer: number, member: NodeId, suspectedAt: Instant): void {
@@ -148,7 +167,10 @@ export class MemberChecker {
       return separates(cut, observer, subject) || separates(cut, subject, observer);
     });
     if (isExempt || this.isLossy) return;
-    this.#report("M2", `n${observer} declared ${member} dead, but it was healthy since ${since}`);
+    this.#report(
+      "false-deaths",
+      `n${observer} declared ${member} dead, but it was healthy since ${since}`,
+    );
   }
 
   #findMismatch(): string | undefined {

@@ -36,7 +36,8 @@ function runPartitionedStart(seed: number, random: Random): readonly MemberFindi
   const seeds = indexes.slice(0, random.between(1, 2));
   const cluster = new MemberCluster({ seed, count, seedsOf: () => seeds });
   const checker = new MemberChecker(cluster);
-  // A healthy member that has never been reached is declared dead, so M2 does not apply.
+  // A healthy member that has never been reached is declared dead, so `false-deaths` does not
+  // apply.
   checker.isLossy = true;
   const left = indexes.filter(() => random.chance(0.5));
   const right = indexes.filter((index) => !left.includes(index));

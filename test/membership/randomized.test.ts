@@ -28,7 +28,17 @@ for (const [name, bug] of MEMBER_BUGS) {
 
 test("every membership rule has an injected bug", () => {
   const rules = new Set([...MEMBER_BUGS.values()].map(({ rule }) => rule));
-  assert.deepEqual([...rules].toSorted(), ["M1", "M2", "M3", "M4", "M5", "M6"]);
+  assert.deepEqual(
+    rules,
+    new Set([
+      "member-views",
+      "false-deaths",
+      "stale-deaths",
+      "message-sizes",
+      "gossip-ends",
+      "crash-detection",
+    ]),
+  );
 });
 
 function firstFound({ apply, rule }: MemberBug): number | undefined {

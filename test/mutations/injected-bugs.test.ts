@@ -56,7 +56,16 @@ for (const [name, bug] of INJECTED_BUGS) {
 
 test("every checker has an injected bug to find", () => {
   const sim = new Simulation({ seed: 1 });
-  const others = ["S19", "L1", "L2", "L5", "L6", "S56", "S57", "S60"];
+  const others = [
+    "determinism",
+    "recovery",
+    "write-availability",
+    "wake-ups",
+    "region-isolation",
+    "region-loss",
+    "region-traffic",
+    "health-verdict",
+  ];
   const factories = new Set([
     ...ALL_CHECKERS,
     ...BLOCKING_CHECKERS,
@@ -97,7 +106,7 @@ const withoutBugs = new Map<string, Findings>();
 
 /** Caches the results, because most bugs use the same bug-free runs. */
 function findingsWithout(bug: InjectedBug, seed: number): Findings {
-  const name = JSON.stringify([seed, bug.checker === "S19", optionsOf(bug, seed)]);
+  const name = JSON.stringify([seed, bug.checker === "determinism", optionsOf(bug, seed)]);
   const findings = withoutBugs.get(name) ?? findingsOf(bug, seed);
   withoutBugs.set(name, findings);
   return findings;
@@ -105,10 +114,10 @@ function findingsWithout(bug: InjectedBug, seed: number): Findings {
 
 function findingsOf(bug: InjectedBug, seed: number): Findings {
   const first = runSeed(seed, optionsOf(bug, seed));
-  if (bug.checker !== "S19") return first.findings;
+  if (bug.checker !== "determinism") return first.findings;
   const second = runSeed(seed, optionsOf(bug, seed));
   const differences = differencesBetween(first, second);
-  return [...first.findings, ...differences.map((detail) => ({ checker: "S19", detail }))];
+  return [...first.findings, ...differences.map((detail) => ({ checker: "determinism", detail }))];
 }
 
 function optionsOf({ provoke }: InjectedBug, seed: number): RunOptions {

@@ -1,6 +1,6 @@
 /**
- * Checks randomized register runs for linearizability (S10), and that the checker detects each
- * injected bug. `npm test -- paxos --seeds 1000` runs five times as many seeds.
+ * Checks randomized register runs for linearizability (`linearizability`), and that the checker
+ * detects each injected bug. `npm test -- paxos --seeds 1000` runs five times as many seeds.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -38,7 +38,7 @@ const EXPECTED_COUNTERS = [
 ] as const;
 
 for (const [name, bug] of REGISTER_BUGS) {
-  test(`S10 finds ${name}: ${bug.description}`, (t) => {
+  test(`linearizability finds ${name}: ${bug.description}`, (t) => {
     const seed = firstFound(bug);
     assert.ok(seed !== undefined, `not found in ${BUG_SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);

@@ -1,7 +1,7 @@
 /**
  * Injected bugs in the Paxos register. Each omits one rule of the protocol, and the linearizability
- * checker (S10) must detect it. Like those in `sim/mutations`, each is patched in for the duration
- * of a test.
+ * checker (`linearizability`) must detect it. Like those in `sim/mutations`, each is patched in for
+ * the duration of a test.
  */
 import { Acceptor } from "#src/core/consensus/paxos/acceptor.ts";
 import { JointQuorum } from "#src/core/consensus/paxos/joint-quorum.ts";

@@ -1,7 +1,7 @@
 /**
  * A random run of one Paxos register with clients, proposers and acceptors. The network loses,
  * duplicates and delays messages, nodes crash, and voters change.
- * The client history is checked for linearizability (checker S10).
+ * The client history is checked for linearizability (checker `linearizability`).
  *
  *     clients ─▶ proposers ─▶ lossy network ─▶ acceptors ─▶ slow disks      then: heal, read again
  */

@@ -1,4 +1,6 @@
-/** Scripted situations of the commit log. Checker S59 verifies the history of each. */
+/**
+ * Scripted situations of the commit log. Checker `serializability` verifies the history of each.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";

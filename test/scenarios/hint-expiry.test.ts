@@ -85,7 +85,7 @@ test("hint expiry: a replica that has returned gets hints again", () => {
   assert.deepEqual(counts, [0, 1]);
 });
 
-test("hint expiry: S7 finds an expiry that waits for only one of the other replicas", (t) => {
+test("hint expiry: hint-durability finds an expiry that waits for only one of the other replicas", (t) => {
   const undo = patchMethod(
     HintDelivery.prototype,
     "onWriteAck",

@@ -1,6 +1,6 @@
 /**
- * Liveness rules L3 and L4: an overload ends with its trigger, and neither a slow node nor joining
- * nodes slow down the rest of the cluster.
+ * Liveness rules `overload-recovery` and `slow-nodes`: an overload ends with its trigger, and
+ * neither a slow node nor joining nodes slow down the rest of the cluster.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,7 +1,7 @@
 /**
  * Commands in sequence act as on one server, even if their coordinator has missed earlier ones.
  * In each scenario a node is down for some commands, and coordinates the next ones before its hints
- * arrive. Checker S58 compares every reply, and the final state, with a single server.
+ * arrive. Checker `sequences` compares every reply, and the final state, with a single server.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

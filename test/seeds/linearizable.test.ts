@@ -19,7 +19,7 @@ for (const [name, draw] of [
     for (let seed = 1; seed <= SEEDS; seed++) {
       const result = runSeed(seed, draw(seed));
       assert.deepEqual(result.findings, [], `seed ${seed}`);
-      checked += result.checked.get("S59")!;
+      checked += result.checked.get("serializability")!;
     }
     assert.ok(checked > 50 * SEEDS, `${checked} commands`);
   });

@@ -22,7 +22,7 @@ test("counters: concurrent additions are each counted exactly once", (t) => {
   for (let seed = 1; seed <= COUNTER_SEEDS; seed++) {
     const { findings, checked } = runSeed(seed, withCounters(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
-    additions += checked.get("S22") ?? 0;
+    additions += checked.get("counters") ?? 0;
   }
   t.diagnostic(`${additions} additions in ${COUNTER_SEEDS} runs`);
   assert.ok(additions > 50 * COUNTER_SEEDS);
@@ -35,7 +35,7 @@ test("sequences: nearly every reply is compared with that of a single server", (
     const { findings, checked } = runSeed(seed, withSequentialClient(drawRun(seed)), { prepare });
     assert.deepEqual(findings, [], `seed ${seed}`);
     const replies = cluster.commandHistory.flatMap(({ reply }) => reply?.replies ?? reply ?? []);
-    const count = checked.get("S58")!;
+    const count = checked.get("sequences")!;
     assert.ok(count > 100 && count > 0.8 * replies.length, `${count} of ${replies.length} replies`);
   }
 });
@@ -45,7 +45,7 @@ test("ranges: random runs on tuple keys pass all checkers", () => {
   for (const seed of [1, 2]) {
     const result = runSeed(seed, withOrderedKeys(drawRun(seed)));
     assert.deepEqual(result.findings, []);
-    checked += result.checked.get("S49")!;
+    checked += result.checked.get("ranges")!;
   }
   assert.ok(checked > 0);
 });
@@ -54,7 +54,7 @@ test("large collections: runs with faults pass their checkers", () => {
   for (const seed of [14, 38]) {
     const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
-    assert.ok(checked.has("S50"));
+    assert.ok(checked.has("collections"));
   }
 });
 
@@ -65,7 +65,7 @@ test("indexes: queries and unique indexes pass their checkers", () => {
     results.flatMap(({ findings }) => findings),
     [],
   );
-  for (const id of ["S63", "S64"]) {
+  for (const id of ["index-queries", "unique-indexes"]) {
     assert.ok(
       results.some(({ checked }) => checked.get(id)! > 20),
       id,
@@ -85,7 +85,7 @@ test("journals: feeds and restored states pass their checkers", () => {
     results.flatMap(({ findings }) => findings),
     [],
   );
-  for (const id of ["S61", "S62"]) {
+  for (const id of ["change-feeds", "restored-states"]) {
     assert.ok(
       results.some(({ checked }) => checked.get(id)! > 20),
       id,
@@ -98,7 +98,7 @@ test("size limit: caches violate no invariant under faults", () => {
   for (const seed of [1, 2]) {
     const result = runSeed(seed, { ...withCache(drawRun(seed)), safetyMs: 5_000 });
     assert.deepEqual(result.findings, [], `seed ${seed}`);
-    evictions += result.checked.get("S52")!;
+    evictions += result.checked.get("eviction")!;
   }
   assert.ok(evictions > 20, `${evictions} evictions`);
 });

@@ -39,7 +39,7 @@ export function checkedRun(seed: number, plan: SimPlan, extras: RunHooks = {}): 
   const second = runSeed(seed, options);
   const differences = differencesBetween(result, second).map((detail): Finding => ({
     verdict: "safety",
-    checker: "S19",
+    checker: "determinism",
     detail,
   }));
   if (differences.length === 0) return result;

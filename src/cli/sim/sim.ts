@@ -203,7 +203,7 @@ function exitCodeOfSweep(failures: readonly RunResult[], missing: readonly strin
 
 function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined {
   // Nondeterminism only shows across two runs, so the shrinker cannot reproduce it.
-  if (failed.findings[0]?.checker === "S19") return undefined;
+  if (failed.findings[0]?.checker === "determinism") return undefined;
   const attempts = shrink(failed.seed, { options: optionsOf(failed.seed, plan) });
   for (;;) {
     const { done, value } = attempts.next();

@@ -1,5 +1,5 @@
 /**
- * Checker S6: a write is durable on W nodes when it is acknowledged.
+ * Checker `ack-durability`: a write is durable on W nodes when it is acknowledged.
  *
  * When a client receives the acknowledgement of a put or delete, at least W distinct nodes must
  * hold it durably, so that it would survive if all of them crashed at that moment. W comes from the
@@ -36,7 +36,7 @@ export function ackDurability(run: RunView): Checker {
 }
 
 class AckDurabilityChecker extends BaseChecker {
-  readonly id = "S6";
+  readonly id = "ack-durability";
   readonly rule = "W distinct nodes hold a write durably when it is acknowledged";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());

@@ -1,7 +1,7 @@
 /**
  * The lists of checkers that a run uses. A checker that is not listed here does not run by default.
  *
- * Check S19 (the same seed gives the same trace) needs two runs, so it is in
+ * Check `determinism` (the same seed gives the same trace) needs two runs, so it is in
  * `runner/determinism.ts`.
  */
 import type { CheckerFactory } from "../cluster/checker.ts";

@@ -1,5 +1,6 @@
 /**
- * Checker S48: an atomic batch is stored whole, and a reader sees part of it only during a repair.
+ * Checker `atomic-batches`: an atomic batch is stored whole, and a reader sees part of it only
+ * during a repair.
  *
  *     stored whole   the coordinator stores and sends all items together, and a node that handles
  *                    that message stores all of its rows or hints at once, or none
@@ -64,7 +65,7 @@ export function atomicBatches(run: RunView): Checker {
 }
 
 class AtomicBatchesChecker extends BaseChecker {
-  readonly id = "S48";
+  readonly id = "atomic-batches";
   readonly rule = "an atomic batch is stored whole, and is read in part only during a repair";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());

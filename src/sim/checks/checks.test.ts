@@ -299,14 +299,14 @@ function fails(run: ScriptedRun, pattern: RegExp): void {
   assert.match(violations[0]!, pattern);
 }
 
-test("S1: accepts a missing put that a later put replaced", () => {
+test("lost-writes: accepts a missing put that a later put replaced", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
   passes(run, 2);
 });
 
-test("S1: reports a put that no replica stores and no write replaced", () => {
+test("lost-writes: reports a put that no replica stores and no write replaced", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   for (const node of [A, B, C]) run.loseData(node, undefined);
@@ -316,7 +316,7 @@ test("S1: reports a put that no replica stores and no write replaced", () => {
   );
 });
 
-test("S1: a write that covers a dot does not excuse losing a second value with that dot", () => {
+test("lost-writes: a write that covers a dot does not excuse losing a second value with that dot", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
@@ -324,7 +324,7 @@ test("S1: a write that covers a dot does not excuse losing a second value with t
   fails(run, /put 2 of again was acknowledged to client-1 as .*#1/);
 });
 
-test("S1: reports a put that was never stored because its coordinator reused a dot", () => {
+test("lost-writes: reports a put that was never stored because its coordinator reused a dot", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
@@ -332,7 +332,7 @@ test("S1: reports a put that was never stored because its coordinator reused a d
   fails(run, /put 2 of again was acknowledged to client-1 but never stored/);
 });
 
-test("S21: uses the later expiry of a retried put, even if no disk stores it", () => {
+test("expiry: uses the later expiry of a retried put, even if no disk stores it", () => {
   const run = new ScriptedRun(expiry);
   const until = (n: number, end: number): Dot => {
     const payload = expiringPayload({ ms: n, tick: 0 }, end, utf8Encode("one"));
@@ -354,7 +354,7 @@ test("S21: uses the later expiry of a retried put, even if no disk stores it", (
   });
 });
 
-test("S1: tracks a put that its coordinator stores only as a hint before sending it", () => {
+test("lost-writes: tracks a put that its coordinator stores only as a hint before sending it", () => {
   const run = new ScriptedRun(lostWrites);
   const entry = run.begin({ operation: "put", value: "one" });
   const dot = dotOf(A, 1, "one");
@@ -368,7 +368,7 @@ test("S1: tracks a put that its coordinator stores only as a hint before sending
   passes(run, 1);
 });
 
-test("S1: reports a value that a coordinator replaces beyond the client's context", () => {
+test("lost-writes: reports a value that a coordinator replaces beyond the client's context", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "put", value: "two", node: B, inputContext: EMPTY_CONTEXT });
@@ -377,7 +377,7 @@ test("S1: reports a value that a coordinator replaces beyond the client's contex
   fails(run, /put 0 of one/);
 });
 
-test("S1: a failed put cannot replace a value, but a put with an unknown outcome can", () => {
+test("lost-writes: a failed put cannot replace a value, but a put with an unknown outcome can", () => {
   for (const status of ["fail", "info"] as const) {
     const run = new ScriptedRun(lostWrites);
     run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
@@ -388,7 +388,7 @@ test("S1: a failed put cannot replace a value, but a put with an unknown outcome
   }
 });
 
-test("S1: tracks a put that reached no peer through its coordinator's row", () => {
+test("lost-writes: tracks a put that reached no peer through its coordinator's row", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "put", value: "two", node: B });
@@ -398,7 +398,7 @@ test("S1: tracks a put that reached no peer through its coordinator's row", () =
   passes(run, 1);
 });
 
-test("S1: tracks a delete that reached no peer through its coordinator's row", () => {
+test("lost-writes: tracks a delete that reached no peer through its coordinator's row", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "delete", node: B });
@@ -408,7 +408,7 @@ test("S1: tracks a delete that reached no peer through its coordinator's row", (
   passes(run, 1);
 });
 
-test("S1: tracks a delete whose coordinator also stores a hint for the recipient", () => {
+test("lost-writes: tracks a delete whose coordinator also stores a hint for the recipient", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const priorValues = run.begin({ operation: "put", value: "two", node: B, mode: "siblings" });
@@ -423,7 +423,7 @@ test("S1: tracks a delete whose coordinator also stores a hint for the recipient
   passes(run, 2);
 });
 
-test("S1: reports a value that reappears after an acknowledged delete", () => {
+test("lost-writes: reports a value that reappears after an acknowledged delete", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const before = run.recordAt(A);
@@ -434,7 +434,7 @@ test("S1: reports a value that reappears after an acknowledged delete", () => {
   fails(run, /one as .* is stored, though delete 1 replaced it/);
 });
 
-test("S1: excuses a lost put only if no surviving replica stored it", () => {
+test("lost-writes: excuses a lost put only if no surviving replica stored it", () => {
   for (const others of [[], [B]]) {
     const run = new ScriptedRun(lostWrites);
     run.put("one", A, others, EMPTY_CONTEXT, 1);
@@ -445,13 +445,13 @@ test("S1: excuses a lost put only if no surviving replica stored it", () => {
   }
 });
 
-test("S1: reports a stored value that no client wrote", () => {
+test("lost-writes: reports a stored value that no client wrote", () => {
   const run = new ScriptedRun(lostWrites);
   run.store([A, B, C], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "made up")));
   fails(run, /made up as .* is stored, but no successful put wrote it/);
 });
 
-test("S1: a damaged row excuses the loss of its only copy, but not of another key", () => {
+test("lost-writes: a damaged row excuses the loss of its only copy, but not of another key", () => {
   for (const [damaged, violations] of [
     [KEY, 0],
     [OTHER, 1],
@@ -464,7 +464,7 @@ test("S1: a damaged row excuses the loss of its only copy, but not of another ke
   }
 });
 
-test("S2: reports a read of an unwritten, failed or duplicated value", () => {
+test("phantom-values: reports a read of an unwritten, failed or duplicated value", () => {
   const run = new ScriptedRun(phantomValues);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.get(run.recordAt(A), ["one"]);
@@ -486,7 +486,7 @@ test("S2: reports a read of an unwritten, failed or duplicated value", () => {
   fails(twice, /returned a value twice/);
 });
 
-test("S3: reports a removed dot that reappears on a node, unless the node crashed", () => {
+test("resurrection: reports a removed dot that reappears on a node, unless the node crashed", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const before = run.recordAt(C);
@@ -503,14 +503,14 @@ test("S3: reports a removed dot that reappears on a node, unless the node crashe
   passes(crashed, 3);
 });
 
-test("S3: reports a record whose context shrinks", () => {
+test("resurrection: reports a record whose context shrinks", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.store([C], EMPTY_RECORD);
   fails(run, /c stored a record whose context does not cover/);
 });
 
-test("S3: reports a value that is read after enough replicas showed it as removed", () => {
+test("resurrection: reports a value that is read after enough replicas showed it as removed", () => {
   for (const [stored, violations] of [
     [0b011, 1],
     [0b001, 0],
@@ -525,14 +525,14 @@ test("S3: reports a value that is read after enough replicas showed it as remove
   }
 });
 
-test("S3: reports a value in the final state that a read showed as removed", () => {
+test("resurrection: reports a value in the final state that a read showed as removed", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.get(deleteDelta(seen(A, 1)), []);
   fails(run, /one is stored at the end, though get 1 showed it as removed/);
 });
 
-test("S4: requires one value per dot and one dot per attempt", () => {
+test("dot-uniqueness: requires one value per dot and one dot per attempt", () => {
   const run = new ScriptedRun(dotUniqueness);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   run.put("two", A, [B], seen(A, 1), 2);
@@ -551,7 +551,7 @@ test("S4: requires one value per dot and one dot per attempt", () => {
   fails(retries, /one was put once but has dots \S+ and \S+/);
 });
 
-test("S5: requires replicas to hold the same context, dots and bytes", () => {
+test("convergence: requires replicas to hold the same context, dots and bytes", () => {
   const one = putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one"));
   const run = new ScriptedRun(convergence);
   run.store([A, B, C], one);
@@ -577,7 +577,7 @@ test("S5: requires replicas to hold the same context, dots and bytes", () => {
   fails(damaged, /row at c is still damaged/);
 });
 
-test("S6: requires W holders for an acknowledged write and an accurate receipt", () => {
+test("ack-durability: requires W holders for an acknowledged write and an accurate receipt", () => {
   const run = new ScriptedRun(ackDurability);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   passes(run, 1);
@@ -599,7 +599,7 @@ test("S6: requires W holders for an acknowledged write and an accurate receipt",
   passes(lost, 0);
 });
 
-test("S8: requires a read to cover the client's earlier writes and reads", () => {
+test("sessions: requires a read to cover the client's earlier writes and reads", () => {
   const run = new ScriptedRun(sessions);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   run.get(run.recordAt(A), ["one"]);
@@ -617,14 +617,14 @@ test("S8: requires a read to cover the client's earlier writes and reads", () =>
   fails(back, /misses the result of the client's earlier read/);
 });
 
-test("S8: a read backed by one replica does not constrain later reads", () => {
+test("sessions: a read backed by one replica does not constrain later reads", () => {
   const run = new ScriptedRun(sessions);
   run.get(putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")), ["one"], 0b001);
   run.get(EMPTY_RECORD, []);
   passes(run, 0);
 });
 
-test("S8: requires a session read to cover every earlier session read", () => {
+test("sessions: requires a session read to cover every earlier session read", () => {
   const record = putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one"));
   const emit = (
     second: Partial<HistoryEntry>,
@@ -651,7 +651,7 @@ test("S8: requires a session read to cover every earlier session read", () => {
   );
 });
 
-test("S8: concurrent session reads do not constrain each other", () => {
+test("sessions: concurrent session reads do not constrain each other", () => {
   const run = new ScriptedRun(sessions);
   const first = run.begin({ operation: "get", session: true });
   const second = run.begin({ operation: "get", client: "client-2", session: true });
@@ -660,7 +660,7 @@ test("S8: concurrent session reads do not constrain each other", () => {
   passes(run, 0);
 });
 
-test("S9: treats a session read as a majority read at any level", () => {
+test("regular-reads: treats a session read as a majority read at any level", () => {
   const run = new ScriptedRun(regularReads);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   const stale = run.begin({ operation: "get", r: "one", session: true });
@@ -668,7 +668,7 @@ test("S9: treats a session read as a majority read at any level", () => {
   fails(run, /misses a write that was acknowledged/);
 });
 
-test("S9: requires a read to cover every write acknowledged before it started", () => {
+test("regular-reads: requires a read to cover every write acknowledged before it started", () => {
   const run = new ScriptedRun(regularReads);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   const stale = run.begin({ operation: "get", client: "client-2" });
@@ -676,7 +676,7 @@ test("S9: requires a read to cover every write acknowledged before it started", 
   fails(run, /get 1 at a with r quorum misses a write that was acknowledged/);
 });
 
-test("S9: exempts a read that started earlier, has a small R, or follows two disk losses", () => {
+test("regular-reads: exempts a read that started earlier, has a small R, or follows two disk losses", () => {
   const early = new ScriptedRun(regularReads);
   const read = early.begin({ operation: "get" });
   early.put("one", A, [B], EMPTY_CONTEXT, 1);
@@ -697,7 +697,7 @@ test("S9: exempts a read that started earlier, has a small R, or follows two dis
   passes(lost, 0);
 });
 
-test("S9: one lost disk excuses a read only if its refill skipped a replica", () => {
+test("regular-reads: one lost disk excuses a read only if its refill skipped a replica", () => {
   for (const without of [[], [A]]) {
     const run = new ScriptedRun(regularReads);
     run.put("one", A, [B], EMPTY_CONTEXT, 1);
@@ -709,7 +709,7 @@ test("S9: one lost disk excuses a read only if its refill skipped a replica", ()
   }
 });
 
-test("S9: a damaged row on a replica excuses only writes to its own key", () => {
+test("regular-reads: a damaged row on a replica excuses only writes to its own key", () => {
   for (const [damaged, node, violations] of [
     [KEY, B, 0],
     [OTHER, B, 1],
@@ -723,7 +723,7 @@ test("S9: a damaged row on a replica excuses only writes to its own key", () => 
   }
 });
 
-test("S13: reports a key that is stored on a non-replica", () => {
+test("placement: reports a key that is stored on a non-replica", () => {
   const run = new ScriptedRun(placement);
   run.store([A, B, C], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")));
   passes(run, 3);
@@ -747,7 +747,7 @@ function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
   run.get(run.recordAt(A), ["one"]);
 }
 
-test("S20: reports a replayed put of any kind", () => {
+test("replayed-values: reports a replayed put of any kind", () => {
   for (const fields of [
     { inputContext: EMPTY_CONTEXT },
     { mode: "siblings" },
@@ -762,7 +762,7 @@ test("S20: reports a replayed put of any kind", () => {
   }
 });
 
-test("S20: ignores a replacement that was lost or not acknowledged", () => {
+test("replayed-values: ignores a replacement that was lost or not acknowledged", () => {
   const afterLoss = new ScriptedRun(replayedValues);
   afterLoss.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const record = afterLoss.recordAt(A);
@@ -780,13 +780,13 @@ test("S20: ignores a replacement that was lost or not acknowledged", () => {
   passes(unanswered, 0);
 });
 
-test("B1: reports a coordinator that exceeds the sibling limit", () => {
+test("record-growth: reports a coordinator that exceeds the sibling limit", () => {
   const run = new ScriptedRun(recordGrowth);
   for (let n = 1; n <= 4; n++) run.coordinate(A, [], EMPTY_CONTEXT, dotOf(A, n, `value ${n}`));
   fails(run, /a put at a resulted in 4 siblings, but the limit is 3/);
 });
 
-test("B1: bounds a context by replicas, restarts, data losses and tombstone GC", () => {
+test("record-growth: bounds a context by replicas, restarts, data losses and tombstone GC", () => {
   const context = [1, 2, 3, 4].map((epoch) => createEntry({ high: 1, low: 1, epoch }, 1));
   const run = new ScriptedRun(recordGrowth);
   run.store([B], deleteDelta(context));
@@ -798,7 +798,7 @@ test("B1: bounds a context by replicas, restarts, data losses and tombstone GC",
   passes(crashed, 1);
 });
 
-test("B1: does not attribute the next row to a put that a full disk rejected", () => {
+test("record-growth: does not attribute the next row to a put that a full disk rejected", () => {
   const run = new ScriptedRun(recordGrowth);
   for (let n = 1; n <= 3; n++) run.coordinate(A, [], EMPTY_CONTEXT, dotOf(A, n, `value ${n}`));
   const { high, low } = ACTORS.get(A)!;
@@ -809,7 +809,7 @@ test("B1: does not attribute the next row to a put that a full disk rejected", (
   assert.deepEqual(run.findings().violations, []);
 });
 
-test("B5: allows retries for 10% of a client's requests plus a burst of 100", () => {
+test("retry-budgets: allows retries for 10% of a client's requests plus a burst of 100", () => {
   for (const [retries, exceedsBudget] of [
     [110, false],
     [111, true],
@@ -828,7 +828,7 @@ test("B5: allows retries for 10% of a client's requests plus a burst of 100", ()
   }
 });
 
-test("B5: allows one extra retry per call after a connection loss", () => {
+test("retry-budgets: allows one extra retry per call after a connection loss", () => {
   for (const [retries, exceedsBudget] of [
     [1, false],
     [2, true],
@@ -851,7 +851,7 @@ test("B5: allows one extra retry per call after a connection loss", () => {
   }
 });
 
-test("B5: allows hedges for 5% of reads plus a burst of 20 per boot", () => {
+test("retry-budgets: allows hedges for 5% of reads plus a burst of 20 per boot", () => {
   const withHedges = (hedges: number): ScriptedRun => {
     const run = new ScriptedRun(retryBudgets);
     for (let count = 0; count < 100; count++) {
@@ -867,7 +867,7 @@ test("B5: allows hedges for 5% of reads plus a burst of 20 per boot", () => {
   passes(restarted, 86);
 });
 
-test("B2: bounds requests in flight by inFlightMax and open requests by three times that", () => {
+test("request-bounds: bounds requests in flight by inFlightMax and open requests by three times that", () => {
   const { inFlightMax } = DEFAULT_CONFIG;
   const request = messages.read(1, 1, 100, KEY, { high: 0, low: 0 });
   const run = new ScriptedRun(requestBounds);
@@ -884,7 +884,7 @@ test("B2: bounds requests in flight by inFlightMax and open requests by three ti
   fails(taken, /a has 4097 requests in flight/);
 });
 
-test("B3: reports requests that are still open at the end", () => {
+test("leaks: reports requests that are still open at the end", () => {
   const run = new ScriptedRun(requestLeaks);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   passes(run, 1);
@@ -898,7 +898,7 @@ test("B3: reports requests that are still open at the end", () => {
   fails(unanswered, /put 0 of client-1 at a never completed/);
 });
 
-test("S14: reports a connection to an older boot of a peer, unless the node restarted", () => {
+test("fencing: reports a connection to an older boot of a peer, unless the node restarted", () => {
   const run = new ScriptedRun(fencing);
   const connected = (generation: number): void =>
     run.hooks.onEvent?.(A, { kind: "peer-connected", peer: B, generation }, run.now);
@@ -913,7 +913,7 @@ test("S14: reports a connection to an older boot of a peer, unless the node rest
   assert.equal(run.findings().violations.length, 1);
 });
 
-test("S14: reports a return to an older layout", () => {
+test("fencing: reports a return to an older layout", () => {
   const run = new ScriptedRun(fencing);
   const adopts = (epoch: number): void =>
     run.hooks.onEvent?.(A, { kind: "layout-adopted", epoch }, run.now);

@@ -1,5 +1,5 @@
 /**
- * Checker S50: a collection that spans many rows behaves like one record.
+ * Checker `collections`: a collection that spans many rows behaves like one record.
  *
  *     every read          returns only values and additions that were written, each at most once
  *     a quorum read       has every acknowledged write that nothing may have removed, and none that
@@ -56,7 +56,7 @@ export function findUnsettled(run: RunView, key: Key): string | undefined {
 }
 
 class CollectionsChecker extends BaseChecker {
-  readonly id = "S50";
+  readonly id = "collections";
   readonly rule = "a large collection keeps acknowledged writes, and loses removed ones for good";
   readonly #losses = this.track(new DataLossTracker(this.run));
 

@@ -1,5 +1,6 @@
 /**
- * Checker S30: a conditional write replaces exactly the values that its update has seen.
+ * Checker `conditional-writes`: a conditional write replaces exactly the values that its update has
+ * seen.
  *
  * When a coordinator stores a conditional put, its row must hold the expected values:
  *
@@ -19,7 +20,7 @@ export function conditionalWrites(run: RunView): Checker {
 }
 
 class ConditionalWritesChecker extends BaseChecker {
-  readonly id = "S30";
+  readonly id = "conditional-writes";
   readonly rule = "a conditional write replaces exactly the values that its update has seen";
   readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));
 

@@ -1,5 +1,5 @@
 /**
- * Checker S5: after healing, all replicas of a key are equal.
+ * Checker `convergence`: after healing, all replicas of a key are equal.
  *
  * Every replica must hold the same context, the same dots and the same bytes for each dot. Equal
  * contexts are not enough: two replicas can have seen the same writes but kept different ones, and
@@ -21,7 +21,7 @@ export function convergence(run: RunView): Checker {
 }
 
 class ConvergenceChecker extends BaseChecker {
-  readonly id = "S5";
+  readonly id = "convergence";
   readonly rule = "after healing, all replicas of a key hold the same record";
 
   protected override checkFinalState(run: RunView): void {

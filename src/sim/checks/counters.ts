@@ -1,5 +1,5 @@
 /**
- * Checker S22: a counter includes each addition exactly once.
+ * Checker `counters`: a counter includes each addition exactly once.
  *
  * The additions to a counter are 1, 2, 4 and so on, so the sum shows which ones were applied. It
  * must include every acknowledged addition and no failed one. An addition that was applied twice
@@ -19,7 +19,7 @@ export function counters(run: RunView): Checker {
 }
 
 class CountersChecker extends BaseChecker {
-  readonly id = "S22";
+  readonly id = "counters";
   readonly rule = "every acknowledged addition is counted exactly once";
 
   protected override checkFinalState(run: RunView): void {

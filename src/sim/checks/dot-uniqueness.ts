@@ -1,5 +1,5 @@
 /**
- * Checker S4: a dot identifies exactly one write.
+ * Checker `dot-uniqueness`: a dot identifies exactly one write.
  *
  *     one value per dot     across the run and all nodes, including nodes that crashed, lost a disk
  *                           or read a stale row. A node that has seen one of two values with the
@@ -36,7 +36,7 @@ export function dotUniqueness(run: RunView): Checker {
 }
 
 class DotUniquenessChecker extends BaseChecker {
-  readonly id = "S4";
+  readonly id = "dot-uniqueness";
   readonly rule = "a dot identifies one value of one key, on all nodes and at all times";
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();

@@ -1,13 +1,13 @@
 /**
- * Checker S52: eviction keeps a bucket within its limit, and is permanent.
+ * Checker `eviction`: eviction keeps a bucket within its limit, and is permanent.
  *
  *     (a)   a node evicts only from buckets with the policy `lru`, and only versions in its own row
  *     (b)   an eviction changes the node's row to a tombstone
  *     (c)   once that tombstone is durable, the evicted versions are not in the final record
  *     (d)   after the cluster has healed, every such bucket is within its limit
  *
- * Checker S1 verifies that the versions that were not evicted survive. Rule (c) does not apply if a
- * node loses its disk before the tombstone has reached all replicas.
+ * Checker `lost-writes` verifies that the versions that were not evicted survive. Rule (c) does not
+ * apply if a node loses its disk before the tombstone has reached all replicas.
  */
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
@@ -30,7 +30,7 @@ export function eviction(run: RunView): Checker {
 }
 
 class EvictionChecker extends BaseChecker {
-  readonly id = "S52";
+  readonly id = "eviction";
   readonly rule = "a cache bucket returns to its limit, and an evicted value does not come back";
   /** The latest eviction, until its row is written. */
   #started: Eviction | undefined = undefined;

@@ -1,5 +1,5 @@
 /**
- * Checker S21: reads do not return expired values.
+ * Checker `expiry`: reads do not return expired values.
  *
  * A value with a TTL has one expiry time for all replicas. It is at most the TTL after the
  * coordinator accepted the put, by that node's clock. If the clock of a read's coordinator reached
@@ -22,7 +22,7 @@ export function expiry(run: RunView): Checker {
 }
 
 class ExpiryChecker extends BaseChecker {
-  readonly id = "S21";
+  readonly id = "expiry";
   readonly rule = "a read does not return a value that had already expired on its coordinator";
   /** The requested TTL of each value. `#expiries` holds the expiry times. */
   readonly #ttls: Map<string, number> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Checker S14: older boots are fenced off, and layout epochs never go back.
+ * Checker `fencing`: older boots are fenced off, and layout epochs never go back.
  *
  *     boots      after a node has connected to one boot of a peer, it accepts no older one, such as
  *                a clone, a restored copy or a process that is slow to exit
@@ -21,7 +21,7 @@ export function fencing(run: RunView): Checker {
 }
 
 class FencingChecker extends BaseChecker {
-  readonly id = "S14";
+  readonly id = "fencing";
   readonly rule = "no node accepts an older boot of a peer, and layout epochs never decrease";
   /** The newest generation seen, by observing node and then by peer. */
   readonly #knownGenerations: Map<NodeId, Map<NodeId, number>> = new Map();

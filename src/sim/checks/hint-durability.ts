@@ -1,5 +1,5 @@
 /**
- * Checker S7: a hint is removed only after its target holds the write durably.
+ * Checker `hint-durability`: a hint is removed only after its target holds the write durably.
  *
  * Hints count towards W, so removing one early leaves an acknowledged write on fewer nodes than the
  * client was promised.
@@ -38,7 +38,7 @@ interface StoredHint {
 const UNKNOWN = -1;
 
 class HintDurabilityChecker extends BaseChecker {
-  readonly id = "S7";
+  readonly id = "hint-durability";
   readonly rule = "a hint is removed only after its target holds the write durably";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());

@@ -1,8 +1,9 @@
 /**
- * S61 and S62 judge what the readers of the journals have received. Their evidence is the history
- * of the clients and the rows that the nodes have stored, and never a journal.
+ * `change-feeds` and `restored-states` judge what the readers of the journals have received. Their
+ * evidence is the history of the clients and the rows that the nodes have stored, and never a
+ * journal.
  *
- * S61, for each change feed:
+ * `change-feeds`, for each change feed:
  *
  *     gaps      there is none, unless as many nodes as the write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
@@ -17,7 +18,7 @@
  * The state check excuses a write whose only disks were lost. See
  * docs/reference/known-limitations.md.
  *
- * S62, for the state that a backup restores at some moments after its scan:
+ * `restored-states`, for the state that a backup restores at some moments after its scan:
  *
  *     batches   it has all puts of a batch or none
  *     moment    it has the puts that were acknowledged before, and none that began later; a
@@ -180,7 +181,7 @@ class StoredEvidence {
 }
 
 class FeedChecker extends BaseChecker {
-  readonly id = "S61";
+  readonly id = "change-feeds";
   readonly rule = "A change feed has every acknowledged write in order, and ends with the store.";
   readonly #evidence: StoredEvidence = this.track(new StoredEvidence(this.run));
 
@@ -307,7 +308,7 @@ class FeedChecker extends BaseChecker {
 }
 
 class RestoreChecker extends BaseChecker {
-  readonly id = "S62";
+  readonly id = "restored-states";
   readonly rule = "A restored state has whole batches, and exactly the writes up to its moment.";
   readonly #evidence: StoredEvidence = this.track(new StoredEvidence(this.run));
 

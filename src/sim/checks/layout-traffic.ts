@@ -1,5 +1,5 @@
 /**
- * Checker B4: the rate of layout messages between two members is bounded.
+ * Checker `layout-traffic`: the rate of layout messages between two members is bounded.
  *
  * Each message can trigger a response, which can trigger further messages. Such a loop loses no
  * data and shows in no other checker, but it overloads nodes during a layout change. A node that
@@ -19,7 +19,7 @@ export function layoutTraffic(run: RunView): Checker {
 }
 
 class LayoutTrafficChecker extends BaseChecker {
-  readonly id = "B4";
+  readonly id = "layout-traffic";
   readonly rule = `a node sends a peer at most ${PER_SECOND_MAX} layout messages per second`;
   readonly #countsByPair: Map<string, number> = new Map();
   #second = 0;

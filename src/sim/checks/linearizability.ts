@@ -1,5 +1,5 @@
 /**
- * The linearizability search for one register, used by checker S10.
+ * The linearizability search for one register, used by checker `linearizability`.
  *
  * Each operation must appear to take effect at one instant between its invocation and its response:
  *

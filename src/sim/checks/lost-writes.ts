@@ -1,5 +1,5 @@
 /**
- * Checker S1: no acknowledged write is lost, and no replaced value comes back.
+ * Checker `lost-writes`: no acknowledged write is lost, and no replaced value comes back.
  *
  * For each key, let F be the merged final record of all replicas:
  *
@@ -43,7 +43,7 @@ export function lostWrites(run: RunView): Checker {
 }
 
 class LostWritesChecker extends BaseChecker {
-  readonly id = "S1";
+  readonly id = "lost-writes";
   readonly rule =
     "an acknowledged put survives unless a write may replace it, and a replaced put does not";
   readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));

@@ -1,5 +1,5 @@
 /**
- * Checker S17: a node's identity only moves forward.
+ * Checker `monotonic-identity`: a node's identity only moves forward.
  *
  *     boots    each boot of an actor has a higher generation, and no lower lease end or boot floor
  *     epochs   each allocated epoch is higher than all earlier ones, and below the end of the lease
@@ -32,7 +32,7 @@ export function monotonicIdentity(run: RunView): Checker {
 }
 
 class MonotonicIdentityChecker extends BaseChecker {
-  readonly id = "S17";
+  readonly id = "monotonic-identity";
   readonly rule =
     "generations, leases and boot floors never decrease, and no epoch is allocated twice";
   readonly #progress: Map<string, Progress> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Checker S2: there are no phantom values.
+ * Checker `phantom-values`: there are no phantom values.
  *
  * Every value that a read returns or the final state contains must come from a put to that key that
  * did not fail and that started before the read ended. `fail` means that the put provably had no
@@ -17,7 +17,7 @@ export function phantomValues(run: RunView): Checker {
 }
 
 class PhantomValuesChecker extends BaseChecker {
-  readonly id = "S2";
+  readonly id = "phantom-values";
   readonly rule =
     "every value that is read or stored was put to that key by a write that did not fail";
 

@@ -1,11 +1,11 @@
 /**
- * Checker S13: a key is stored only on its replicas.
+ * Checker `placement`: a key is stored only on its replicas.
  *
  * A copy on any other node is never read or repaired. If that node later becomes a replica, it
  * serves the stale copy.
  *
- * Applies to members at the end of a run, since removed nodes are never queried. Checker S5
- * verifies that every replica does hold the key.
+ * Applies to members at the end of a run, since removed nodes are never queried. Checker
+ * `convergence` verifies that every replica does hold the key.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -15,7 +15,7 @@ export function placement(run: RunView): Checker {
 }
 
 class PlacementChecker extends BaseChecker {
-  readonly id = "S13";
+  readonly id = "placement";
   readonly rule = "a key is stored only on its replicas";
 
   protected override checkFinalState(run: RunView): void {

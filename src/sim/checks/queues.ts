@@ -1,6 +1,6 @@
 /**
- * Checker S54: a worker has received the element of every acknowledged push, unless the list still
- * has it. An element may arrive twice, but only if it was pushed.
+ * Checker `queues`: a worker has received the element of every acknowledged push, unless the list
+ * still has it. An element may arrive twice, but only if it was pushed.
  *
  * A claim moves its element, and can move it to another chunk. If only the removal has spread when
  * the claim's coordinator loses its disk, the element is lost. In a list with chunks, the rule
@@ -34,7 +34,7 @@ export function storedElements(run: RunView, node: NodeId, key: Key): Map<string
 }
 
 class QueuesChecker extends BaseChecker {
-  readonly id = "S54";
+  readonly id = "queues";
   readonly rule = "blocking pops lose no element of an acknowledged push";
   readonly #losses = this.track(new DataLossTracker(this.run));
   readonly #chunked: Set<Key> = new Set();

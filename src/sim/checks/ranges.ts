@@ -1,13 +1,14 @@
 /**
- * Checker S49: the pages of a range are in order, and have no duplicate, gap or deleted value.
+ * Checker `ranges`: the pages of a range are in order, and have no duplicate, gap or deleted value.
  *
  *     order, no duplicate   each key is in bounds and follows the previous one, across pages
  *     nothing invented      each value was written to its key
  *     no gap                a page has every acknowledged value that no write has replaced
  *     nothing deleted       a page has no value that an acknowledged write replaced or deleted
  *
- * The last two apply to the same writes as S9 does for a get: those that were acknowledged before
- * the page was requested, by replicas that it must overlap. Each client reads one range at a time.
+ * The last two apply to the same writes as `regular-reads` does for a get: those that were
+ * acknowledged before the page was requested, by replicas that it must overlap. Each client reads
+ * one range at a time.
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { contains } from "../../core/model/causality/context.ts";
@@ -42,7 +43,7 @@ export function ranges(run: RunView): Checker {
 }
 
 class RangesChecker extends BaseChecker {
-  readonly id = "S49";
+  readonly id = "ranges";
   readonly rule = "a range is in order, and has no duplicate, gap or deleted value";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #acknowledged: AcknowledgedWrites = new AcknowledgedWrites(
@@ -130,7 +131,7 @@ class RangesChecker extends BaseChecker {
     }
     for (const { key, writes, lossCount } of this.#expected.get(read)!) {
       if (!isInPage(key.slice(read.key.length))) continue;
-      // An entry without values is left to a get, which S9 checks.
+      // An entry without values is left to a get, which `regular-reads` checks.
       const values = returned.get(key);
       if (values?.length === 0 || this.#acknowledged.lossCount(key) !== lossCount) continue;
       for (const write of writes) this.#checkWrite(read, write, values ?? []);

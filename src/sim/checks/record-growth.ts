@@ -1,5 +1,5 @@
 /**
- * Checker B1: the size of a record is bounded.
+ * Checker `record-growth`: the size of a record is bounded.
  *
  *     siblings   after its own put, a coordinator holds at most `siblingsMax` values
  *     context    one entry each time a node became a replica of the key, plus one for each unclean
@@ -7,8 +7,8 @@
  *
  * A record that grows with every write slows down later writes until the key is unusable. The
  * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
- * more, because concurrent puts from other nodes are never rejected. Checker S1 verifies that
- * replaced siblings disappear.
+ * more, because concurrent puts from other nodes are never rejected. Checker `lost-writes` verifies
+ * that replaced siblings disappear.
  *
  * The sibling limit applies always. The context limit is checked on every member at the end of a
  * run.
@@ -33,7 +33,7 @@ export function recordGrowth(run: RunView): Checker {
 }
 
 class RecordGrowthChecker extends BaseChecker {
-  readonly id = "B1";
+  readonly id = "record-growth";
   readonly rule =
     "siblings stay within their limit, and contexts grow with restarts, not with writes";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));

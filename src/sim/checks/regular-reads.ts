@@ -1,5 +1,5 @@
 /**
- * Checker S9: a read covers every write that was acknowledged before the read started.
+ * Checker `regular-reads`: a read covers every write that was acknowledged before the read started.
  *
  * This holds across clients whenever the quorums must overlap (R + W > N). "Covers" means that the
  * context of the read includes the context of the acknowledgement: the read returns the value or
@@ -26,7 +26,7 @@ export function regularReads(run: RunView): Checker {
 }
 
 class RegularReadsChecker extends BaseChecker {
-  readonly id = "S9";
+  readonly id = "regular-reads";
   readonly rule = "when R + W > N, a read covers every write acknowledged before it started";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #acknowledged: AcknowledgedWrites = new AcknowledgedWrites(

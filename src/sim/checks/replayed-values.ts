@@ -1,5 +1,5 @@
 /**
- * Checker S20: a replaced value does not come back, even with a new dot.
+ * Checker `replayed-values`: a replaced value does not come back, even with a new dot.
  *
  *     put P of v ──▶ outcome unknown
  *                       read: v, context ──▶ D: put or delete with it ──▶ acknowledged
@@ -66,7 +66,7 @@ export function replayedValues(
 }
 
 class ReplayedValuesChecker extends BaseChecker {
-  readonly id = "S20";
+  readonly id = "replayed-values";
   readonly rule = "a value that an acknowledged write replaced does not come back with a new dot";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();

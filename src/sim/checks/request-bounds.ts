@@ -1,5 +1,5 @@
 /**
- * Checker B2: the number of requests that a node has open is bounded.
+ * Checker `request-bounds`: the number of requests that a node has open is bounded.
  *
  *     in flight   at most `inFlightMax` requests without a response
  *     open        at most three times as many, including completed ones that await late replicas
@@ -23,7 +23,7 @@ export function requestBounds(run: RunView): Checker {
 }
 
 class RequestBoundsChecker extends BaseChecker {
-  readonly id = "B2";
+  readonly id = "request-bounds";
   readonly rule = "a node's in-flight and open requests stay within their limits";
   #hasTransactions = false;
 

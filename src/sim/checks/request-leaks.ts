@@ -1,5 +1,5 @@
 /**
- * Checker B3: no request is leaked.
+ * Checker `leaks`: no request is leaked.
  *
  * Once clients are idle and every message has arrived, no node may have an open request and every
  * client operation must have completed. A leaked request blocks its client and holds its memory and
@@ -15,7 +15,7 @@ export function requestLeaks(run: RunView): Checker {
 }
 
 class RequestLeaksChecker extends BaseChecker {
-  readonly id = "B3";
+  readonly id = "leaks";
   readonly rule = "an idle cluster has no open requests on any node or client";
 
   protected override checkFinalState(run: RunView): void {

@@ -1,5 +1,5 @@
 /**
- * Checker S3: deleted and replaced values are not resurrected.
+ * Checker `resurrection`: deleted and replaced values are not resurrected.
  *
  *     on a node      a record's context only grows until it is pruned, and a dot that it covers but
  *                    no longer holds never comes back
@@ -11,7 +11,7 @@
  * The node rule applies between crashes, which may undo writes that were not durable, and between
  * data losses. The reader rule applies in bucket modes that return all siblings, while no replica
  * of the key has crashed or lost data since the first read started. It skips values with a TTL,
- * which expire at different times on different nodes (see checker S21).
+ * which expire at different times on different nodes (see checker `expiry`).
  */
 import { compareActors } from "../../core/model/causality/actor.ts";
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
@@ -34,7 +34,7 @@ export function resurrection(run: RunView): Checker {
 }
 
 class ResurrectionChecker extends BaseChecker {
-  readonly id = "S3";
+  readonly id = "resurrection";
   readonly rule = "a value that was observed as replaced or deleted never reappears";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Checker B5: hedges and retries stay within their budgets under any faults.
+ * Checker `retry-budgets`: hedges and retries stay within their budgets under any faults.
  *
  *     hedges    at most `hedgeRatio` of the reads, plus a burst of 20 per boot of a node
  *     retries   at most 10% of each client's requests, plus a burst of 100, plus one for each call
@@ -29,7 +29,7 @@ export function retryBudgets(run: RunView): Checker {
 }
 
 class RetryBudgetsChecker extends BaseChecker {
-  readonly id = "B5";
+  readonly id = "retry-budgets";
   readonly rule = "hedges and retries stay within a fraction of the requests plus a fixed burst";
   #boots: number;
   #forwarded = 0;

@@ -1,16 +1,17 @@
 /**
- * S63 and S64 judge secondary indexes. Their evidence is the history of the clients and the rows of
- * the keys. They evaluate documents by themselves, and never read an index.
+ * `index-queries` and `unique-indexes` judge secondary indexes. Their evidence is the history of
+ * the clients and the rows of the keys. They evaluate documents by themselves, and never read an
+ * index.
  *
- * S63, for each query that has read all of its pages:
+ * `index-queries`, for each query that has read all of its pages:
  *
  *     matches    each returned value is within the selection, and the values are in order
  *     complete   it has read every key whose matching value was acknowledged by a majority of the
  *                replicas before it began, and is still stored when it ends
  *     returned   a key that had the same matching value at each read is returned exactly once
  *
- * S64: once a put is acknowledged, no other key in the scope of a unique index has its value in
- * that field, if the other put came before it or the two had the same coordinator.
+ * `unique-indexes`: once a put is acknowledged, no other key in the scope of a unique index has its
+ * value in that field, if the other put came before it or the two had the same coordinator.
  */
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { bucketOf, type Key, kindOf, partitionKeyOf } from "../../core/model/ring/key.ts";
@@ -67,7 +68,7 @@ abstract class IndexChecker extends BaseChecker {
 }
 
 class QueryChecker extends IndexChecker {
-  readonly id = "S63";
+  readonly id = "index-queries";
   readonly rule = "A query of an index sees every acknowledged write, and returns only matches.";
 
   constructor(run: RunView) {
@@ -114,7 +115,7 @@ class QueryChecker extends IndexChecker {
 }
 
 class UniqueChecker extends IndexChecker {
-  readonly id = "S64";
+  readonly id = "unique-indexes";
   readonly rule = "No two keys get the same value in a unique index.";
 
   constructor(run: RunView) {

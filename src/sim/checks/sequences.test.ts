@@ -31,7 +31,7 @@ function check(...events: readonly Event[]): { checked: number; violations: numb
 const put = (value: string, ttlMs = Infinity): Command => ({ kind: "put", key: "k", value, ttlMs });
 const get = (...values: string[]): Event => [{ kind: "get", key: "k" }, { values }];
 
-test("S58: a get returns the last value and no sibling", () => {
+test("sequences: a get returns the last value and no sibling", () => {
   const puts: Event[] = [
     [put("a"), {}],
     [put("b"), {}],
@@ -41,12 +41,12 @@ test("S58: a get returns the last value and no sibling", () => {
   assert.equal(check(...puts, get("b", "a")).violations, 1);
 });
 
-test("S58: a write that has failed must have no effect", () => {
+test("sequences: a write that has failed must have no effect", () => {
   assert.equal(check([put("a"), "fail"], get()).violations, 0);
   assert.equal(check([put("a"), "fail"], get("a")).violations, 1);
 });
 
-test("S58: after an unknown outcome, a key has its old or its new value", () => {
+test("sequences: after an unknown outcome, a key has its old or its new value", () => {
   const read = (...values: string[]): ReturnType<typeof check> => {
     const parts = values.map((value) => ["", value] as const);
     return check([put("old"), {}], [put("new"), "info"], [readAll("k"), { parts }]);
@@ -57,7 +57,7 @@ test("S58: after an unknown outcome, a key has its old or its new value", () => 
   assert.equal(read().violations, 1);
 });
 
-test("S58: after an unknown outcome, only a put over a counter may leave a sum", () => {
+test("sequences: after an unknown outcome, only a put over a counter may leave a sum", () => {
   const step = { kind: "add", name: "", amount: 5, arithmetic: "integer" } as const;
   const increment: Command = { kind: "mutate", key: "k", type: "text", steps: [step] };
   const added: Event = [
@@ -71,7 +71,7 @@ test("S58: after an unknown outcome, only a put over a counter may leave a sum",
   assert.equal(violationsAfter([put("5"), {}], [put("100"), "info"]), 1);
 });
 
-test("S58: a value must expire, but a read at the time of its expiry is not checked", () => {
+test("sequences: a value must expire, but a read at the time of its expiry is not checked", () => {
   assert.equal(check([put("a", 500), {}], get("a")).violations, 1);
   assert.equal(check([put("a", 1_500), {}], get()).violations, 1);
   assert.deepEqual(check([put("a", 1_000), {}], get()), { checked: 1, violations: 0 });

@@ -1,5 +1,5 @@
 /**
- * S58: commands that are sent one after the other get the replies of a single server.
+ * `sequences`: commands that are sent one after the other get the replies of a single server.
  *
  * The checker replays `commandHistory` on the model in `single-server.ts`. The run must meet the
  * conditions of the guarantee in `docs/reference/guarantees.md`.
@@ -46,7 +46,7 @@ interface VersionedRead {
 }
 
 class SequenceChecker extends BaseChecker {
-  readonly id = "S58";
+  readonly id = "sequences";
   readonly rule = "Commands that are sent one after the other get the replies of a single server.";
   #server = new SingleServer();
   /** For each key in doubt, the server on which the write with the unknown outcome has run. */

@@ -1,7 +1,7 @@
 /**
- * Checker S59: the commands on a linearizable bucket are strictly serializable. There is one order
- * of all commands that respects real time, and in which a single server gives the same replies.
- * Their fencing tokens never decrease in that order, and differ for two puts of a key.
+ * Checker `serializability`: the commands on a linearizable bucket are strictly serializable. There
+ * is one order of all commands that respects real time, and in which a single server gives the same
+ * replies. Their fencing tokens never decrease in that order, and differ for two puts of a key.
  *
  * No command spans two groups of keys (`runner/linearizable-run.ts`), so each group is searched
  * alone. The model is a map of cells, where a cell is a text or one field of a hash. A value with a
@@ -53,7 +53,7 @@ export function serializability(run: RunView): Checker {
 }
 
 class SerializabilityChecker extends BaseChecker {
-  readonly id = "S59";
+  readonly id = "serializability";
   readonly rule = "the commands on a linearizable bucket are strictly serializable";
   /** The last position in a commit log for which each value was proposed. */
   readonly #sequences: Map<string, number> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Checker S8: session guarantees.
+ * Checker `sessions`: session guarantees.
  *
  *     read your writes   a read covers every earlier acknowledged write of the same client
  *     monotonic reads    a read covers every earlier read of the same client
@@ -54,7 +54,7 @@ export function sessions(run: RunView): Checker {
 }
 
 class SessionsChecker extends BaseChecker {
-  readonly id = "S8";
+  readonly id = "sessions";
   readonly rule =
     "a read covers the client's own writes and reads, and a session read covers all " +
     "earlier session reads";

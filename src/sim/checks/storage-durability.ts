@@ -1,5 +1,5 @@
 /**
- * Checker S15: storage either returns a durable row or reports it as damaged.
+ * Checker `storage-durability`: storage either returns a durable row or reports it as damaged.
  *
  *     written    a    b    c    d           completed: a, b
  *     restart    a    b                     or a b c, or all four: always a prefix
@@ -67,7 +67,7 @@ export function storageDurability(run: RunView): Checker {
 }
 
 class StorageDurabilityChecker extends BaseChecker {
-  readonly id = "S15";
+  readonly id = "storage-durability";
   readonly rule =
     "after a restart, a durable row is intact or reported as damaged, never absent or different";
   readonly #ledgers: Map<NodeId, NodeLedger> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Checker S53: the scripts of one coordinator are isolated, and every script is atomic.
+ * Checker `transactions`: the scripts of one coordinator are isolated, and every script is atomic.
  *
  *     isolated     of two acknowledged additions to a counter, one has seen the other
  *     seen whole   a script sees both the addition and the log entry of another script, or neither
@@ -7,8 +7,8 @@
  *
  * The first two rules apply to requests that had the same coordinator while no replica lost rows.
  * The third applies if none ever did. A script that was not acknowledged may be only in hints, so
- * for it, no node may lose a hint of its keys either. S50 checks that a script sees all earlier
- * acknowledged writes, and that discarded runs leave no trace. Applies to
+ * for it, no node may lose a hint of its keys either. `collections` checks that a script sees all
+ * earlier acknowledged writes, and that discarded runs leave no trace. Applies to
  * `runner/transaction-run.ts`.
  */
 import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
@@ -39,7 +39,7 @@ export function transactions(run: RunView): Checker {
 }
 
 class TransactionsChecker extends BaseChecker {
-  readonly id = "S53";
+  readonly id = "transactions";
   readonly rule = "the scripts of one coordinator are isolated, and every script is atomic";
   readonly #losses = this.track(new DataLossTracker(this.run));
   /** The coordinator of each acknowledged request, with the number of losses before it. */

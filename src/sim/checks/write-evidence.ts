@@ -1,6 +1,6 @@
 /**
- * Collects evidence for checker S1: the dot of each put, and the values that each write may
- * replace.
+ * Collects evidence for checker `lost-writes`: the dot of each put, and the values that each write
+ * may replace.
  *
  * A write may replace a value only if it observed it. A context claims more, namely everything ever
  * seen, and a node that lost data can get that claim wrong. This class therefore relies on the

@@ -95,7 +95,7 @@ export interface RunView {
 
 /** Verifies one invariant over a run. */
 export interface Checker {
-  /** A short, stable id such as `S1`. */
+  /** A short name such as `lost-writes`. */
   readonly id: string;
   /** The invariant in one sentence. */
   readonly rule: string;

@@ -9,7 +9,7 @@ export const BATCH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "batch-stored-by-row",
     {
       description: "a replica stores each row of a batch with a separate write",
-      checker: "S48",
+      checker: "atomic-batches",
       apply: storeByRow,
       provoke: withOrderedKeys,
     },
@@ -18,7 +18,7 @@ export const BATCH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "batch-loses-row",
     {
       description: "a coordinator does not send the last row of a batch",
-      checker: "S48",
+      checker: "atomic-batches",
       apply: omitLastRow,
       provoke: withOrderedKeys,
     },

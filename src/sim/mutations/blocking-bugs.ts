@@ -12,7 +12,7 @@ export const BLOCKING_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     "pop-without-claim",
     {
       description: "a blocking pop removes its element before the client has it",
-      checker: "S54",
+      checker: "queues",
       apply: () =>
         patchMethod(Node.prototype, "request", (original) => {
           return function (this: Node, now, requests) {
@@ -26,7 +26,7 @@ export const BLOCKING_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     "watch-only-local",
     {
       description: "a node wakes its blocked clients only for the rows that it stores itself",
-      checker: "L5",
+      checker: "wake-ups",
       apply: () => patchMethod(KeyWatches.prototype, "receive", () => () => {}),
       provoke: withBlocking,
     },
@@ -35,7 +35,7 @@ export const BLOCKING_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     "claims-not-rechecked",
     {
       description: "a blocked client waits for a write, although a claim expires without one",
-      checker: "L5",
+      checker: "wake-ups",
       apply: () =>
         patchMethod(KeyWatches.prototype, "execute", (original) => {
           return function (this: KeyWatches, now, key, action) {

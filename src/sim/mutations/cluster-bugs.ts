@@ -45,7 +45,7 @@ export const CLUSTER_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "stray-copies",
     {
       description: "a node stores keys for which it is not a replica",
-      checker: "S13",
+      checker: "placement",
       apply: strayCopies,
     },
   ],
@@ -53,7 +53,7 @@ export const CLUSTER_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "state-leaks-between-runs",
     {
       description: "a counter leaks from one run into the next",
-      checker: "S19",
+      checker: "determinism",
       apply: stateLeaksBetweenRuns,
     },
   ],

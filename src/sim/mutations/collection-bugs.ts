@@ -16,7 +16,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "sync-drops-chunks",
     {
       description: "a sync counts toward the read quorum without merging the replica's chunks",
-      checker: "S50",
+      checker: "collections",
       apply: () =>
         patchMethod(LoadedCollection.prototype, "merge", (original) => {
           return function (this: LoadedCollection, rows) {
@@ -33,7 +33,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "delete-leaves-chunks",
     {
       description: "a delete of a large collection covers only its header",
-      checker: "S50",
+      checker: "collections",
       apply: () => writeOnlyHeader(({ operation }) => operation === "delete"),
       provoke,
     },
@@ -42,7 +42,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "size-omits-header",
     {
       description: "the size of a large collection counts only the parts in its chunks",
-      checker: "S50",
+      checker: "collections",
       apply: () =>
         patchGetter(KeyView.prototype, "size", function () {
           const { stored, dataType } = this;
@@ -55,7 +55,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "push-swaps-ends",
     {
       description: "a push takes the first element of a list for its last one, and vice versa",
-      checker: "S50",
+      checker: "collections",
       apply: () =>
         patchMethod(PartOrder.prototype, "pathAt", (original) => {
           return function (this: PartOrder, rank) {
@@ -71,7 +71,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "pop-leaves-chunks",
     {
       description: "a pop returns parts of chunks without removing them",
-      checker: "S50",
+      checker: "collections",
       apply: () =>
         writeOnlyHeader(({ operation, value }) => {
           return operation === "mutate" && decodeMutation(value)?.steps[0]?.kind === "pop";

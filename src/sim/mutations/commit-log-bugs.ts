@@ -129,7 +129,7 @@ function onLostDisks(base: RunOptions): RunOptions {
 }
 
 function bug(description: string, apply: () => Undo, provoke = onChangingLeaders): InjectedBug {
-  return { description, checker: "S59", apply, provoke };
+  return { description, checker: "serializability", apply, provoke };
 }
 
 export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [

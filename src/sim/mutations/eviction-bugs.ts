@@ -11,7 +11,7 @@ export const EVICTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     "eviction-without-tombstone",
     {
       description: "an eviction removes the coordinator's row instead of writing a tombstone",
-      checker: "S52",
+      checker: "eviction",
       apply: eraseEvictedRows,
       provoke: withCache,
     },
@@ -20,7 +20,7 @@ export const EVICTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     "usage-reports-ignored",
     {
       description: "a node counts only the partitions that it stores toward a size limit",
-      checker: "S52",
+      checker: "eviction",
       apply: () => patchMethod(BucketUsage.prototype, "onReported", () => () => {}),
       provoke: withCache,
     },

@@ -70,7 +70,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "fallback-counted-early",
     {
       description: "a fallback counts towards the quorum before it stores the hint",
-      checker: "S6",
+      checker: "ack-durability",
       apply: fallbackCountedEarly,
       provoke: isolatedReplicas,
     },
@@ -79,7 +79,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "unstored-hint-counted",
     {
       description: "a fallback counts toward the write quorum before it has stored the hint",
-      checker: "S6",
+      checker: "ack-durability",
       apply: unstoredHintCounted,
       provoke: deletesOnIsolatedReplicas,
     },
@@ -88,7 +88,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "hint-dropped-on-send",
     {
       description: "a hint is removed when it is sent, not when it is acknowledged",
-      checker: "S7",
+      checker: "hint-durability",
       apply: hintDroppedOnSend,
       provoke: isolatedReplicas,
     },

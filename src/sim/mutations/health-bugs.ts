@@ -13,7 +13,7 @@ function hiding(
 ): InjectedBug {
   return {
     description,
-    checker: "S60",
+    checker: "health-verdict",
     apply: () =>
       patchMethod(
         Node.prototype,

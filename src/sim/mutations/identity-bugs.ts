@@ -109,7 +109,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "epochs-unused",
     {
       description: "a node that lost a key numbers its dots from 1 again",
-      checker: "S1",
+      checker: "lost-writes",
       apply: epochsUnused,
       provoke: frequentDataLoss,
     },
@@ -118,7 +118,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "reserved-epoch-ignored",
     {
       description: "a node continues its dots from a stale copy received from a peer",
-      checker: "S4",
+      checker: "dot-uniqueness",
       apply: reservedEpochIgnored,
       provoke: frequentDataLoss,
     },
@@ -127,7 +127,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "boot-floor-ignored",
     {
       description: "after an unclean stop, a node continues its dots from stale rows",
-      checker: "S4",
+      checker: "dot-uniqueness",
       apply: bootFloorIgnored,
       provoke: crashesOnSlowDisks,
     },
@@ -136,7 +136,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "epoch-per-put",
     {
       description: "every put allocates a new epoch, so the context grows without bound",
-      checker: "B1",
+      checker: "record-growth",
       apply: epochPerPut,
     },
   ],

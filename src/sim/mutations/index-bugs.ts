@@ -17,7 +17,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "index-answers-while-building",
     {
       description: "a member counts for a query although its backfill is not complete",
-      checker: "S63",
+      checker: "index-queries",
       apply: () => patchMethod(LocalIndexes.prototype, "lackingPartitions", () => () => []),
       provoke: withIndexes,
     },
@@ -26,7 +26,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "index-lacks-copied-rows",
     {
       description: "a member does not index the rows of repairs and transfers",
-      checker: "S63",
+      checker: "index-queries",
       apply: omitCopiedRows,
       provoke: ({ simulation }) => withIndexes(drawElasticRun(simulation.seed)),
     },
@@ -35,7 +35,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "index-needs-no-quorum",
     {
       description: "a query is satisfied with the first member that responds",
-      checker: "S63",
+      checker: "index-queries",
       apply: () =>
         patchMethod(IndexPage.prototype, "hasQuorum", () => {
           return function (this: IndexPage) {
@@ -49,7 +49,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "index-trusts-candidates",
     {
       description: "a query returns a candidate without comparing its merged value",
-      checker: "S63",
+      checker: "index-queries",
       apply: () =>
         patchMethod(IndexPage.prototype, "positionOf", (original) => {
           return function (this: IndexPage, key, value, next) {
@@ -63,7 +63,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "index-ignores-commit-log",
     {
       description: "a member lists no linearizable write that is still in its commit log",
-      checker: "S63",
+      checker: "index-queries",
       apply: () => patchMethod(CommitLogs.prototype, "unmergedRows", () => () => []),
       provoke: (base) => withIndexes(withLinearizable(base)),
     },
@@ -72,7 +72,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "unique-ignores-proposals",
     {
       description: "the check of a unique index misses the writes that wait for their log",
-      checker: "S64",
+      checker: "unique-indexes",
       apply: () => patchMethod(PreparedKeys.prototype, "addHolder", () => () => {}),
       provoke: (base) => withIndexes(withLinearizable(base)),
     },

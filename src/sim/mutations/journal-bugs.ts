@@ -17,7 +17,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "feed-skips-any-members",
     {
       description: "a change feed goes on however many members are unreachable",
-      checker: "S61",
+      checker: "change-feeds",
       apply: () => patchMethod(JournalMerge.prototype, "isTooMany", () => () => false),
       provoke: (base) => {
         const pauses = { intervalMsMean: 1_500, durationMsMax: 15_000 };
@@ -29,7 +29,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "feed-trusts-old-entries",
     {
       description: "a change feed delivers an old entry without asking whether it is current",
-      checker: "S61",
+      checker: "change-feeds",
       apply: () => patchMethod(ChangeFilter.prototype, "isCurrent", () => () => true),
       provoke: withIsolation,
     },
@@ -38,7 +38,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "journal-lacks-repairs",
     {
       description: "a member does not journal hints, repairs and expiries",
-      checker: "S61",
+      checker: "change-feeds",
       apply: omitRepairs,
       provoke: withIsolation,
     },
@@ -47,7 +47,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "journal-not-handed-over",
     {
       description: "a leaving member is removed together with its journals",
-      checker: "S61",
+      checker: "change-feeds",
       apply: () => patchGetter(JournalHandover.prototype, "pendingCount", () => 0),
       provoke: ({ simulation }) => withJournal(drawElasticRun(simulation.seed)),
     },
@@ -56,7 +56,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "journal-splits-batches",
     {
       description: "a member journals each row of a batch as an entry of its own",
-      checker: "S62",
+      checker: "restored-states",
       apply: splitEntries,
       provoke: (base) => withJournal(withOrderedKeys(base)),
     },
@@ -65,7 +65,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     "cluster-time-ignores-peers",
     {
       description: "the time of a journal entry comes from the local clock alone",
-      checker: "S62",
+      checker: "restored-states",
       apply: () => patchMethod(ClusterClock.prototype, "observe", () => () => {}),
       provoke: (base) => {
         const simulation = { ...base.simulation, wall: { offsetMsMax: 3_000 } };

@@ -111,7 +111,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "stale-generation-accepted",
     {
       description: "a node accepts an older boot of a peer after seeing a newer one",
-      checker: "S14",
+      checker: "fencing",
       apply: staleGenerationAccepted,
       provoke: frequentRestores,
     },
@@ -120,7 +120,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "no-speculative-reads",
     {
       description: "a read waits for its first replicas and never queries others",
-      checker: "L1",
+      checker: "recovery",
       apply: noSpeculativeReads,
       provoke: twoNodesDown,
     },
@@ -129,7 +129,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "unresponsive-fallback-not-replaced",
     {
       description: "an unresponsive fallback is never replaced",
-      checker: "L2",
+      checker: "write-availability",
       apply: unresponsiveFallbackNotReplaced,
       provoke: fewReplicasLeft,
     },

@@ -90,7 +90,7 @@ export const LOAD_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "in-flight-limit-ignored",
     {
       description: "a node admits an unlimited number of requests",
-      checker: "B2",
+      checker: "request-bounds",
       apply: inFlightLimitIgnored,
       provoke: overloadedNodes,
     },
@@ -157,7 +157,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "retry-unknown-puts",
     {
       description: "a put with a context is retried after an unknown outcome",
-      checker: "S20",
+      checker: "replayed-values",
       apply: () => retryUnknown(({ context }) => context.length > 0),
       provoke: retryingWriters,
     },
@@ -166,7 +166,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "retry-unknown-overwrites",
     {
       description: "a put without a context is retried after an unknown outcome",
-      checker: "S20",
+      checker: "replayed-values",
       apply: () => retryUnknown(isBlindOverwrite),
       provoke: (base) => {
         const options = retryingWriters(base);
@@ -179,7 +179,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "retry-unknown-mutations",
     {
       description: "a mutation of a collection is retried after an unknown outcome",
-      checker: "S58",
+      checker: "sequences",
       apply: () => retryUnknown(({ operation }) => operation === "mutate"),
       provoke: withSequentialClient,
     },
@@ -188,7 +188,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "unlimited-retry-budget",
     {
       description: "hedges and retries have no budget",
-      checker: "B5",
+      checker: "retry-budgets",
       apply: unlimitedRetryBudget,
       provoke: retryingWriters,
     },

@@ -68,7 +68,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "newest-only",
     {
       description: "the join keeps only the newest of several concurrent values",
-      checker: "S1",
+      checker: "lost-writes",
       apply: newestOnly,
     },
   ],
@@ -76,7 +76,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "tombstone-dropped",
     {
       description: "the join drops a tombstone in favor of a value",
-      checker: "S3",
+      checker: "resurrection",
       apply: tombstoneDropped,
     },
   ],
@@ -84,7 +84,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "repair-ignored",
     {
       description: "a replica ignores read repairs",
-      checker: "S5",
+      checker: "convergence",
       apply: repairIgnored,
     },
   ],
@@ -92,7 +92,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "counter-overwrites-siblings",
     {
       description: "an addition to a counter replaces the counts of other nodes",
-      checker: "S22",
+      checker: "counters",
       apply: counterOverwritesSiblings,
       provoke: withCounters,
     },

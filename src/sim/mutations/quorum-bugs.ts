@@ -168,7 +168,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "unknown-reported-as-failed",
     {
       description: "a write with an unknown outcome is reported as failed",
-      checker: "S2",
+      checker: "phantom-values",
       apply: unknownReportedAsFailed,
     },
   ],
@@ -176,7 +176,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "duplicate-acks-counted",
     {
       description: "a quorum counts replies instead of distinct replicas",
-      checker: "S6",
+      checker: "ack-durability",
       apply: duplicateAcksCounted,
     },
   ],
@@ -184,7 +184,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "ack-before-durable",
     {
       description: "the coordinator's own copy counts before it is durable",
-      checker: "S6",
+      checker: "ack-durability",
       apply: ackBeforeDurable,
     },
   ],
@@ -192,7 +192,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "read-quorum-ignored",
     {
       description: "one replica satisfies a read at any level",
-      checker: "S8",
+      checker: "sessions",
       apply: readQuorumIgnored,
     },
   ],
@@ -200,7 +200,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "write-back-not-awaited",
     {
       description: "a session read responds before its write-back completes",
-      checker: "S8",
+      checker: "sessions",
       apply: writeBackNotAwaited,
       provoke: busySessions,
     },
@@ -209,7 +209,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "sessions-unchecked",
     {
       description: "a session read returns a value that only one replica holds",
-      checker: "S8",
+      checker: "sessions",
       apply: sessionsUnchecked,
       provoke: busySessions,
     },
@@ -218,7 +218,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "digest-mismatch-ignored",
     {
       description: "a read treats a digest mismatch as a match",
-      checker: "S9",
+      checker: "regular-reads",
       apply: digestMismatchIgnored,
     },
   ],
@@ -226,7 +226,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "operations-leaked",
     {
       description: "a finished operation stays in the table of open operations",
-      checker: "B3",
+      checker: "leaks",
       apply: operationsLeaked,
     },
   ],

@@ -13,7 +13,7 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "range-short-read",
     {
       description: "a range returns keys beyond the end of one replica's page",
-      checker: "S49",
+      checker: "ranges",
       apply: () => patchMethod(RangePage.prototype, "covers", () => () => true),
       provoke: withStaleReplicas,
     },
@@ -22,7 +22,7 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "range-omits-tombstones",
     {
       description: "a replica leaves tombstones out of its page",
-      checker: "S49",
+      checker: "ranges",
       apply: omitTombstones,
       provoke: withStaleReplicas,
     },
@@ -31,7 +31,7 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     "range-repeats-key",
     {
       description: "a page continues before its last key, so the next page repeats that key",
-      checker: "S49",
+      checker: "ranges",
       apply: continueTooEarly,
       provoke: withOrderedKeys,
     },

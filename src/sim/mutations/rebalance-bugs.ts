@@ -128,7 +128,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "empty-replica-counts",
     {
       description: "a replica counts toward read quorums before it is refilled",
-      checker: "S9",
+      checker: "regular-reads",
       apply: emptyReplicaCounts,
       provoke: frequentDiskLosses,
     },
@@ -137,7 +137,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "refill-ends-early",
     {
       description: "a partition counts as refilled before its rows have arrived",
-      checker: "S9",
+      checker: "regular-reads",
       apply: refillEndsEarly,
       provoke: frequentDiskLosses,
     },
@@ -146,7 +146,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "joint-quorum-ignored",
     {
       description: "during a move, any W of the old and new replicas form a write quorum",
-      checker: "S6",
+      checker: "ack-durability",
       apply: jointQuorumIgnored,
       provoke: frequentRebalances,
     },
@@ -155,7 +155,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "transfer-truncated",
     {
       description: "a new replica starts serving after a partial transfer",
-      checker: "S9",
+      checker: "regular-reads",
       apply: transferTruncated,
       provoke: frequentRebalances,
     },
@@ -164,7 +164,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "cleanup-skipped",
     {
       description: "a node keeps the rows of partitions that it no longer owns",
-      checker: "L1",
+      checker: "recovery",
       apply: cleanupSkipped,
       provoke: frequentRebalances,
     },
@@ -173,7 +173,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "progress-flood",
     {
       description: "members repeat their progress reports without a delay",
-      checker: "B4",
+      checker: "layout-traffic",
       apply: progressFlood,
       provoke: frequentRebalances,
     },

@@ -12,7 +12,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "local-write-is-global",
     {
       description: "a local-quorum write waits for a majority of all replicas",
-      checker: "L6",
+      checker: "region-isolation",
       apply: () => replaceLevel("w", "local-quorum", "quorum"),
       provoke: withRegions,
     },
@@ -21,7 +21,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "no-hints-for-regions",
     {
       description: "no hint is stored for a write that a cut link has dropped",
-      checker: "L6",
+      checker: "region-isolation",
       apply: () => patchMethod(QuorumWrite.prototype, "hintUnacknowledged", () => () => {}),
       provoke: withRegions,
     },
@@ -30,7 +30,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "each-quorum-is-local",
     {
       description: "an each-quorum write waits only for its own region",
-      checker: "S56",
+      checker: "region-loss",
       apply: () => replaceLevel("w", "each-quorum", "local-quorum"),
       provoke: withRegions,
     },
@@ -39,7 +39,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "local-quorum-reads-one",
     {
       description: "a local-quorum read uses one replica",
-      checker: "S9",
+      checker: "regular-reads",
       apply: () => replaceLevel("r", "local-quorum", "local-one"),
       provoke: withRegions,
     },
@@ -48,7 +48,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "relay-drops-writes",
     {
       description: "a relay does not pass writes on, so that they cross the link again as hints",
-      checker: "S57",
+      checker: "region-traffic",
       apply: dropRelayedWrites,
       provoke: withRegions,
     },

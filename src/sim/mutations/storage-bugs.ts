@@ -164,7 +164,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "ack-before-sync",
     {
       description: "the log engine reports a row as durable before syncing it",
-      checker: "S15",
+      checker: "storage-durability",
       apply: ackBeforeSync,
       provoke: frequentPowerLoss,
     },
@@ -173,7 +173,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "failed-sync-retried",
     {
       description: "a failed sync is retried and its success is trusted",
-      checker: "S15",
+      checker: "storage-durability",
       apply: failedSyncRetried,
       provoke: syncsFail,
     },
@@ -182,7 +182,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "recovery-truncates-too-much",
     {
       description: "recovery truncates more than the torn tail of the log",
-      checker: "S15",
+      checker: "storage-durability",
       apply: recoveryTruncatesTooMuch,
       provoke: frequentPowerLoss,
     },
@@ -191,7 +191,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "barrier-ignored",
     {
       description: "a hint file omits a row whose replacement is not durable yet",
-      checker: "S15",
+      checker: "storage-durability",
       apply: barrierIgnored,
       provoke: powerLossOnSlowDisks,
     },
@@ -200,7 +200,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "stale-load-cached",
     {
       description: "a row changes while it is being loaded, and the old row is cached",
-      checker: "S1",
+      checker: "lost-writes",
       apply: staleLoadCached,
       provoke: slowReads,
     },
@@ -209,7 +209,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "always-marked-clean",
     {
       description: "a killed node boots as if it had stopped cleanly",
-      checker: "S4",
+      checker: "dot-uniqueness",
       apply: alwaysMarkedClean,
       provoke: powerLossOnSlowDisks,
     },
@@ -218,7 +218,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "lease-before-durable",
     {
       description: "epochs are allocated before their lease is durable",
-      checker: "S17",
+      checker: "monotonic-identity",
       apply: leaseBeforeDurable,
       provoke: frequentPowerLoss,
     },
@@ -275,7 +275,7 @@ export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "clean-stop-after-rejected-write",
     {
       description: "a stop counts as clean even though a full disk rejected rows",
-      checker: "S4",
+      checker: "dot-uniqueness",
       apply: cleanStopAfterRejectedWrite,
       provoke: stopsWithFullDisks,
     },
@@ -284,7 +284,7 @@ export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "ack-on-full-disk",
     {
       description: "a write that a full disk rejected is acknowledged",
-      checker: "S6",
+      checker: "ack-durability",
       apply: ackOnFullDisk,
       provoke: frequentFullDisks,
     },

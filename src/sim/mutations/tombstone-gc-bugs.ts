@@ -163,7 +163,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "stale-gc-epoch-accepted",
     {
       description: "a message from before a tombstone was collected is still accepted",
-      checker: "S3",
+      checker: "resurrection",
       apply: staleGcEpochAccepted,
       provoke: frequentDeletes,
     },
@@ -172,7 +172,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "gc-reuses-epochs",
     {
       description: "a GC round relies on epoch changes from before it started watching",
-      checker: "S3",
+      checker: "resurrection",
       apply: gcReusesEpochs,
       provoke: frequentDeletes,
     },
@@ -181,7 +181,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "gc-ignores-hints",
     {
       description: "a tombstone is collected while a hint still holds the value",
-      checker: "S3",
+      checker: "resurrection",
       apply: gcIgnoresHints,
       provoke: (base) => isolatedReplicas(frequentDeletes(base)),
     },
@@ -190,7 +190,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "gc-ignores-replicas",
     {
       description: "a tombstone is collected while a replica still holds the value",
-      checker: "S3",
+      checker: "resurrection",
       apply: gcIgnoresReplicas,
       provoke: deletesWithoutHints,
     },
@@ -199,7 +199,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "pruned-without-round",
     {
       description: "a version vector is pruned while a replica still holds a replaced value",
-      checker: "S3",
+      checker: "resurrection",
       apply: prunedWithoutRound,
     },
   ],
@@ -207,7 +207,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "restore-check-skipped",
     {
       description: "a restored disk is accepted without checking with peers",
-      checker: "S3",
+      checker: "resurrection",
       apply: restoreCheckSkipped,
       provoke: restoresAfterDeletes,
     },
@@ -216,7 +216,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "expiry-ignored",
     {
       description: "values with a TTL never expire",
-      checker: "S21",
+      checker: "expiry",
       apply: expiryIgnored,
       provoke: shortTtls,
     },
@@ -225,7 +225,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "ttl-in-seconds",
     {
       description: "a TTL in milliseconds is interpreted as seconds",
-      checker: "S21",
+      checker: "expiry",
       apply: ttlInSeconds,
       provoke: shortTtls,
     },

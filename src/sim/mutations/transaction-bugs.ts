@@ -13,7 +13,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "script-ignores-conflicts",
     {
       description: "a script commits although another write has changed a key that it read",
-      checker: "S53",
+      checker: "transactions",
       apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
       provoke: withTransactions,
     },
@@ -22,7 +22,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "batch-ignores-checks",
     {
       description: "an atomic batch commits although one of its checks has failed",
-      checker: "S58",
+      checker: "sequences",
       apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
       provoke: withSequentialClient,
     },
@@ -31,7 +31,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "range-check-trusts-local-rows",
     {
       description: "a range is checked against the rows of the coordinator alone",
-      checker: "S58",
+      checker: "sequences",
       apply: () =>
         patchMethod(PreparedRange.prototype, "records", (original) => {
           return function (this: PreparedRange, partition) {
@@ -50,7 +50,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "script-commits-in-part",
     {
       description: "the write of a script lacks its first key",
-      checker: "S53",
+      checker: "transactions",
       apply: () =>
         patchMethod(Draft.prototype, "allChanges", (original) => {
           return function (this: Draft, written) {

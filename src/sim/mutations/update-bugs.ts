@@ -13,7 +13,7 @@ export const UPDATE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     "stale-write-condition",
     {
       description: "a conditional write is checked against the row from before its prepare",
-      checker: "S30",
+      checker: "conditional-writes",
       apply: checkAgainstEarlierRow,
       provoke: (base) => ({ ...base, workload: { ...base.workload, keys: 1, updateRate: 1 } }),
     },

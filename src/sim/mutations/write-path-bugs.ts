@@ -13,7 +13,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "skipped-prepare",
     {
       description: "a mutation that only adds data does not wait for a read quorum",
-      checker: "S58",
+      checker: "sequences",
       apply: () =>
         patchMethod(MutationPlan.prototype, "reads", (original) => {
           return function (this: MutationPlan, now, write) {
@@ -32,7 +32,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     "forwarder-always-matches",
     {
       description: "the replica that forwards a request counts toward R whatever its digest is",
-      checker: "S58",
+      checker: "sequences",
       apply: () =>
         patchMethod(Coordinator.prototype, "request", (original) => {
           return function (this: Coordinator, now, request, forwarder, digest) {
@@ -50,7 +50,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
     {
       description:
         "a coordinator takes the report of a conflict with an overwrite for an acknowledgment",
-      checker: "S58",
+      checker: "sequences",
       apply: () =>
         patchMethod(Coordinator.prototype, "onWriteConflict", () => {
           return function (this: Coordinator, now, from, id) {

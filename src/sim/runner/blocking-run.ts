@@ -3,7 +3,7 @@
  * of a node and claim what they pop, as the clients of the Redis gateway do.
  *
  * A later push would hide a lost wake-up, so the producer moves from list to list while the workers
- * stay. Finding L5 means that an element was left for a worker that stayed asleep.
+ * stay. Finding `wake-ups` means that an element was left for a worker that stayed asleep.
  *
  *     drawn from the seed   network, storage, clients, fault kinds and rates
  *     overridden            as in a collection run, but half of the seeds keep a list in one row

@@ -1,5 +1,5 @@
 /**
- * Check S19: the same seed gives the same trace.
+ * Check `determinism`: the same seed gives the same trace.
  *
  * A nondeterministic run cannot be replayed, shrunk or debugged. The trace hash covers the instant,
  * kind, endpoints and message of every event.

@@ -1,6 +1,6 @@
 /**
  * Runs in which concurrent clients use a linearizable bucket, for `gramme sim --linearizable`.
- * Checker S59 searches for a serial order of their commands.
+ * Checker `serializability` searches for a serial order of their commands.
  *
  *     drawn from the seed   network, clients, fault kinds and rates, the size of chunks
  *     overridden            few keys, so that clients conflict; no levels or sessions; short TTLs

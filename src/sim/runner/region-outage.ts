@@ -1,11 +1,13 @@
 /**
  * The last phase of a run with regions. It starts on a healthy, converged cluster.
  *
- *     connected   S57   a write crosses the link to each other region exactly once
- *     cut         L6    every local request succeeds without a retry or a wait, and the lag grows
- *     healed      L6    local requests still succeed; the regions catch up without any read
- *     destroyed   S56   a region is lost just as it acknowledges an `each-quorum` write, and a
- *                       local read in every other region returns that write
+ * 1. Connected (`region-traffic`): a write crosses the link to each other region exactly once.
+ * 2. Cut (`region-isolation`): every local request succeeds without a retry or a wait, and the lag
+ *    grows.
+ * 3. Healed (`region-isolation`): local requests still succeed, and the regions catch up without
+ *    any read.
+ * 4. Destroyed (`region-loss`): a region is lost just as it acknowledges an `each-quorum` write,
+ *    and a local read in every other region returns that write.
  *
  * The rules do not apply to a key that is evicted, or that a replica reports as damaged because of
  * disk corruption in the fault phase.
@@ -29,7 +31,7 @@ const KEYS = 4;
 
 export interface OutageFinding {
   readonly verdict: "safety" | "liveness";
-  readonly checker: "S56" | "S57" | "L6";
+  readonly checker: "region-loss" | "region-traffic" | "region-isolation";
   readonly detail: string;
 }
 
@@ -115,7 +117,7 @@ export class RegionOutage {
       if (this.#excused.has(key)) continue;
       if (regions.toSorted().join() === others.join() && sim.isConverged(key)) continue;
       const detail = `${key} was sent to [${regions.join()}], but must reach ${others.join()} once`;
-      this.#findings.push({ verdict: "safety", checker: "S57", detail });
+      this.#findings.push({ verdict: "safety", checker: "region-traffic", detail });
     }
   }
 
@@ -210,7 +212,7 @@ export class RegionOutage {
       this.#complete(get);
       if (get.entry.returned?.[0] === "survivor" || this.#excused.has(put.entry.key)) continue;
       const detail = `${reader} lacks an each-quorum write after the loss of ${this.#region}`;
-      this.#findings.push({ verdict: "safety", checker: "S56", detail });
+      this.#findings.push({ verdict: "safety", checker: "region-loss", detail });
     }
     cut.heal();
     for (const id of lost) sim.node(id).restart(this.#options.losesDisks ? "lost" : "default");
@@ -226,6 +228,6 @@ export class RegionOutage {
   }
 
   #fail(detail: string): void {
-    this.#findings.push({ verdict: "liveness", checker: "L6", detail });
+    this.#findings.push({ verdict: "liveness", checker: "region-isolation", detail });
   }
 }

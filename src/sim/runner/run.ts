@@ -12,10 +12,11 @@
  * The verdict is the most severe finding: a node exception, then a safety violation, then a
  * liveness violation.
  *
- * The safety phase is also called the fault phase. Findings L1 and L2 come from this file, not from
- * a `Checker`: L2 is a write without a context that the subset failed to serve, and L1 covers the
- * other liveness failures, except that uncollected tombstones are reported under checker B3. L5
- * comes from `blocking-run.ts`.
+ * The safety phase is also called the fault phase. Findings `recovery` and `write-availability`
+ * come from this file, not from a `Checker`: `write-availability` is a write without a context that
+ * the subset failed to serve, and `recovery` covers the other liveness failures, except that
+ * uncollected tombstones are reported under checker `leaks`. `wake-ups` comes from
+ * `blocking-run.ts`.
  */
 import { BlockingWorkload } from "./blocking-run.ts";
 import { CollectionWorkload } from "./collection-run.ts";
@@ -68,7 +69,10 @@ export type Verdict = "ok" | "crash" | "safety" | "liveness";
 export interface Finding {
   /** The kind of failure. */
   readonly verdict: Exclude<Verdict, "ok">;
-  /** The checker id: `node` for an exception, and `L1` or `L2` for a missed liveness deadline. */
+  /**
+   * The checker id: `node` for an exception, and `recovery` or `write-availability` for a
+   * missed liveness deadline.
+   */
   readonly checker: string;
   /** A description of the failure. */
   readonly detail: string;
@@ -215,14 +219,14 @@ class Run {
     this.#heal();
     this.#finishJournals();
     if (indexes !== undefined && this.#isHealthy && this.#findings.length === 0) {
-      for (const detail of indexes.finish()) this.#report("liveness", "L1", detail);
+      for (const detail of indexes.finish()) this.#report("liveness", "recovery", detail);
       // In a linearizable bucket, a read of an expired key removes it, which is a write.
       this.#expectConvergence();
     }
     this.#runCheckers();
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
-    for (const detail of wrong ?? []) this.#report("safety", "S60", detail);
+    for (const detail of wrong ?? []) this.#report("safety", "health-verdict", detail);
     return this.#summary(workload, nemesis);
   }
 
@@ -282,7 +286,8 @@ class Run {
     this.#runFor(this.#drainMs());
     this.#settleCollections();
     this.#finishBlocking();
-    for (const detail of this.#sequential?.finish() ?? []) this.#report("liveness", "L1", detail);
+    for (const detail of this.#sequential?.finish() ?? [])
+      this.#report("liveness", "recovery", detail);
     this.#expectTombstoneGc();
     // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
@@ -291,7 +296,8 @@ class Run {
       this.#expectConvergence();
     }
     this.#expectRegionOutage();
-    for (const detail of this.#linearizable?.finish() ?? []) this.#report("liveness", "L1", detail);
+    for (const detail of this.#linearizable?.finish() ?? [])
+      this.#report("liveness", "recovery", detail);
     this.#settleCollections();
     // Two regions remove a tombstone or an expired value at different times, and the final reads of
     // the collections can detect a damaged row.
@@ -302,7 +308,7 @@ class Run {
 
   #finishJournals(): void {
     if (this.#journals === undefined || !this.#isHealthy) return;
-    for (const detail of this.#journals.finish()) this.#report("liveness", "L1", detail);
+    for (const detail of this.#journals.finish()) this.#report("liveness", "recovery", detail);
   }
 
   #expectRegionOutage(): void {
@@ -348,7 +354,7 @@ class Run {
     for (const node of recovering()) {
       this.#report(
         "liveness",
-        "L1",
+        "recovery",
         `${node} did not recover its acceptor state in ${ACCEPTOR_RECOVERY_WITHIN_MS} ms`,
       );
     }
@@ -394,7 +400,7 @@ class Run {
       const detail =
         `${probe.describe()} did not succeed in ${withinMs} ms, ` +
         `with ${subset.members.join(" ")} left`;
-      this.#report("liveness", probe.goal === "write" ? "L2" : "L1", detail);
+      this.#report("liveness", probe.goal === "write" ? "write-availability" : "recovery", detail);
     }
   }
 
@@ -404,7 +410,7 @@ class Run {
     const areUp = (): boolean => sim.areAllUp || sim.exceptions.length > 0;
     if (sim.runUntil(areUp, { within: BOOT_WITHIN_MS })) return;
     for (const node of sim.nodes.filter((each) => !sim.isUp(each))) {
-      this.#report("liveness", "L1", `${node} did not boot in ${BOOT_WITHIN_MS} ms`);
+      this.#report("liveness", "recovery", `${node} did not boot in ${BOOT_WITHIN_MS} ms`);
     }
   }
 
@@ -488,7 +494,7 @@ class Run {
     const { epoch, change } = sim.layout;
     const stages = change === undefined ? "no change is in progress" : change.stages.join("");
     const detail = `layout ${epoch} did not finish in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
-    this.#report("liveness", "L1", `${detail}; ${sim.layoutBlockers}`);
+    this.#report("liveness", "recovery", `${detail}; ${sim.layoutBlockers}`);
   }
 
   /**
@@ -508,7 +514,7 @@ class Run {
       if (!sim.members.includes(node)) continue;
       for (const probe of probes.filter(({ isDone }) => !isDone)) {
         const detail = `${probe.describe()} did not succeed in ${withinMs} ms`;
-        this.#report("liveness", "L1", detail);
+        this.#report("liveness", "recovery", detail);
       }
     }
   }
@@ -575,12 +581,12 @@ class Run {
     }
     for (const { node, key } of sim.hints) {
       const detail = `${node} still stores a hint for ${key} after ${CONVERGE_WITHIN_MS} ms`;
-      this.#report("liveness", "L1", detail);
+      this.#report("liveness", "recovery", detail);
     }
     for (const key of sim.keys.filter((each) => !sim.isConverged(each))) {
       this.#report(
         "liveness",
-        "L1",
+        "recovery",
         `the replicas of ${key} still differ after ${CONVERGE_WITHIN_MS} ms`,
       );
     }
@@ -601,7 +607,7 @@ class Run {
 
   #finishBlocking(): void {
     if (this.#blocking === undefined) return;
-    for (const detail of this.#blocking.finish()) this.#report("liveness", "L5", detail);
+    for (const detail of this.#blocking.finish()) this.#report("liveness", "wake-ups", detail);
     this.#runFor(this.#drainMs());
   }
 
@@ -627,11 +633,11 @@ class Run {
     const sim = this.#sim;
     this.#until(() => sim.tombstones.length + sim.prunableRows.length === 0, GC_WITHIN_MS);
     for (const { node, key } of sim.prunableRows) {
-      this.#report("liveness", "B3", `${node} has not pruned ${key} after ${GC_WITHIN_MS} ms`);
+      this.#report("liveness", "leaks", `${node} has not pruned ${key} after ${GC_WITHIN_MS} ms`);
     }
     for (const { node, key } of sim.collectableTombstones) {
       const detail = `${node} still has the tombstone of ${key} after ${GC_WITHIN_MS} ms`;
-      this.#report("liveness", "B3", detail);
+      this.#report("liveness", "leaks", detail);
     }
   }
 
@@ -639,7 +645,7 @@ class Run {
     for (const { entry } of this.#sim.pendingOperations) {
       const { operation, key, client, sequence } = entry;
       const description = `${operation} ${key} of ${client} (number ${sequence})`;
-      this.#report("liveness", "L1", `${entry.node} never replied to ${description}`);
+      this.#report("liveness", "recovery", `${entry.node} never replied to ${description}`);
     }
   }
 
@@ -703,7 +709,7 @@ class Run {
       if (this.#sim.events > EVENTS_MAX) {
         return this.#report(
           "liveness",
-          "L1",
+          "recovery",
           `the cluster is still busy after ${EVENTS_MAX} events`,
         );
       }

@@ -1,6 +1,7 @@
 /**
  * Runs in which one client sends commands of every kind, one after the other and through any node,
- * for `gramme sim --sequential`. Checker S58 compares the replies with those of a single server.
+ * for `gramme sim --sequential`. Checker `sequences` compares the replies with those of a single
+ * server.
  *
  *     drawn from the seed   network, storage, cluster size, the size of chunks
  *     overridden            whatever the guarantee requires: strict majority quorums, no data loss

@@ -1,5 +1,6 @@
 /**
- * Checker S60 compares the verdict on a cluster, and `safe-to-stop`, with what clients really get.
+ * Checker `health-verdict` compares the verdict on a cluster, and `safe-to-stop`, with what clients
+ * really get.
  *
  *     write keys ─▶ inject faults ─▶ 10 s ─▶ verdict ─▶ probe ─▶ safe to stop? ─▶ stop ─▶ probe
  *
