@@ -247,7 +247,7 @@ export function commandIn(args: readonly string[]): string | undefined {
 /** The program lists all commands, but only the needed ones have their flags and actions. */
 export async function createProgram(isNeeded: (name: string) => boolean): Promise<Command> {
   const program = new CliCommand("gramme")
-    .description("Gramme: a leaderless, always-writable, replicated key-value store.")
+    .description("Gramme: a leaderless, highly available, replicated key-value store.")
     .version(VERSION, "-v, --version", "print the version")
     .helpOption("-h, --help", "show help")
     .addHelpText("after", OVERVIEW)

@@ -134,4 +134,5 @@ export type {
   DeclaredLevel,
   DeclaredMode,
   LimitPolicy,
+  QuorumKind,
 } from "../core/model/ring/catalogue.ts";

@@ -23,6 +23,7 @@ import {
   DECLARED_MODES,
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
+  QUORUM_KINDS,
 } from "../core/model/ring/catalogue.ts";
 import {
   CONTACTS_MAX,
@@ -295,6 +296,7 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
   sharded: v.nullish(v.boolean()),
   r: LEVEL,
   w: LEVEL,
+  quorums: v.nullish(v.picklist(QUORUM_KINDS)),
   ttlMs: v.nullish(COUNT),
   maxBytes: v.nullish(COUNT),
   maxKeys: v.nullish(COUNT),

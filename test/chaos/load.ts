@@ -39,7 +39,6 @@ export interface LoadOperation {
 const NO_NODE = "" as NodeId;
 const GET_SHARE = 0.45;
 const PUT_SHARE = 0.45;
-const STRICT_SHARE = 0.4;
 const WEAK_SHARE = 0.15;
 const SESSION_SHARE = 0.15;
 const CONTEXT_SHARE = 0.6;
@@ -114,16 +113,13 @@ export class Load {
     const mode: BucketMode = index % 2 === 0 ? "overwrite" : "siblings";
     const key = keyOf(mode, `k${index}`);
     const drawn = random.fraction();
-    const strictness = random.fraction();
+    const level = random.chance(WEAK_SHARE) ? 1 : "default";
     const [hasContext, isOld] = [random.chance(CONTEXT_SHARE), random.chance(OLD_SHARE)];
-    const isStrict = strictness < STRICT_SHARE;
-    const level = strictness >= 1 - WEAK_SHARE ? 1 : 2;
-    const levels = { r: level, w: level, pr: isStrict ? level : 1, pw: isStrict ? level : 1 };
     const mayRetry = random.chance(RETRY_SHARE);
     const session = random.chance(SESSION_SHARE);
     const isLong = random.chance(LONG_SHARE);
     const length = random.integer(isLong ? LONG_BYTES_MAX : VALUE_BYTES_MAX);
-    const common = { key, mode, session, ...levels };
+    const common = { key, mode, session, r: level, w: level } as const;
     if (drawn < GET_SHARE) {
       const request = clientRequest({ operation: "get", ...common });
       return { key, request, value: undefined, mayRetry };

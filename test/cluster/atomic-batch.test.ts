@@ -121,7 +121,7 @@ test("atomic batch: a replica with much larger rows than the coordinator does no
 
 test("atomic batch: a fallback stores the hints of all rows", () => {
   const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
-  const config = { pw: 1, hintBytesMax, hintBytesPerTargetMax };
+  const config = { sloppyQuorums: true, hintBytesMax, hintBytesPerTargetMax };
   const cluster = new SmallCluster({ others: 1, config });
   cluster.disconnect("a", "c");
   cluster.disconnect("x", "c");

@@ -210,7 +210,7 @@ test("batch checks: a put in a batch clears the chunks of a large collection", (
 });
 
 test("batch checks: a batch that writes nothing needs only a read quorum", () => {
-  const cluster = new SmallCluster({ config: { pr: 1 } });
+  const cluster = new SmallCluster({ config: { sloppyQuorums: true } });
   cluster.disconnect("a", "c");
   assert.equal(kindOrCode(cluster.do("a", batch({ checks: [rangeIs()] }, { w: "all" }))), "result");
   const unread = batch({ checks: [rangeIs()] }, { r: "all" });
@@ -222,4 +222,19 @@ test("batch checks: after an unknown outcome, a batch with checks is sent again 
   const remove = { ...put(TWO, ""), operation: "delete", context: bytesOf("context") } as const;
   assert.ok(isRetryable("OUTCOME_UNKNOWN", batch({ checks })));
   assert.ok(!isRetryable("OUTCOME_UNKNOWN", batch({ checks, items: [remove] })));
+});
+
+test("batch checks: the update that replaces the results of two coordinators reports the conflict", () => {
+  const cluster = new SmallCluster();
+  const update = (text: string, version: KeyVersion): ClientRequest =>
+    batch({ checks: [{ key: ONE, version }], items: [put(ONE, text)] }, { forwarded: true });
+  for (const at of "ab") cluster.submit(at, update(at, ABSENT_VERSION));
+  cluster.run();
+  assert.equal(cluster.at("a").values(ONE).length, 2);
+  for (const text of ["next", "last"]) {
+    cluster.do("a", update(text, preview(cluster, ONE).version));
+    assert.deepEqual(cluster.at("a").values(ONE), [text]);
+    const { events } = cluster.at("a");
+    assert.equal(events.filter(({ kind }) => kind === "siblings-overwritten").length, 1);
+  }
 });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { bytesOf, KEY, SmallCluster, kindOrCode } from "../support/small-cluster.ts";
 
-const WITH_HINTS = { pw: "one", pr: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+const WITH_HINTS = { sloppyQuorums: true, hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
 
 /** Returns a cluster in which replica b is disconnected from all other nodes. */
 function withoutB(others: number): SmallCluster {

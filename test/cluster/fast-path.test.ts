@@ -1,6 +1,7 @@
 /** Tests requests that reach a node together: their frames, and every way out of the fast path. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
@@ -141,4 +142,22 @@ test("fast path: other requests run in order with those around them", () => {
   assert.deepEqual(kindsOf(cluster, ids), ["stored", "stored", "stored", "INVALID_REQUEST"]);
   for (const name of "abc") assert.deepEqual(cluster.at(name).values(X), ["3"]);
   cluster.finish();
+});
+
+test("fast path: a promoted put counts fallbacks only if its bucket has sloppy quorums", () => {
+  const cluster = new SmallCluster({
+    others: 2,
+    catalogue: new Catalogue([["sloppy", { quorums: "sloppy" }]]),
+    config: { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 },
+  });
+  const ids = cluster.submitAll("a", [put(keyOf("sloppy", "x"), "1"), put(X, "1")]);
+  assert.deepEqual(transitOf(cluster), ["a>b request-batch", "a>c request-batch"]);
+  cluster.drop({ from: "a" });
+  cluster.run();
+  cluster.advance(DEFAULT_CONFIG.fallbackDelayMs + 10);
+  cluster.run();
+  cluster.advance(DEFAULT_CONFIG.requestTimeoutMs);
+  assert.deepEqual(kindsOf(cluster, ids), ["stored", "OUTCOME_UNKNOWN"]);
+  const strict = cluster.reply(ids[1]!);
+  assert.equal(strict?.kind === "failed" && strict.got, 1);
 });

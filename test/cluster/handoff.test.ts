@@ -5,7 +5,7 @@ import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { SmallCluster } from "../support/small-cluster.ts";
 
-const WITH_HINTS = { pw: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+const WITH_HINTS = { sloppyQuorums: true, hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
 
 function keysFor(cluster: SmallCluster, at: string, target: string): number {
   const { targets } = cluster.at(at).node.hints(cluster.now, { kind: "list" });

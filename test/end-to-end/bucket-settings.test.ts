@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { Mode } from "#src/gateway/grpc/generated/gramme/v1/call_pb.ts";
-import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
+import { Catalogue, QuorumKind } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { connect, json, open, resolver, text } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
@@ -58,6 +58,8 @@ test("settings: an embedded node validates, merges and stores them", async () =>
       { r: 2 },
       { mode: "merge" },
       { ttl: 5 },
+      { quorums: "loose" },
+      { mode: "linearizable", quorums: "sloppy" },
       { maxKeys: 1.5 },
     ]) {
       await assert.rejects(db.configure(change as object), { code: "INVALID_ARGUMENT" });
@@ -151,7 +153,7 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   assert.match(refused.stderr, /bucket jobs has mode linearizable, but the request has mode lww/);
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
-  assert.match(stdout, /^cache +- +- +1 +all +1 h +1 GiB +5000 +- +- +- +~?\d+ +\d/m);
+  assert.match(stdout, /^cache +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +~?\d+ +\d/m);
   const { buckets } = await dev.json(["bucket", "list"]);
   assert.ok((buckets as { name: string }[]).some(({ name }) => name === "undeclared"));
   const journaled = ["bucket", "set", "orders", "--journal", "1h", "--journal-max-bytes", "1GiB"];
@@ -194,6 +196,9 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   await catalogue.setBucketSettings({ bucket: "carts", settings });
   assert.deepEqual(await (await http("buckets/carts/settings")).json(), { mode: "siblings", w: 3 });
   assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.LINEARIZABLE);
+  const strict = { bucket: "carts", settings: { quorums: QuorumKind.STRICT } };
+  assert.equal((await catalogue.setBucketSettings(strict)).settings?.quorums, QuorumKind.STRICT);
+  assert.deepEqual(await (await http("buckets/carts/settings")).json(), { quorums: "strict" });
   const journaled = { bucket: "carts", settings: { journal: { retentionMs: 60_000n } } };
   const { settings: set } = await catalogue.setBucketSettings(journaled);
   assert.deepEqual([set?.journal?.retentionMs, set?.journal?.maxBytes], [60_000n, 0n]);

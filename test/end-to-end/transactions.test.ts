@@ -340,3 +340,24 @@ test("transaction: siblings need a merge rule, and a put replaces them and can k
   assert.deepEqual((await bucket.getSiblings("k")).values, [6]);
   assert.ok((await bucket.ttl("k"))! <= 3_600_000);
 });
+
+test("transaction: in an overwrite bucket, it continues from the sibling that get returns", async () => {
+  const bucket = remote.bucket("overwritten", json<number>());
+  const key = ["k", 1] as const;
+  const doublings = [
+    () => bucket.update(key, (value) => value! * 2),
+    () => bucket.transaction(async (tx) => tx.put(key, (await tx.get(key))! * 2)),
+    () =>
+      bucket.transaction(async (tx) => {
+        for await (const { value } of tx.range({ prefix: ["k"] })) tx.put(key, value * 2);
+      }),
+  ];
+  for (const double of doublings) {
+    const { context } = await bucket.put(key, 0);
+    for (const value of [3, 5]) await bucket.put(key, value, { context, w: "all" });
+    assert.equal((await bucket.getSiblings(key)).values.length, 2);
+    const current = await bucket.get(key);
+    await double();
+    assert.deepEqual((await bucket.getSiblings(key)).values, [current! * 2]);
+  }
+});

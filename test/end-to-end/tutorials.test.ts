@@ -37,8 +37,10 @@ const START_COMMAND = "npm ci && npm start";
 /** test/package/ covers packing and installing. */
 const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+\.tgz)$/;
 
-/** The native, HTTP and Redis ports of the three nodes of `gramme dev`, and its console port. */
-const DEFAULT_PORTS = [7400, 7401, 7402, 7480, 7481, 7482, 6379, 6380, 6381, 7479];
+/** The native, HTTP and Redis ports of five nodes of `gramme dev`, and its console port. */
+const DEFAULT_PORTS = [
+  7400, 7401, 7402, 7403, 7404, 7480, 7481, 7482, 7483, 7484, 6379, 6380, 6381, 6382, 6383, 7479,
+];
 /** These commands keep running, as if in a terminal of their own. */
 const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start|backup .*--follow)\b/;
 const COMMAND_TIMEOUT_MS = 60_000;

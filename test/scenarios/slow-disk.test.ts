@@ -36,7 +36,7 @@ test("slow disk: a degraded replica forwards coordination to another replica", (
 });
 
 test("slow disk: a degraded replica coordinates if no other replica is connected", () => {
-  const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
+  const cluster = withSlow("a", { config: { w: "one", r: "one" } });
   for (const other of "bc") cluster.disconnect("a", other);
   const stored = cluster.put("a", "w");
   assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", kindOrCode(stored));
@@ -44,7 +44,7 @@ test("slow disk: a degraded replica coordinates if no other replica is connected
 
 test("slow disk: a degraded replica coordinates if the others are connected but unresponsive", () => {
   for (const operation of ["get", "put", "delete"] as const) {
-    const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
+    const cluster = withSlow("a", { config: { w: "one", r: "one" } });
     cluster.advance(1_000);
     const id = cluster.submit("a", { operation, timeoutMs: 1_000 });
     for (let ms = 0; ms < 500; ms += 10) {
@@ -59,7 +59,7 @@ test("slow disk: a degraded replica coordinates if the others are connected but 
 });
 
 test("slow disk: a node that loses the partition while forwarding a put does not run it locally", () => {
-  const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
+  const cluster = withSlow("a", { config: { w: "one", r: "one" } });
   cluster.advance(1_000);
   const minted = cluster.at("a").eventsOf("dot-minted").length;
   const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), timeoutMs: 1_000 });
@@ -73,7 +73,7 @@ test("slow disk: a node that loses the partition while forwarding a put does not
 });
 
 test("slow disk: a degraded replica coordinates requests that the others reject", () => {
-  const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
+  const cluster = withSlow("a", { config: { w: "one", r: "one" } });
   for (const name of "bc") cluster.at(name).damage(KEY);
   const stored = cluster.put("a", "w");
   assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", kindOrCode(stored));
@@ -98,7 +98,7 @@ test("slow disk: a degraded node is used as a fallback only if there is no other
   for (const degraded of [["x"], ["y"], ["x", "y"]]) {
     const cluster = new SmallCluster({
       others: 2,
-      config: { pr: "one", pw: "one", hintBytesMax: 2 ** 20, hintBytesPerTargetMax: 2 ** 20 },
+      config: { sloppyQuorums: true, hintBytesMax: 2 ** 20, hintBytesPerTargetMax: 2 ** 20 },
     });
     for (const name of degraded) {
       cluster.at("a").node.receive(cluster.now, nodeId(name), diskHealthMessage(400, true));

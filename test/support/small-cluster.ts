@@ -55,10 +55,8 @@ export interface ClusterOptions {
   readonly epochs?: (name: string) => EpochLease;
 }
 
-/** Disables fallbacks and hints by default. `test/scenarios/handoff.test.ts` covers them. */
+/** Leaves no space for hints by default. `test/scenarios/handoff.test.ts` covers them. */
 const OWNERS_ONLY: Partial<NodeConfig> = {
-  pr: "all",
-  pw: "all",
   hintBytesMax: 0,
   hintBytesPerTargetMax: 0,
 };

@@ -35,6 +35,7 @@ const FIELDS: readonly SettingField[] = [
   { name: "sharded", label: "Sharded", choices: ["true", "false"] },
   { name: "r", label: "Read quorum", choices: LEVELS },
   { name: "w", label: "Write quorum", choices: LEVELS },
+  { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"] },
   { name: "ttlMs", label: "Default TTL (s)", unit: 1_000 },
   { name: "maxBytes", label: "Size limit (MiB)", unit: 2 ** 20 },
   { name: "maxKeys", label: "Key limit" },

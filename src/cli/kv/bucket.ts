@@ -9,6 +9,7 @@ import {
   JOURNAL_BYTES_DEFAULT,
   type JournalSettings,
   LIMIT_POLICIES,
+  QUORUM_KINDS,
   replacementBy,
   SETTING_NAMES,
 } from "../../core/model/ring/catalogue.ts";
@@ -48,6 +49,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   sharded: "sharded",
   r: "r",
   w: "w",
+  quorums: "quorums",
   ttlMs: "ttl",
   maxBytes: "max-bytes",
   maxKeys: "max-keys",
@@ -118,6 +120,12 @@ function defineSet(command: Command): void {
       "default write quorum: a number, or a level such as quorum",
       parseLevel,
     )
+    .addOption(
+      new Option(
+        "--quorums <kind>",
+        "sloppy counts fallback nodes in place of replicas that are down",
+      ).choices(QUORUM_KINDS),
+    )
     .addOption(ttlOption("time to live of keys that are written without one"))
     .option("--max-bytes <size>", "limit on the size of the live data, such as 512MiB", parseSize)
     .option("--max-keys <count>", "limit on the number of keys", integerIn(1, 2 ** 48))
@@ -145,12 +153,13 @@ function defineSet(command: Command): void {
     ["gramme bucket set sessions --ttl 30m", ""],
   ]);
   command.action(async (bucket: string, flags: SetFlags) => {
-    const { mode, sharded, r, w, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
+    const { mode, sharded, r, w, quorums, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
     const change = {
       mode,
       sharded,
       r,
       w,
+      quorums,
       ttlMs,
       maxBytes,
       maxKeys,

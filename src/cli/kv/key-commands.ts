@@ -174,7 +174,7 @@ export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): 
   printStderr(`  ${put} KEY VALUE --context TOKEN     with the context that get --json prints`);
 }
 
-/** Lists every acknowledgment that counted toward the quorum, including those of fallbacks. */
+/** Lists every acknowledgment that preceded the response, including those of fallbacks. */
 export function formatAcks({
   stored,
   hinted,

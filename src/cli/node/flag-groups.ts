@@ -27,7 +27,7 @@ export const SETTING_FLAG_GROUPS: readonly FlagGroup[] = [
   {
     heading: "Cluster-wide settings",
     common: "--cluster --replicas",
-    rare: "--region-replicas --partitions --placement --virtual-nodes --r --w",
+    rare: "--region-replicas --partitions --placement --virtual-nodes --r --w --sloppy-quorums",
   },
   {
     heading: "Gateways",

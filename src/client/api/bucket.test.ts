@@ -224,12 +224,17 @@ test("update: replaces siblings only after a rule has merged them", async () => 
   const script: Script = holding(["b", "a"]);
   const change = (current: string | undefined): string => `<${current}>`;
   assert.equal(await createBucket(script, { merge: JOINED }).bucket.update("k", change), "<a+b>");
-  for (const mode of ["overwrite", "siblings"] as const) {
-    const { bucket, backend } = createBucket(script, { mode });
-    await assert.rejects(bucket.update("k", change), { code: "UNMERGED_SIBLINGS", got: 2 });
-    assert.equal(backend.requests.length, 1);
-    assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
-  }
+  const { bucket, backend } = createBucket(script, { mode: "siblings" });
+  await assert.rejects(bucket.update("k", change), { code: "UNMERGED_SIBLINGS", got: 2 });
+  assert.equal(backend.requests.length, 1);
+  assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
+});
+
+test("update: an overwrite bucket continues from the newest sibling, unless merge is given", async () => {
+  const { bucket } = createBucket(holding(["b", "a"]));
+  const change = (current: string | undefined): string => `<${current}>`;
+  assert.equal(await bucket.update("k", change), "<b>");
+  assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
 });
 
 test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {

@@ -476,7 +476,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    *
    * No update is lost while all nodes agree on the key's preferred coordinator. During a network
    * partition, updates on both sides succeed and become siblings. A later update merges them with
-   * the `merge` option or the bucket's rule, or else fails with `UNMERGED_SIBLINGS`. In a
+   * the `merge` option or the bucket's rule. Without either, it continues from the newest in an
+   * `overwrite` bucket, and fails with `UNMERGED_SIBLINGS` in a `siblings` bucket. In a
    * linearizable bucket, updates are always atomic.
    *
    * @example
@@ -530,7 +531,13 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
     }
     const bucket = { scope: this.#scope, mode: this.mode };
-    const rules = { name: this.name, codec: this.#codec, resolver: this.#merge, merge };
+    const rules = {
+      name: this.name,
+      mode: this.mode,
+      codec: this.#codec,
+      resolver: this.#merge,
+      merge,
+    };
     const budget = new TimeBudget(timeoutMs, clockOf(this.#scope));
     return runTransaction({
       bucket,

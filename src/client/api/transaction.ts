@@ -29,6 +29,7 @@ import {
   type TransactionSortedSet,
   type TransactionStream,
 } from "./collections/transaction-collections.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { SelectedKey, TuplePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
@@ -46,6 +47,7 @@ export interface TransactionPutOptions {
 /** How the values of a bucket are encoded, and how its siblings are merged. */
 export interface ValueRules<V> {
   readonly name: string;
+  readonly mode: BucketMode;
   readonly codec: Codec<V, unknown>;
   readonly resolver: Resolver<V> | undefined;
   readonly merge: TransactionOptions<V>["merge"];
@@ -77,7 +79,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   /**
    * Returns the value of a key, or undefined if it has none. Siblings are merged by the `merge`
-   * option or the bucket's rule. Without either, it fails with `UNMERGED_SIBLINGS`.
+   * option or the bucket's rule. Without either, an `overwrite` bucket returns the newest, like
+   * {@link Bucket.get}, and a `siblings` bucket fails with `UNMERGED_SIBLINGS`.
    */
   async get(key: K): Promise<V | undefined> {
     const at = this.#key(key);
@@ -195,13 +198,14 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 }
 
-/** A write replaces all siblings, so each of them has to pass through a merge rule. */
+/** A write replaces all siblings, so a bucket that promises to keep them needs a merge rule. */
 export function mergedValue<V>(
-  { codec, resolver, merge }: ValueRules<V>,
+  { mode, codec, resolver, merge }: ValueRules<V>,
   values: readonly Uint8Array[],
   key: Key,
 ): V | undefined {
-  const siblings = values.map((value) => decodeWith(codec, value, key));
+  const used = mode === "overwrite" && merge === undefined ? values.slice(0, 1) : values;
+  const siblings = used.map((value) => decodeWith(codec, value, key));
   if (siblings.length < 2) return siblings[0];
   if (merge !== undefined) return synchronous(merge(siblings), "merge");
   if (resolver !== undefined) return resolveWith(resolver, siblings, key);

@@ -44,14 +44,14 @@ export async function runUpdate<V>(
     throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
   }
   if (signal?.aborted === true) throw aborted(signal);
-  const { scope, key } = ref;
+  const { scope, key, mode } = ref;
   const name = bucketOf(key);
   // A write without an expiry would get the bucket's default TTL.
   const hasDefaultTtl = declaredSettings(scope.backend, name)?.ttlMs !== undefined;
   const ttlMs = requestedTtlMs === Infinity && hasDefaultTtl ? TTL_MS_MAX : requestedTtlMs;
   const run = async (attempt: TransactionAttempt): Promise<V | undefined> => {
     const values = await attempt.values(key);
-    const current = mergedValue({ name, codec, resolver, merge }, values, key);
+    const current = mergedValue({ name, mode, codec, resolver, merge }, values, key);
     const changed = synchronous(change(current), "update");
     if (changed !== undefined && changed !== DELETE) {
       const value = encodeWith(codec, changed, key);

@@ -17,7 +17,8 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
       "Retry, and run gramme status for the cause. " +
-      "Outside linearizable buckets, you can also lower the consistency level.",
+      "Outside linearizable buckets, you can also lower the consistency level, or count fallback " +
+      "nodes with the bucket setting quorums: sloppy.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");
   assert.deepEqual([error.needed, error.got, error.retryable], [2, 1, true]);

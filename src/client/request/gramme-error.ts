@@ -152,8 +152,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update and its merge option, or with getSiblings and put",
   QUORUM_NOT_MET:
-    "Retry, and run gramme status for the cause. " +
-    "Outside linearizable buckets, you can also lower the consistency level",
+    "Retry, and run gramme status for the cause. Outside linearizable buckets, you can also " +
+    "lower the consistency level, or count fallback nodes with the bucket setting quorums: sloppy",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",

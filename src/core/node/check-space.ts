@@ -22,9 +22,9 @@ export function checkSpace(
   const set = resolveReplicaSet(layout, layout.partitioner.of(request.key), resolved, resolver);
   // The coordinator reports an invalid request.
   if ("kind" in set) return undefined;
-  const { writeReplicas, quorumSets, writeNeeded } = set;
-  // A fallback can stand in for a replica that is down.
-  const hasFallbacks = layout.workers.size > writeReplicas.length;
+  const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = set;
+  // In a sloppy quorum, a fallback can stand in for a replica that is down.
+  const hasFallbacks = writePrimaries < writeNeeded && layout.workers.size > writeReplicas.length;
   const isUp = (id: NodeId): boolean => id === resolver.self || resolver.liveness.isConnected(id);
   for (const { mask, needed } of quorumSets ?? [{ mask: -1, needed: writeNeeded }]) {
     const replicas = writeReplicas.filter((_, at) => (mask & (1 << at)) !== 0);

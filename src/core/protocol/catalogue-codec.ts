@@ -3,8 +3,8 @@
  *
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
- *     bucket      name · mode, sharded, r, w (u8) · ttlMs, maxBytes, maxKeys (varint) · policy u8
- *                 · journal · count u8 · indexes, sorted by name …
+ *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
+ *                 · policy u8 · journal · count u8 · indexes, sorted by name …
  *     index       name · unique u8 · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
@@ -24,6 +24,7 @@ import {
   type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
+  QUORUM_KINDS,
 } from "../model/ring/catalogue.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
 import type { IndexDefinition, IndexDefinitions } from "../model/ring/index-definition.ts";
@@ -36,12 +37,13 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
   for (const [bucket, settings] of entries) {
-    const { mode, sharded, r, w, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+    const { mode, sharded, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
     writer.u8(codeOf(DECLARED_MODES, mode));
     writer.u8(codeOf(BOOLEANS, sharded));
     writer.u8(levelCodeOf(r));
     writer.u8(levelCodeOf(w));
+    writer.u8(codeOf(QUORUM_KINDS, quorums));
     writer.varint(ttlMs ?? 0);
     writer.varint(maxBytes ?? 0);
     writer.varint(maxKeys ?? 0);
@@ -69,6 +71,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       sharded: readChoice(reader, BOOLEANS),
       r: readLevel(reader),
       w: readLevel(reader),
+      quorums: readChoice(reader, QUORUM_KINDS),
       ttlMs: reader.varint() || undefined,
       maxBytes: reader.varint() || undefined,
       maxKeys: reader.varint() || undefined,

@@ -9,12 +9,8 @@ export interface NodeConfig {
   /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */
   readonly r: number | NamedLevel;
   readonly w: number | NamedLevel;
-  /**
-   * How many of those must be primary replicas. Fallbacks may replace the rest while they are
-   * unavailable. Setting these to the same level as `r` and `w` gives a strict quorum.
-   */
-  readonly pr: number | NamedLevel;
-  readonly pw: number | NamedLevel;
+  /** Whether `overwrite` and `lww` buckets without the setting `quorums` use sloppy quorums. */
+  readonly sloppyQuorums: boolean;
   readonly requestTimeoutMs: number;
   readonly requestTimeoutMsMax: number;
   /** Time to wait for the first replicas before a read also queries the others. */
@@ -79,8 +75,7 @@ export interface NodeConfig {
 export const DEFAULT_CONFIG: NodeConfig = {
   r: "quorum",
   w: "quorum",
-  pr: "one",
-  pw: "one",
+  sloppyQuorums: false,
   requestTimeoutMs: 1_000,
   requestTimeoutMsMax: 60_000,
   speculativeReadDelayMs: 20,
@@ -115,7 +110,7 @@ const DAY = 24 * 60 * MINUTE;
 
 type IntegerField = Exclude<
   keyof NodeConfig,
-  "r" | "w" | "pr" | "pw" | "hedgeRatio" | "readRepair" | "hintedHandoff"
+  "r" | "w" | "sloppyQuorums" | "hedgeRatio" | "readRepair" | "hintedHandoff"
 >;
 
 /** The inclusive range of each integer field. */
@@ -160,14 +155,13 @@ function unmetExpectation(field: keyof NodeConfig, value: unknown): string | und
   switch (field) {
     case "r":
     case "w":
-    case "pr":
-    case "pw":
       if (isNamedLevel(value)) return undefined;
       if (isIntegerIn(value, 1, REPLICAS_MAX)) return undefined;
       return `${NAMED_LEVELS_TEXT}, or an integer from 1 to ${REPLICAS_MAX}`;
     case "hedgeRatio":
       if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
       return "a number from 0 to 1";
+    case "sloppyQuorums":
     case "readRepair":
     case "hintedHandoff":
       return typeof value === "boolean" ? undefined : "true or false";

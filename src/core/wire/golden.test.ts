@@ -644,7 +644,18 @@ function smallLayout(): Layout {
 
 function declaredLayout(): Layout {
   const catalogue = new Catalogue([
-    ["cache", { r: "one", w: 2, ttlMs: 300, maxBytes: 2 ** 40, maxKeys: 7, policy: "lru" }],
+    [
+      "cache",
+      {
+        r: "one",
+        w: 2,
+        quorums: "sloppy",
+        ttlMs: 300,
+        maxBytes: 2 ** 40,
+        maxKeys: 7,
+        policy: "lru",
+      },
+    ],
     ["locks", { mode: "linearizable", sharded: false }],
   ]).withPlacement("locks", { partition: 3, closedAt: 300 });
   return new Layout({ ...smallLayout().data, catalogue });

@@ -19,6 +19,7 @@ import {
   type Catalogue,
   type JournalSettings as JournalMessage,
   LimitPolicy,
+  QuorumKind,
 } from "./generated/gramme/v1/catalogue_pb.ts";
 import { prefixFrom } from "./keys.ts";
 import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
@@ -30,6 +31,7 @@ const MODES = {
   lww: Mode.LWW,
   linearizable: Mode.LINEARIZABLE,
 };
+const QUORUMS = { strict: QuorumKind.STRICT, sloppy: QuorumKind.SLOPPY };
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
 export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
@@ -77,6 +79,7 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
     ...(sharded !== undefined && { sharded }),
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
+    quorums: settings.quorums === undefined ? QuorumKind.UNSPECIFIED : QUORUMS[settings.quorums],
     ttlMs: BigInt(ttlMs),
     maxBytes: BigInt(maxBytes),
     maxKeys: BigInt(maxKeys),
@@ -107,6 +110,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
     sharded: message.sharded ?? null,
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
+    quorums: toQuorums(message.quorums) ?? null,
     ttlMs: Number(ttlMs) || null,
     maxBytes: Number(maxBytes) || null,
     maxKeys: Number(maxKeys) || null,
@@ -120,6 +124,12 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
 
 function toJournal({ retentionMs, maxBytes }: JournalMessage): JournalSettings {
   return { retentionMs: Number(retentionMs), ...(maxBytes > 0n && { maxBytes: Number(maxBytes) }) };
+}
+
+function toQuorums(kind: QuorumKind): BucketSettings["quorums"] {
+  if (kind === QuorumKind.UNSPECIFIED) return undefined;
+  if (kind in QuorumKind) return kind === QuorumKind.SLOPPY ? "sloppy" : "strict";
+  throw new GrammeError("INVALID_ARGUMENT", `${kind} is not a value of the QuorumKind enum`);
 }
 
 function toPolicy(policy: LimitPolicy): BucketSettings["policy"] {

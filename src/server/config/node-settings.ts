@@ -597,7 +597,7 @@ function checkInitialRegions(members: readonly NodeSpec[], replication: Replicat
  * relies on it would fail.
  */
 function checkConsistencyLevels(config: NodeConfig, replicas: number): void {
-  for (const name of ["r", "w", "pr", "pw"] as const) {
+  for (const name of ["r", "w"] as const) {
     if (levelCount(config[name], replicas) !== undefined) continue;
     const problem = `a key has only ${replicas} ${replicas === 1 ? "replica" : "replicas"}`;
     throw new SettingsError(`request.${name}`, config[name], problem, "lower it, or use all");

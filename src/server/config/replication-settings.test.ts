@@ -55,8 +55,8 @@ test("replication settings: each number accepts its bounds and rejects values be
   }
 });
 
-test("replication settings: r, w, pr and pw accept the named levels and 1 to 16", () => {
-  for (const field of ["r", "w", "pr", "pw"] as const) {
+test("replication settings: r and w accept the named levels and 1 to 16", () => {
+  for (const field of ["r", "w"] as const) {
     for (const level of ["one", "quorum", "all", 1, 16]) {
       assert.equal(configOf({ request: { [field]: level } })[field], level);
     }

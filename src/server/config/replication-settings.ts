@@ -66,17 +66,11 @@ export const REQUEST = section({
     ...CLUSTER_WIDE,
     flag: "--w <level>",
   }),
-  pr: coreSetting(
-    "pr",
-    LEVEL,
-    "Number of responses to a read that must come from primary replicas, not fallbacks",
-    CLUSTER_WIDE,
-  ),
-  pw: coreSetting(
-    "pw",
-    LEVEL,
-    "Number of copies of a write that must be on primary replicas, not fallbacks",
-    CLUSTER_WIDE,
+  sloppyQuorums: coreSetting(
+    "sloppyQuorums",
+    BOOLEAN,
+    "Count fallback nodes toward R and W in every available bucket that does not set quorums",
+    { ...CLUSTER_WIDE, flag: "--sloppy-quorums" },
   ),
   timeoutMs: boundedSetting(
     "requestTimeoutMs",

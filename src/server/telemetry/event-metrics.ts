@@ -105,6 +105,11 @@ function reads(registry: MetricRegistry): Handlers {
     "gramme_reads_with_siblings_total",
     "Reads that found several concurrent values",
   );
+  const conflicts = registry.counter(
+    "gramme_overwrite_conflicts_total",
+    "Keys of overwrite buckets whose concurrent values an update, a transaction or a " +
+      "conditional write replaced",
+  );
   const mismatches = registry.counter(
     "gramme_read_digest_mismatches_total",
     "Replica responses to a read that differed from the coordinator's record",
@@ -140,6 +145,7 @@ function reads(registry: MetricRegistry): Handlers {
   );
   return {
     "siblings-seen": () => siblings.add(1),
+    "siblings-overwritten": () => conflicts.add(1),
     "digest-mismatch": () => mismatches.add(1),
     "read-repaired": ({ late }) => repairs.add(1, late ? "background" : "foreground"),
     "read-written-back": () => writtenBack.add(1),

@@ -43,6 +43,7 @@ const EVENTS: readonly NodeEvent[] = [
   },
   { kind: "request-forwarded", key: KEY, to: N2 },
   { kind: "replica-responded", peer: N2, phase: "read", elapsedMs: 1 },
+  { kind: "siblings-overwritten", key: KEY },
   { kind: "siblings-seen", key: KEY, count: 2 },
   { kind: "digest-mismatch", key: KEY, peer: N2 },
   { kind: "read-repaired", key: KEY, target: N2, late: false },

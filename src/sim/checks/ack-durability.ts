@@ -106,14 +106,14 @@ class AckDurabilityChecker extends BaseChecker {
         nodes.filter((node) => region === undefined || this.run.regionOf(node) === region).length;
       const where = region === undefined ? "" : ` in ${region}`;
       const holders = count(holding);
-      if (holders < primaries) {
+      const nodes = holders + Math.min(count(replaced), count(fallbacks));
+      if (nodes < needed) {
+        this.violations.push(`${label} needed ${needed} nodes${where}, but only ${nodes} hold it`);
+      } else if (holders < primaries) {
         this.violations.push(
           `${label} needed ${primaries} primary replicas${where}, but only ${holders} hold it`,
         );
       }
-      const nodes = holders + Math.min(count(replaced), count(fallbacks));
-      if (nodes >= needed) continue;
-      this.violations.push(`${label} needed ${needed} nodes${where}, but only ${nodes} hold it`);
     }
   }
 

@@ -3,7 +3,7 @@
  * core's logic, because a checker that reused it would share its bugs.
  */
 import type { Key } from "../../core/model/ring/key.ts";
-import type { Level } from "../../core/protocol/requests.ts";
+import type { BucketMode, Level } from "../../core/protocol/requests.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 
@@ -18,15 +18,23 @@ export interface Quorum {
   readonly primaries: number;
 }
 
+/** Whether fallbacks may count toward the quorums of a request in this mode. */
+export function isSloppy(run: RunView, key: Key, mode: BucketMode): boolean {
+  if (mode === "linearizable") return false;
+  const declared = run.layout.catalogue.of(key)?.quorums;
+  if (declared !== undefined) return declared === "sloppy";
+  return run.config.sloppyQuorums || (mode !== "overwrite" && mode !== "lww");
+}
+
 /** Returns the quorums that had to hold this write before it was acknowledged. */
 export function writeQuorumsOf(run: RunView, entry: HistoryEntry): readonly Quorum[] {
-  return quorumsOf(run, entry, entry.w === "default" ? run.config.w : entry.w, run.config.pw);
+  return quorumsOf(run, entry, entry.w === "default" ? run.config.w : entry.w);
 }
 
 /** Returns the replicas that had to respond to this read, except for `hinted` of them. */
 export function replicasRead(run: RunView, entry: HistoryEntry, hinted = 0): ReplicaCounts {
   const level = entry.r === "default" ? run.config.r : entry.r;
-  const quorums = quorumsOf(run, entry, level, run.config.pr);
+  const quorums = quorumsOf(run, entry, level);
   return countsOf(run, entry.key, quorums, ({ needed }) => needed - hinted);
 }
 
@@ -76,9 +84,8 @@ export function resolveLevel(level: Exclude<Level, "default">, replicas: number)
 /** A session uses at least a majority, even if its level is lower, and only primary replicas. */
 function quorumsOf(
   run: RunView,
-  { key, session, region: own }: HistoryEntry,
+  { key, mode, session, region: own }: HistoryEntry,
   level: Exclude<Level, "default">,
-  primaryLevel: Exclude<Level, "default">,
 ): readonly Quorum[] {
   const isLocal = level === "local-one" || level === "local-quorum";
   const regions = run.layout.regions.filter((name) => {
@@ -87,7 +94,7 @@ function quorumsOf(
   return (regions.length === 0 ? [undefined] : regions).map((region) => {
     const size = sizeOf(run, key, region);
     const needed = Math.max(resolveLevel(level, size), session ? resolveLevel("quorum", size) : 1);
-    const primaries = session ? needed : Math.min(needed, resolveLevel(primaryLevel, size));
+    const primaries = session || !isSloppy(run, key, mode) ? needed : 1;
     return { region, needed, primaries };
   });
 }

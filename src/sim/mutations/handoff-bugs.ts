@@ -18,6 +18,19 @@ function fallbackCountedEarly(): Undo {
   );
 }
 
+/** A strict quorum counts fallbacks like a sloppy one. */
+function strictQuorumCountsFallbacks(): Undo {
+  return patchMethod(
+    QuorumTracker.prototype,
+    "expectFallback",
+    (original) =>
+      function (this: QuorumTracker, replica) {
+        Object.assign(this, { primaries: 1 });
+        original.call(this, replica);
+      },
+  );
+}
+
 /** A fallback counts toward a write when the hint is sent, and not when it is stored. */
 function unstoredHintCounted(): Undo {
   return patchMethod(QuorumWrite.prototype, "start", (original) => {
@@ -46,7 +59,7 @@ function hintDroppedOnSend(): Undo {
   );
 }
 
-/** Uses more nodes than replicas, so that fallbacks exist, and isolates nodes frequently. */
+/** Uses more nodes than replicas, with sloppy quorums, and isolates nodes frequently. */
 export function isolatedReplicas(base: RunOptions): RunOptions {
   const partitions = {
     intervalMsMean: 400,
@@ -54,10 +67,20 @@ export function isolatedReplicas(base: RunOptions): RunOptions {
     kinds: ["isolate"],
     oneWayRate: 0,
   } as const;
+  const config = { ...base.simulation.config, sloppyQuorums: true };
   return {
     ...base,
-    simulation: { ...base.simulation, nodes: 6, replicas: 3 },
+    simulation: { ...base.simulation, nodes: 6, replicas: 3, config },
     nemesis: { ...base.nemesis, partitions },
+  };
+}
+
+function isolatedStrictReplicas(base: RunOptions): RunOptions {
+  const { simulation, workload, ...rest } = isolatedReplicas(base);
+  return {
+    ...rest,
+    simulation: { ...simulation, config: { ...simulation.config, sloppyQuorums: false } },
+    workload: { ...workload, modes: ["overwrite", "lww"], sessionRate: 0 },
   };
 }
 
@@ -82,6 +105,15 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "ack-durability",
       apply: unstoredHintCounted,
       provoke: deletesOnIsolatedReplicas,
+    },
+  ],
+  [
+    "strict-quorum-counts-fallbacks",
+    {
+      description: "a fallback counts toward a strict quorum",
+      checker: "ack-durability",
+      apply: strictQuorumCountsFallbacks,
+      provoke: isolatedStrictReplicas,
     },
   ],
   [

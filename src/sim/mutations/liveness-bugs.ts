@@ -76,7 +76,12 @@ function fewReplicasLeft(base: RunOptions): RunOptions {
   return {
     ...base,
     unavailableNodes: 2,
-    simulation: { ...simulation, nodes: 5, replicas: 2 },
+    simulation: {
+      ...simulation,
+      nodes: 5,
+      replicas: 2,
+      config: { ...simulation.config, sloppyQuorums: true },
+    },
     workload: { ...workload, modes: ["overwrite"], keys: 20, w: ["quorum"] },
     nemesis: { ...nemesis, dataLossNodes: 0, damage: undefined },
   };

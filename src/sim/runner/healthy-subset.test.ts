@@ -8,8 +8,8 @@ import type { WorkloadKey } from "./workload.ts";
 
 const TARGET: WorkloadKey = { key: "k", mode: "overwrite", id: keyIn("overwrite", "k") };
 
-function cluster(replicas: number): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas });
+function cluster(replicas: number, sloppyQuorums = true): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas, config: { sloppyQuorums } });
   sim.runFor(200);
   return sim;
 }
@@ -49,5 +49,12 @@ test("healthy subset: never probes a siblings bucket with a blind write", () => 
     const subset = new HealthySubset(sim, new Random(seed), 2);
     const goal = subset.goalFor({ ...TARGET, mode: "siblings" }, true);
     assert.notEqual(goal, "write");
+  }
+});
+
+test("healthy subset: with strict quorums, fallbacks make no write feasible", () => {
+  const sim = cluster(2, false);
+  for (let seed = 1; seed <= 50; seed++) {
+    assert.notEqual(new HealthySubset(sim, new Random(seed), 2).goalFor(TARGET, true), "write");
   }
 });

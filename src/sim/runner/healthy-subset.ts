@@ -19,7 +19,7 @@ import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { ProbeGoal } from "./liveness-probe.ts";
-import { resolveLevel } from "../checks/quorum-sizes.ts";
+import { isSloppy } from "../checks/quorum-sizes.ts";
 import { recordOf } from "../checks/stored-records.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { WorkloadKey } from "./workload.ts";
@@ -128,14 +128,12 @@ export class HealthySubset {
 
   #infeasibleReasonFor(
     owners: readonly NodeId[],
-    { id }: WorkloadKey,
+    { id, mode }: WorkloadKey,
     goal: ProbeGoal,
   ): string | undefined {
-    const { config } = this.#sim;
     const quorum = Math.floor(owners.length / 2) + 1;
     const available = owners.filter((replica) => this.members.includes(replica));
     const readable = available.filter((replica) => this.#sim.row(replica, id) !== DAMAGED).length;
-    const read = Math.max(quorum, resolveLevel(config.pr, owners.length));
     const waiting =
       available.length < owners.length
         ? available.filter((replica) => {
@@ -143,17 +141,17 @@ export class HealthySubset {
           })
         : [];
     const copies = readable - waiting.length;
-    if (goal !== "write" && copies < read) return `${copies} of ${read} copies are left`;
+    if (goal !== "write" && copies < quorum) return `${copies} of ${quorum} copies are left`;
     if (goal === "read") return undefined;
-    const primaries = Math.min(quorum, resolveLevel(config.pw, owners.length));
+    const primaries = isSloppy(this.#sim, id, mode) ? 1 : quorum;
     // A replica that has to read its own row first does not forward the write.
     const areAllReadable = readable === available.length;
     if (readable < primaries || !areAllReadable) {
       return `${readable} of ${available.length} replicas can read the row`;
     }
     // An overwrite that meets a value that its coordinator lacks must read the key.
-    if (goal === "write" && copies < read && this.#haveOtherValues(available, id)) {
-      return `${copies} of ${read} copies are left, and their values differ`;
+    if (goal === "write" && copies < quorum && this.#haveOtherValues(available, id)) {
+      return `${copies} of ${quorum} copies are left, and their values differ`;
     }
     const writable = available.length + this.#fallbacks(owners).length;
     return writable >= quorum ? undefined : `${writable} of ${quorum} nodes are left`;

@@ -49,8 +49,6 @@ export function withSequentialClient(drawn: RunOptions): RunOptions {
   const random = new Random(seed).fork("sequential");
   const replicas = Math.max(3, simulation.replicas ?? 3);
   const nodes = Math.max(replicas, random.pick([replicas, simulation.nodes ?? replicas]));
-  // Without a spare node there is no fallback, so the default PR and PW are enough.
-  const primaries = nodes > replicas ? "quorum" : "one";
   return {
     safetyMs: drawn.safetyMs,
     sequentialMode: random.pick(["overwrite", "overwrite", "lww"] as const),
@@ -60,8 +58,7 @@ export function withSequentialClient(drawn: RunOptions): RunOptions {
       replicas,
       config: {
         ...simulation.config,
-        pr: primaries,
-        pw: primaries,
+        sloppyQuorums: false,
         requestTimeoutMs: random.pick([250, 1_000]),
         inFlightMax: 4_096,
         hintDeliveryDelayMs: random.pick([1_000, 10_000, 30_000]),

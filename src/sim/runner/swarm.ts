@@ -201,8 +201,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       hedgeRatio: draws.pick("hedgeShare", [0.05, 0.05, 0, 1]),
       siblingsMax: draws.pick("siblingsMax", [100, 8, 3]),
       inFlightMax: draws.pick("inFlightMax", [4_096, 4_096, 2]),
-      pr: draws.pick("pr", ["one", "one", "one", "all"]),
-      pw: draws.pick("pw", ["one", "one", "one", "all"]),
+      sloppyQuorums: draws.pick("sloppyQuorums", [false, false, true]),
     },
     tombstoneGc: {
       intervalMs: draws.pick("purgeEveryMs", [300, 1_000, 5_000]),

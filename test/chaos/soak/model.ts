@@ -117,17 +117,20 @@ export class Model {
 
   /**
    * Runs a read of a whole group, checks its result and returns it. A read that returns only some
-   * values, such as an index query, describes them with `selects`.
+   * values, such as an index query, describes them with `selects`. A read for which `isHinted`
+   * returns true has counted a fallback, so it may miss any write.
    */
   async read(
     group: string,
     run: () => Promise<Found>,
     selects: (value: string) => boolean = () => true,
+    isHinted?: () => boolean,
   ): Promise<Found> {
     const read = { beganAt: this.#now() };
     this.#reads.add(read);
     try {
       const found = await run();
+      if (isHinted?.() === true) return found;
       const names = new Set([...found.keys(), ...(this.#groups.get(group)?.keys() ?? [])]);
       for (const name of names) this.#check(read, { group, name, value: found.get(name) }, selects);
       return found;

@@ -90,9 +90,10 @@ export class Operations {
     group: string,
     run: () => Promise<Found>,
     selects?: (value: string) => boolean,
+    isHinted?: () => boolean,
   ): Promise<Found> {
     await this.#turn();
-    return this.model.read(group, () => this.#measure(group, "reads", run), selects);
+    return this.model.read(group, () => this.#measure(group, "reads", run), selects, isHinted);
   }
 
   /** Runs one request that makes all the changes. `isHinted` tells whether it used a fallback. */

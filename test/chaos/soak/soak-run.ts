@@ -32,8 +32,6 @@ import { ProcessMeter, type Sample, usedMiB } from "./samples.ts";
 
 export const SOAK_DISK: DiskSettings = { fileSystem: "ext4", mebibytes: 256 };
 const FLAGS = [
-  // Only with strict quorums must a read see every acknowledged write.
-  ...["--set", "request.pr=quorum", "--set", "request.pw=quorum"],
   // With small segments, compaction runs all the time, and a node soon uses up the space that it
   // has preallocated, so that it notices a full disk.
   ...["--set", "storage.segmentBytes=256KiB", "--set", "storage.reserveBytes=8MiB"],

@@ -178,23 +178,32 @@ export class Workload {
     const [operations, bucket] = [this.#operations, this.#siblings];
     return async (key) => {
       let read!: Awaited<ReturnType<typeof bucket.getSiblings>>;
-      const found = await operations.read(key, async () => {
+      const get = async (): Promise<Found> => {
         read = await bucket.getSiblings(key);
         return foundMembers(read.values.map(idOf));
-      });
+      };
+      const found = await operations.read(key, get, undefined, () => isHinted(read));
       return () => {
         const id = this.#newId();
         const added = { group: key, name: id, value: id };
         if (found.size === 0 || this.#random.chance(0.6)) {
-          const put = (): ReturnType<typeof bucket.put> => bucket.put(key, valueOf(id), { pw: 1 });
-          return operations.write([added], put, ({ receipt }) => receipt.hinted > 0);
+          return operations.write([added], () => bucket.put(key, valueOf(id)), isHinted);
         }
         const { context } = read;
         const removed = removalsOf(key, found.keys());
         operations.model.confirm(key, found, false);
+        // A delete returns no receipt, so each one may have counted a fallback.
         return this.#random.chance(DELETE_SHARE)
-          ? operations.write(removed, () => bucket.delete(key, { context }))
-          : operations.write([added, ...removed], () => bucket.put(key, valueOf(id), { context }));
+          ? operations.write(
+              removed,
+              () => bucket.delete(key, { context }),
+              () => true,
+            )
+          : operations.write(
+              [added, ...removed],
+              () => bucket.put(key, valueOf(id), { context }),
+              isHinted,
+            );
       };
     };
   }
@@ -290,16 +299,13 @@ export class Workload {
         if (!result.ok) throw new OperationFailed("OUTCOME_UNKNOWN", result.error.message);
       }
     } else {
-      await this.#plain.transaction(
-        async (tx) => {
-          await tx.range({ prefix: [key] }).toArray();
-          for (const item of items) {
-            if (item.type === "put") tx.put(item.key, item.value);
-            else tx.delete(item.key);
-          }
-        },
-        { merge: ([newest]) => newest },
-      );
+      await this.#plain.transaction(async (tx) => {
+        await tx.range({ prefix: [key] }).toArray();
+        for (const item of items) {
+          if (item.type === "put") tx.put(item.key, item.value);
+          else tx.delete(item.key);
+        }
+      });
     }
   }
 
@@ -472,4 +478,8 @@ function foundMembers(ids: Iterable<string>): Found {
 
 function removalsOf(group: string, names: Iterable<string>): readonly Change[] {
   return [...names].map((name) => ({ group, name, value: undefined }));
+}
+
+function isHinted({ receipt }: { readonly receipt: { readonly hinted: number } }): boolean {
+  return receipt.hinted > 0;
 }

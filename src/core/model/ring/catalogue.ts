@@ -18,10 +18,13 @@ import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
 export const DECLARED_MODES = ["overwrite", "siblings", "lww", "linearizable"] as const;
+export const QUORUM_KINDS = ["strict", "sloppy"] as const;
 export const LIMIT_POLICIES = ["reject", "lru"] as const;
 
 /** A conflict mode that a bucket can declare. A `merge` bucket is declared as `siblings`. */
 export type DeclaredMode = (typeof DECLARED_MODES)[number];
+/** A strict quorum counts only the replicas of a key. A sloppy one also counts fallback nodes. */
+export type QuorumKind = (typeof QUORUM_KINDS)[number];
 /** What happens to a write when a bucket is at its size limit. */
 export type LimitPolicy = (typeof LIMIT_POLICIES)[number];
 /** A number of replicas, or a name that is resolved against the replication factor. */
@@ -40,6 +43,11 @@ export interface BucketSettings {
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
   readonly w?: DeclaredLevel;
+  /**
+   * Whether fallback nodes count toward R and W in place of replicas that are down. The default is
+   * `sloppy` in the modes `siblings` and `merge` or with `--sloppy-quorums`, or else `strict`.
+   */
+  readonly quorums?: QuorumKind;
   /** The time to live, in milliseconds, of keys that are written without one. */
   readonly ttlMs?: number;
   /** The limit on the bytes of live data in the cluster, not counting replication. */
@@ -72,6 +80,7 @@ export const SETTING_NAMES = [
   "sharded",
   "r",
   "w",
+  "quorums",
   "ttlMs",
   "maxBytes",
   "maxKeys",
@@ -300,17 +309,18 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
 }
 
 function checkSettings(settings: BucketSettings): string | undefined {
-  const { mode, r, w, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+  const { mode, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
   if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
     return "a declared bucket needs at least one setting";
   }
-  if (mode === "linearizable" && (r !== undefined || w !== undefined)) {
-    return "a linearizable bucket always uses a majority of the replicas, so it cannot have r or w";
+  if (mode === "linearizable" && (r ?? w ?? quorums) !== undefined) {
+    return "a linearizable bucket always uses a majority, so it cannot have r, w or quorums";
   }
   return (
     checkChoice("mode", mode, DECLARED_MODES) ??
     checkLevel("r", r) ??
     checkLevel("w", w) ??
+    checkChoice("quorums", quorums, QUORUM_KINDS) ??
     checkCount("ttlMs", ttlMs, TTL_MS_MAX) ??
     checkCount("maxBytes", maxBytes, Number.MAX_SAFE_INTEGER) ??
     checkCount("maxKeys", maxKeys, Number.MAX_SAFE_INTEGER) ??

@@ -197,7 +197,10 @@ export class BatchPlan implements Plan {
       if (planned.change.delta.context.length > 0) changes.push(planned.change);
       results.push(planned.result);
     }
+    const isUpdate = this.isIsolated && admitted.request.mode === "overwrite";
+    const conflicted = isUpdate ? mutated.filter(({ view }) => replacesSiblings(view)) : [];
     const resultOf = (receipt: CoreReceipt): Outcome => {
+      for (const { key } of conflicted) env.effects.emit({ kind: "siblings-overwritten", key });
       return {
         kind: "result",
         result: encodeAtomicResults(results),
@@ -250,6 +253,10 @@ export class BatchPlan implements Plan {
 
 function isRangeCheck(check: AtomicCheck): check is AtomicCheck & DeclaredRange {
   return check.bounds !== undefined;
+}
+
+function replacesSiblings(view: KeyView): boolean {
+  return siblingsOf(view.stored.header, view.wallMs).length > 1 && view.siblings().length < 2;
 }
 
 function rangeVersionOf(

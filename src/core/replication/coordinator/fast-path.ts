@@ -10,6 +10,7 @@
  * The operation takes over its ID and its progress, so nothing is sent twice. See
  * docs/internals/decisions/0053-batched-requests.md.
  */
+import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -60,8 +61,15 @@ export interface OpenRequests {
   replace(operation: CoordinatorOperation): void;
 }
 
-/** The replicas of a partition that is not moving, with quorums that are one count each. */
-interface Route extends Omit<ReplicaSet, "writeReplicas"> {
+/**
+ * The replicas of a partition that is not moving, with quorums that are one count each. A fast
+ * request uses no fallbacks, so buckets with strict and sloppy quorums share a route.
+ */
+interface Route extends Pick<
+  ReplicaSet,
+  "replicas" | "regions" | "epoch" | "readNeeded" | "writeNeeded"
+> {
+  readonly layout: Layout;
   /** Bitmasks of the replicas that count toward R and W. */
   readonly readMask: number;
   readonly writeMask: number;
@@ -535,26 +543,23 @@ export class CoordinatorFastPath {
     const set = resolveReplicaSet(layout, partition, request, this.#env);
     if ("kind" in set || layout.holders(partition).coOwners.length > 0) return null;
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
-    const { replicas, quorumSets, regions, epoch } = set;
-    const { readNeeded, writeNeeded, readPrimaries, writePrimaries } = set;
+    const { replicas, quorumSets, regions, epoch, readNeeded, writeNeeded } = set;
     const self = replicas.indexOf(this.#env.self);
     if (self < 0 || quorumSets?.[1] !== undefined || regions?.readSets?.[1] !== undefined) {
       return null;
     }
     return {
+      layout,
       partition,
       self,
       isPreferred: ((regions?.coordinators ?? -1) & ((1 << self) - 1)) === 0,
       replicas,
-      quorumSets,
       regions,
       readMask: regions?.readSets?.[0]!.mask ?? -1,
       writeMask: quorumSets?.[0]!.mask ?? -1,
       epoch,
       readNeeded,
       writeNeeded,
-      readPrimaries,
-      writePrimaries,
     };
   }
 }
@@ -581,19 +586,21 @@ function isPlain(request: ClientRequest): boolean {
 
 function admittedOf(env: CoordinatorEnv, fast: FastRequest): AdmittedRequest {
   const { id, request, route, batch, forwarder, deadlineAt, bytes } = fast;
+  const set = resolveReplicaSet(route.layout, route.partition, request, env);
+  assert(!("kind" in set), "fast request {} has a route, but no replica set", id);
   return {
     id,
     request,
     rowId: { partition: route.partition, key: request.key },
-    replicas: route.replicas,
-    writeReplicas: route.replicas,
-    quorumSets: route.quorumSets,
-    regions: route.regions,
-    epoch: route.epoch,
-    readNeeded: route.readNeeded,
-    writeNeeded: route.writeNeeded,
-    readPrimaries: route.readPrimaries,
-    writePrimaries: route.writePrimaries,
+    replicas: set.replicas,
+    writeReplicas: set.writeReplicas,
+    quorumSets: set.quorumSets,
+    regions: set.regions,
+    epoch: set.epoch,
+    readNeeded: set.readNeeded,
+    writeNeeded: set.writeNeeded,
+    readPrimaries: set.readPrimaries,
+    writePrimaries: set.writePrimaries,
     gcEpoch: batch.gcEpoch,
     context: undefined,
     forwarder,

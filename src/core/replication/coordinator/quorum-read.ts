@@ -16,7 +16,7 @@
  *
  * If too few replicas are reachable, the read queries the fallbacks that may hold hints for them. A
  * fallback with a hint counts in place of its replica. One without a hint does not count, because
- * that is no evidence about the key.
+ * that is no evidence about the key. A strict quorum queries no fallbacks.
  *
  * With a local level, only the replicas of this region are queried, unless a damaged row needs the
  * others for its repair. The response does not wait for them.
@@ -429,7 +429,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   }
 
   #queryFallback(now: Instant, replica: number): void {
-    if (this.fallbackReadsLeft === 0) return;
+    if (this.fallbackReadsLeft === 0 || this.tracker.primaries === this.tracker.needed) return;
     this.fallbackReadsLeft--;
     this.#fallbackSelector ??= new FallbackSelector(this.env, this.admitted);
     const node = this.#fallbackSelector.nextInOrder(replica);

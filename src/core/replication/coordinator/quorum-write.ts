@@ -9,6 +9,7 @@
  * the write as a hint. A slow replica gets a fallback only if the quorum is still not met after
  * `fallbackDelayMs`. If no fallback is available, this node stores the hint itself, which does not
  * count toward the quorum. It also does so for a replica that has not acknowledged by the deadline.
+ * A strict quorum stores the same hints, but counts none of them.
  *
  * The replicas of another region get the write through a relay (`relay.ts`), or directly if the
  * relay is lost or slow. A replica that does not count toward the quorum never gets a fallback.

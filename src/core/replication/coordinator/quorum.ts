@@ -115,18 +115,15 @@ export class QuorumTracker {
 
   /** The responses that count. Of several sets, the one with the largest shortfall decides. */
   get got(): number {
-    const counted = this.acked | this.hinted;
-    if (this.#quorumSets === undefined) return bitCount(counted);
-    const lacking = this.#quorumSets.map(({ mask, needed }) => needed - bitCount(counted & mask));
+    if (this.#quorumSets === undefined) return this.#countIn(-1, this.needed - this.primaries);
+    const lacking = this.#quorumSets.map(({ mask, needed, primaries }) => {
+      return needed - this.#countIn(mask, needed - primaries);
+    });
     return this.needed - Math.max(...lacking);
   }
 
   get isMet(): boolean {
-    if (this.#quorumSets !== undefined) {
-      return this.#quorumSets.every((quorumSet) => this.#isSetMet(quorumSet));
-    }
-    if (this.got < this.needed) return false;
-    return this.hinted === 0 || bitCount(this.acked) >= this.primaries;
+    return this.got >= this.needed;
   }
 
   get isImpossible(): boolean {
@@ -185,8 +182,9 @@ export class QuorumTracker {
       });
   }
 
-  #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {
-    if (bitCount((this.acked | this.hinted) & mask) < needed) return false;
-    return (this.hinted & mask) === 0 || bitCount(this.acked & mask) >= primaries;
+  #countIn(mask: number, fallbacksMax: number): number {
+    const direct = bitCount(this.acked & mask);
+    if (this.hinted === 0) return direct;
+    return direct + Math.min(fallbacksMax, bitCount(this.hinted & ~this.acked & mask));
   }
 }

@@ -8,6 +8,9 @@
  *     w = quorum                         4 of a b c x y z
  *     w = local-quorum                   2 of a b c
  *     w = each-quorum                    2 of a b c, and 2 of x y z
+ *
+ * A strict quorum counts only those replicas: PR = R and PW = W. A sloppy quorum needs one of them,
+ * and fallbacks may replace the others. A request's own PR or PW overrides both.
  */
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
@@ -43,6 +46,11 @@ interface QuorumSize {
   readonly primaries: number;
 }
 
+/** What applies to a request that leaves its levels open. */
+interface Defaults extends Pick<NodeConfig, "r" | "w"> {
+  readonly isSloppy: boolean;
+}
+
 type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 
 const ONE: QuorumSize = { all: 1, primaries: 1 };
@@ -59,21 +67,22 @@ export function resolveReplicaSet(
   if (layout.catalogue.isClosed(request.key) && !isReadOnly(request.operation)) {
     return closedBucket(request.key);
   }
+  const defaults = defaultsOf(layout, request, config);
   const hasRegions = layout.regions.length > 1;
-  if (hasRegions && levelsOf(request, config).some(isRegional)) {
-    return resolveRegional(layout, partition, request, resolver);
+  if (hasRegions && levelsOf(request, defaults).some(isRegional)) {
+    return resolveRegional(layout, partition, request, defaults, resolver);
   }
-  const reading = readQuorumSize(config, request, replicas.length);
-  if ("kind" in reading) return levelFailure(layout, partition, request, config, reading);
-  const writing = writeQuorumSize(config, request, replicas.length);
-  if ("kind" in writing) return levelFailure(layout, partition, request, config, writing);
+  const reading = readQuorumSize(defaults, request, replicas.length);
+  if ("kind" in reading) return levelFailure(layout, partition, request, defaults, reading);
+  const writing = writeQuorumSize(defaults, request, replicas.length);
+  if ("kind" in writing) return levelFailure(layout, partition, request, defaults, writing);
   return {
     replicas,
     writeReplicas,
     quorumSets:
       coOwners.length === 0
         ? undefined
-        : quorumSetsOf(config, request, writeReplicas, replicas, coOwners),
+        : quorumSetsOf(defaults, request, writeReplicas, replicas, coOwners),
     regions: hasRegions
       ? { coordinators: -1, readSets: undefined, remote: remoteMasks(layout, writeReplicas, self) }
       : undefined,
@@ -85,18 +94,28 @@ export function resolveReplicaSet(
   };
 }
 
+function defaultsOf(
+  { catalogue }: Layout,
+  { key, mode }: ClientRequest,
+  { r, w, sloppyQuorums }: NodeConfig,
+): Defaults {
+  const declared = catalogue.of(key)?.quorums;
+  if (declared !== undefined) return { r, w, isSloppy: declared === "sloppy" };
+  return { r, w, isSloppy: sloppyQuorums || mode === "siblings" || mode === "merge" };
+}
+
 /**
  * Returns the levels of the read phase and the write phase. A session read writes back to the
  * replicas that it reads. A linearizable request ignores the node's defaults.
  */
 function levelsOf(
   { operation, mode, r, w }: ClientRequest,
-  config: NodeConfig,
+  defaults: Defaults,
 ): readonly [read: number | NamedLevel, write: number | NamedLevel] {
   if (mode === "linearizable") return ["quorum", "quorum"];
-  const read = r === "default" ? config.r : r;
+  const read = r === "default" ? defaults.r : r;
   if (isReadOnly(operation)) return [read, read];
-  return [read, w === "default" ? config.w : w];
+  return [read, w === "default" ? defaults.w : w];
 }
 
 /**
@@ -136,10 +155,11 @@ function resolveRegional(
   layout: Layout,
   partition: number,
   request: ClientRequest,
-  { config, self, liveness }: Resolver,
+  defaults: Defaults,
+  { self, liveness }: Resolver,
 ): ReplicaSet | Failed {
   const { owners, coOwners, all } = layout.holders(partition);
-  const [r, w] = levelsOf(request, config);
+  const [r, w] = levelsOf(request, defaults);
   const own = layout.regionOf(self);
   const split = (nodes: readonly NodeId[], level: Level): (readonly NodeId[])[] => {
     const regions = isLocalLevel(level) ? [own] : layout.regions;
@@ -162,17 +182,17 @@ function resolveRegional(
     return failed("QUORUM_NOT_MET", detail, { needed: 1 });
   }
   const readSets = sizedSets(all, split(owners, r), (size) =>
-    readQuorumSize(config, request, size),
+    readQuorumSize(defaults, request, size),
   );
   if ("kind" in readSets) return readSets;
-  const sets = sizedSets(all, split(owners, w), (size) => writeQuorumSize(config, request, size));
+  const sets = sizedSets(all, split(owners, w), (size) => writeQuorumSize(defaults, request, size));
   if ("kind" in sets) return sets;
   const sum = (of: readonly QuorumSet[], field: "needed" | "primaries"): number =>
     of.reduce((total, set) => total + set[field], 0);
   return {
     replicas: owners,
     writeReplicas: all,
-    quorumSets: [...sets, ...quorumSetsOf(config, request, all, ...split(coOwners, w))],
+    quorumSets: [...sets, ...quorumSetsOf(defaults, request, all, ...split(coOwners, w))],
     regions: { coordinators, readSets, remote: remoteMasks(layout, all, self) },
     epoch: layout.epochOf(partition),
     readNeeded: sum(readSets, "needed"),
@@ -219,28 +239,28 @@ function levelFailure(
   layout: Layout,
   partition: number,
   request: ClientRequest,
-  config: NodeConfig,
+  defaults: Defaults,
   failure: Failed,
 ): Failed {
   const { change, ownersEach } = layout;
   if (change === undefined || change.stages[partition]! >= DRAINING) return failure;
-  const reading = quorumSize(config, "r", request.r, request.pr, ownersEach);
+  const reading = quorumSize(defaults, "r", request.r, request.pr, ownersEach);
   if ("kind" in reading) return reading;
-  const writing = writeQuorumSize(config, request, ownersEach);
+  const writing = writeQuorumSize(defaults, request, ownersEach);
   if ("kind" in writing) return writing;
   const detail = `${failure.detail} that remain until its lost replicas are replaced`;
   return failed("QUORUM_NOT_MET", detail, failure);
 }
 
 function quorumSetsOf(
-  config: NodeConfig,
+  defaults: Defaults,
   request: ClientRequest,
   writeReplicas: readonly NodeId[],
   ...quorumSets: readonly (readonly NodeId[])[]
 ): readonly QuorumSet[] {
   return quorumSets.map((quorumSet) => {
     const mask = maskOf(writeReplicas, quorumSet);
-    const needed = writeQuorumSize(config, request, quorumSet.length);
+    const needed = writeQuorumSize(defaults, request, quorumSet.length);
     // If the set has fewer replicas than the request requires, all of them are needed.
     const { all, primaries } =
       "kind" in needed ? { all: quorumSet.length, primaries: quorumSet.length } : needed;
@@ -249,40 +269,37 @@ function quorumSetsOf(
 }
 
 function readQuorumSize(
-  config: NodeConfig,
+  defaults: Defaults,
   { mode, session, r, pr }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
   if (mode === "linearizable") return majority(1, replicas);
-  const needed = quorumSize(config, "r", r, pr, replicas);
+  const needed = quorumSize(defaults, "r", r, pr, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
 function writeQuorumSize(
-  config: NodeConfig,
+  defaults: Defaults,
   { operation, mode, session, w, pw }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
   if (mode === "linearizable") return majority(1, replicas);
-  const needed = isReadOnly(operation) ? ONE : quorumSize(config, "w", w, pw, replicas);
+  const needed = isReadOnly(operation) ? ONE : quorumSize(defaults, "w", w, pw, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
-/** An explicit PR or PW above R or W raises R or W to match. A default one is capped instead. */
+/** An explicit PR or PW above R or W raises R or W to match. */
 function quorumSize(
-  config: NodeConfig,
+  defaults: Defaults,
   name: "r" | "w",
   level: Level,
   primaryLevel: Level,
   replicas: number,
 ): QuorumSize | Failed {
-  const requested = level === "default" ? config[name] : level;
+  const requested = level === "default" ? defaults[name] : level;
   const all = levelCount(requested, replicas);
   if (all === undefined) return levelTooHigh(name, requested, replicas);
-  if (primaryLevel === "default") {
-    const configured = levelCount(name === "r" ? config.pr : config.pw, replicas) ?? replicas;
-    return { all, primaries: Math.min(configured, all) };
-  }
+  if (primaryLevel === "default") return { all, primaries: defaults.isSloppy ? 1 : all };
   const primaries = levelCount(primaryLevel, replicas);
   if (primaries === undefined) return levelTooHigh(`p${name}`, primaryLevel, replicas);
   return { all: Math.max(all, primaries), primaries };
