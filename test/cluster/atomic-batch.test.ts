@@ -90,7 +90,7 @@ test("atomic batch: the existing values are limited, even if the coordinator lac
   ] as const) {
     const cluster = new SmallCluster({ config: { recordBytesMax: 1024 } });
     for (const key of [ONE, TWO]) {
-      cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
+      cluster.submit("b", { operation: "put", key, value: bytesOf(large), mode: "siblings" });
       cluster.run(stale);
     }
     assert.equal(kindOrCode(cluster.do("a", batch(items))), "VALUE_TOO_LARGE");
@@ -105,7 +105,7 @@ test("atomic batch: a replica with much larger rows than the coordinator does no
   const keys = [ONE, TWO, keyAt(3)];
   const large = "v".repeat(600);
   for (const key of keys) {
-    cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
+    cluster.submit("b", { operation: "put", key, value: bytesOf(large), mode: "siblings" });
     cluster.drop({ to: "a" });
     cluster.drop({ to: "c" });
     cluster.run();
@@ -137,8 +137,7 @@ test("atomic batch: deletes remove values that the coordinator lacks, even on a 
   const cluster = new SmallCluster();
   const keys = Array.from({ length: 40 }, (_, part) => keyAt(part));
   for (const key of keys) {
-    cluster.submit("b", { operation: "put", key, value: bytesOf("old") });
-    cluster.run("a");
+    cluster.putWithoutA("old", key);
   }
   cluster.at("a").disk = "full";
   const outcome = cluster.do("a", batch([...keys, keyAt(99)].map((key) => remove(key))));
@@ -208,9 +207,10 @@ test("atomic batch: each item has its own context and TTL", () => {
 
 test("atomic batch: concurrent batches have the same order in every key", () => {
   const cluster = new SmallCluster();
+  cluster.failOver(TWO);
   cluster.submit("b", { operation: "put", key: TWO, value: bytesOf("ahead"), wallMs: 9000 });
   cluster.drop();
-  cluster.submit("b", batch([put(ONE, "b"), put(TWO, "b")], { forwarded: true }));
+  cluster.submit("b", batch([put(ONE, "b"), put(TWO, "b")]));
   cluster.submit("a", batch([put(ONE, "a"), put(TWO, "a")], { wallMs: 5000 }));
   cluster.run();
   assert.deepEqual(valuesAt(cluster, "c"), [

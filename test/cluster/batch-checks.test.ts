@@ -20,6 +20,7 @@ import {
   encodeAtomicBatch,
   type PreviewResult,
 } from "#src/core/protocol/atomic-batch.ts";
+import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
@@ -92,8 +93,7 @@ test("batch checks: an acknowledged put that the coordinator has missed fails a 
   for (const check of [{ key: ONE, version: ABSENT_VERSION }, rangeIs()]) {
     for (const disk of ["durable", "full"] as const) {
       const cluster = new SmallCluster();
-      cluster.submit("b", { operation: "put", key: ONE, value: bytesOf("new") });
-      cluster.run("a");
+      cluster.putWithoutA("new", ONE);
       cluster.at("a").disk = disk;
       const outcome = cluster.do("a", batch({ checks: [check], items: [put(OUTSIDE, "0")] }));
       assert.equal(kindOrCode(outcome), "CONFLICT");
@@ -124,8 +124,9 @@ test("batch checks: an isolated put that is stored is not reported as safe to re
   const id = cluster.submit("a", { operation: "put", key: ONE, value: bytesOf("first") });
   const writes = cluster.drop({ kind: "write" });
   // The other replicas get a concurrent value, so the put needs a second commit.
-  cluster.submit("b", { operation: "put", key: ONE, value: bytesOf("other"), forwarded: true });
-  cluster.run("a");
+  cluster.receive("a", "b", GOODBYE);
+  cluster.put("b", "other", { key: ONE });
+  cluster.receive("a", "b", hello(1, 1, cluster.at("a").node.gcEpoch));
   // A batch that the coordinator cannot store blocks that commit.
   cluster.at("a").disk = "full";
   cluster.submit("a", batch({ items: [put(ONE, "x"), put(TWO, "x")] }, { mode: "siblings" }));
@@ -145,8 +146,7 @@ test("batch checks: a range of several pages is checked up to its last key, with
   assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "result");
   const fourTimes = [...checks, ...checks, ...checks, ...checks];
   assert.equal(kindOrCode(cluster.do("a", batch({ checks: fourTimes }))), "VALUE_TOO_LARGE");
-  cluster.submit("b", { operation: "put", key: keyAt(3_000), value: bytesOf("new") });
-  cluster.run("a");
+  cluster.putWithoutA("new", keyAt(3_000));
   assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "CONFLICT");
   cluster.finish();
 });
@@ -228,7 +228,11 @@ test("batch checks: the update that replaces the results of two coordinators rep
   const cluster = new SmallCluster();
   const update = (text: string, version: KeyVersion): ClientRequest =>
     batch({ checks: [{ key: ONE, version }], items: [put(ONE, text)] }, { forwarded: true });
+  cluster.failOver(ONE);
   for (const at of "ab") cluster.submit(at, update(at, ABSENT_VERSION));
+  cluster.run();
+  cluster.connect("a", "b");
+  cluster.get("a", { key: ONE });
   cluster.run();
   assert.equal(cluster.at("a").values(ONE).length, 2);
   for (const text of ["next", "last"]) {

@@ -52,7 +52,7 @@ test("fallbacks: a read finds a hint on a fallback that was once unresponsive", 
   const hintHolder = firstFallback(cluster);
   cluster.runFor(2_000);
   // No messages are lost from here on.
-  assert.equal(kindOrCode(cluster.put("c", "v", { w: 3 })), "stored");
+  assert.equal(kindOrCode(cluster.put("c", "v", { w: 3, mode: "siblings" })), "stored");
   assert.equal(cluster.at(hintHolder).eventsOf("hint-stored").length, 1);
   cluster.disconnect("a", "c");
   assert.equal(kindOrCode(cluster.get("a", { r: 2 })), "found");

@@ -53,7 +53,7 @@ test("fast path: a get returns what it would return alone", () => {
   cluster.put("a", "1", { key: deleted });
   cluster.delete("a", { key: deleted });
   cluster.put("a", "1", { key: expired, ttlMs: 5 });
-  for (const at of "ab") cluster.put(at, at, { key: siblings, mode: "siblings" });
+  for (const at of "bc") cluster.put(at, at, { key: siblings, mode: "siblings" });
   cluster.advance(10);
   for (const ignoresContext of [false, true]) {
     const requests = [X, absent, deleted, expired, siblings].map((key) => get(key, ignoresContext));
@@ -71,8 +71,7 @@ test("fast path: a get returns what it would return alone", () => {
 test("fast path: a get that finds a newer record returns it and repairs the local row", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "old", { key: X });
-  cluster.submit("b", put(X, "new"));
-  cluster.run("a");
+  cluster.putWithoutA("new", X);
   const [x, y] = cluster.submitAll("a", [get(X, true), get(Y)]);
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(x!)), ["new"]);

@@ -51,11 +51,11 @@ test("forward: sends the whole request and its remaining time to the preferred c
   cluster.finish();
 });
 
-test("forward: uses another replica when the preferred coordinator is busy", () => {
+test("forward: a siblings bucket uses another replica when the preferred one is busy", () => {
   const cluster = new SmallCluster({ others: 1 });
   const targets = new Set<string>();
   for (let count = 0; count < 6; count++) {
-    cluster.submit("x", { operation: "get" });
+    cluster.submit("x", { operation: "get", mode: "siblings" });
     for (const { to } of cluster.drop({ kind: "forward-request" })) targets.add(to);
   }
   assert.deepEqual([...targets].sort(), ["a", "b", "c"]);
@@ -174,7 +174,7 @@ test("forward: pings a replica without recent traffic before forwarding to it", 
   cluster.finish();
 });
 
-test("forward: an unresponsive replica costs one fallback delay, or half the time of a delete", () => {
+test("forward: an unresponsive replica costs one fallback delay, or half the time of a write", () => {
   for (const operation of ["get", "put", "delete"] as const) {
     const cluster = quietCluster();
     const id = cluster.submit("x", { operation, timeoutMs: 3_000 });
@@ -188,7 +188,7 @@ test("forward: an unresponsive replica costs one fallback delay, or half the tim
         [[silent, "ping"]],
       );
       assert.ok(!cluster.replies.has(id));
-      cluster.advance(operation === "delete" ? halfMs : fallbackDelayMs);
+      cluster.advance(operation === "get" ? fallbackDelayMs : halfMs);
     }
     cluster.run();
     assert.notEqual(cluster.reply(id).kind, "failed");
@@ -226,7 +226,7 @@ test("forward: uses replicas in the order in which they respond to pings", () =>
   const cluster = quietCluster();
   cluster.at("b").damage(KEY);
   cluster.disconnect("x", "c");
-  const id = cluster.submit("x", { operation: "put", value: bytesOf("v") });
+  const id = cluster.submit("x", { operation: "put", value: bytesOf("v"), mode: "siblings" });
   cluster.advance(DEFAULT_CONFIG.fallbackDelayMs);
   cluster.deliver({ kind: "ping", to: "b" });
   cluster.deliver({ kind: "pong" });
@@ -344,7 +344,12 @@ test("forward: returns the rejection when every replica rejects", () => {
 test("forward: returns a rejection when the remaining replicas do not respond promptly", () => {
   const cluster = quietCluster();
   cluster.at("a").damage(KEY);
-  const id = cluster.submit("x", { operation: "put", value: bytesOf("v"), timeoutMs: 3_000 });
+  const id = cluster.submit("x", {
+    operation: "put",
+    value: bytesOf("v"),
+    mode: "siblings",
+    timeoutMs: 3_000,
+  });
   for (const kind of ["ping", "pong", "forward-request", "forward-response"] as const) {
     cluster.deliver({ kind });
   }

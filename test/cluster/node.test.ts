@@ -214,7 +214,7 @@ test("node: uses a peer again after it reconnects", () => {
 test("node: request IDs start at a random number", () => {
   const numbers = ["a", "b", "c"].map((at) => {
     const cluster = new SmallCluster();
-    cluster.submit(at, { operation: "put" });
+    cluster.submit(at, { operation: "put", mode: "siblings" });
     const { message } = cluster.waiting({ kind: "write" })[0]!;
     assert.ok(message.kind === "write");
     return message.id;

@@ -303,9 +303,11 @@ test("put: a coordinator whose disk was full never reuses a dot", () => {
   cluster.finish();
 });
 
-test("put: two overwrites that race both write again, and at least one value survives", () => {
-  const cluster = new SmallCluster();
+test("put: overwrites of two coordinators both write again, and at least one value survives", () => {
+  const cluster = new SmallCluster({ owners: 4 });
+  cluster.failOver();
   const ids = ["a", "b"].map((at) => cluster.submit(at, { operation: "put", value: bytesOf(at) }));
+  cluster.deliver({ from: "b", to: "d" });
   cluster.run();
   for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
   for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 2);

@@ -97,7 +97,7 @@ test("read repair: repairs a damaged row on any replica", () => {
     cluster.put("b", "x");
     cluster.at(damaged).damage(KEY);
     assert.deepEqual(valuesOf(cluster.get("a", { r: 2 })), ["x"], damaged);
-    if (cluster.at(damaged).isDamaged(KEY)) cluster.get(damaged);
+    if (cluster.at(damaged).isDamaged(KEY)) cluster.get(damaged, { mode: "siblings" });
     assert.deepEqual(cluster.at(damaged).values(), ["x"], damaged);
     assert.equal(kindOrCode(cluster.put(damaged, "y", { w: 3 })), "stored");
     assertAgreed(cluster);

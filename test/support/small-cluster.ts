@@ -281,6 +281,20 @@ export class SmallCluster {
     this.receive(other, one, GOODBYE);
   }
 
+  /** Cuts the link between a and b, and makes b a second coordinator of the key. */
+  failOver(key: Key = KEY): void {
+    this.disconnect("a", "b");
+    this.get("b", { key });
+  }
+
+  /** Runs a put on b, which a misses. */
+  putWithoutA(text: string, key: Key = KEY): void {
+    this.failOver(key);
+    this.put("b", text, { key });
+    this.connect("a", "b");
+    this.run();
+  }
+
   receive(from: string, to: string, message: Message): void {
     this.at(to).node.receive(this.now, nodeId(from), message);
   }

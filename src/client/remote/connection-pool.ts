@@ -10,7 +10,12 @@
  * a request for a key. A call for one particular node uses `reach`, which falls back to a relay.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { type ClientRequest, needsSingleCoordinator } from "../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  dependsOnState,
+  isOrderedMode,
+  isReadOnly,
+} from "../../core/protocol/requests.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -87,7 +92,9 @@ export class ConnectionPool {
     now: number,
   ): Connection | undefined {
     const owners = this.#cache.ownersOf(request.key, this.#region);
-    const avoidsSlow = !needsSingleCoordinator(request);
+    const { mode, operation } = request;
+    const isOrdered = dependsOnState(request) || (isOrderedMode(mode) && !isReadOnly(operation));
+    const avoidsSlow = mode === "linearizable" || !isOrdered;
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
     for (const node of owners) {

@@ -7,6 +7,7 @@ import type {
 } from "../cluster/rebalance/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { HandoverEnvelope } from "../replication/handover/messages.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
 import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
@@ -32,6 +33,7 @@ export type Message =
   | SizeLimitEnvelope
   | CollectionEnvelope
   | KeyWatchEnvelope
+  | HandoverEnvelope
   | RebalanceEnvelope
   | LogEnvelope
   | JournalMessage

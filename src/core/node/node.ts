@@ -57,6 +57,7 @@ import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
+import { Handover } from "../replication/handover/handover.ts";
 import { Journals } from "../replication/journal/journals.ts";
 import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
@@ -127,6 +128,7 @@ export class Node {
   readonly #indexes: LocalIndexes;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
+  readonly #handover: Handover;
   /** Orders the commits of linearizable buckets. */
   readonly logs: CommitLogs;
   readonly #handler: ReplicaHandler;
@@ -210,6 +212,7 @@ export class Node {
     this.logs = this.#createLogs(deps);
     this.#handoff = this.#createHandoff(deps);
     this.#handler = this.#createHandler(deps);
+    this.#handover = this.#createHandover(deps);
     this.#coordinator = this.#createCoordinator(deps);
     this.#load = new LoadMonitor(this.#coordinator, this.background, {
       self: deps.id,
@@ -220,13 +223,14 @@ export class Node {
     });
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
     // the layouts. The coordinator retries operations when a layout or a peer changes, so the
-    // members, journals, indexes and logs that they use must have handled that change.
+    // members, journals, indexes, logs and roles that they use must have handled that change.
     this.#subsystems = [
       this.#membership,
       this.#journals,
       this.#indexes,
       this.#layouts,
       this.logs,
+      this.#handover,
       this.#coordinator,
       this.#handoff,
       this.#antiEntropy,
@@ -482,6 +486,9 @@ export class Node {
         return this.#sizeLimits.receive(now, from, message.payload);
       case "collection":
         return this.#collections.receive(now, from, message.payload);
+      case "handover":
+        this.#peers.onLateResponse(from);
+        return this.#handover.receive(now, from, message.payload);
       case "key-watch":
         return this.#keyWatches.receive(now, from, message.payload);
       case "rebalance":
@@ -949,6 +956,18 @@ export class Node {
     });
   }
 
+  #createHandover(deps: NodeDeps): Handover {
+    return new Handover({
+      self: deps.id,
+      config: deps.config,
+      effects: deps.effects,
+      deadlines: this.#deadlines,
+      random: deps.random.fork("handover"),
+      layout: () => this.layout,
+      busyRoles: (peer) => this.#coordinator.busyRoles(peer),
+    });
+  }
+
   #backgroundDeps(): BackgroundDeps {
     return {
       keepers: this.#rowAccess,
@@ -1000,6 +1019,7 @@ export class Node {
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
       logs: this.logs,
+      roles: this.#handover,
       deadlines: this.#deadlines,
       layout: () => this.layout,
       wall: this.#wall,

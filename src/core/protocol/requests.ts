@@ -90,22 +90,15 @@ export interface ClientRequest {
   readonly ignoresContext: boolean;
 }
 
-/**
- * Whether the request depends on the key's current state, and can miss a concurrent write if two
- * nodes coordinate the key. The commit log prevents that in a linearizable bucket.
- */
-export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
-  if (mode === "linearizable") return false;
-  if (operation === "batch" || operation === "transaction") return true;
-  return operation === "mutate" || (operation === "delete" && context.length === 0);
+/** Whether the bucket is available, and its operations act as on one server. */
+export function isOrderedMode(mode: BucketMode): boolean {
+  return mode === "overwrite" || mode === "lww";
 }
 
-/**
- * Whether the request runs on the key's preferred coordinator, its first responsive replica. For a
- * linearizable request, this only avoids contention.
- */
-export function needsPreferredCoordinator(request: ClientRequest): boolean {
-  return request.mode === "linearizable" || needsSingleCoordinator(request);
+/** Whether the write depends on the key's current state, so that it can miss a concurrent one. */
+export function dependsOnState({ operation, context }: ClientRequest): boolean {
+  if (operation === "batch" || operation === "transaction") return true;
+  return operation === "mutate" || (operation === "delete" && context.length === 0);
 }
 
 export { TTL_MS_MAX } from "../model/ring/catalogue.ts";

@@ -72,6 +72,7 @@ export const FRAME_KIND = {
   logEnvelope: 51,
   keyWatchEnvelope: 55,
   journalEnvelope: 56,
+  handoverEnvelope: 58,
 
   statusRequest: 64,
   statusResponse: 65,

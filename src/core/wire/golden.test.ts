@@ -338,6 +338,11 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
+    "handover-claim",
+    { kind: "handover", payload: { kind: "handover-claim", id: 7, roles: [4, 5] } },
+  ],
+  ["handover-grant", { kind: "handover", payload: { kind: "handover-grant", id: 7, roles: [5] } }],
+  [
     "key-watch-request",
     { kind: "key-watch", payload: { kind: "key-watch-request", key: KEY, version: 7 } },
   ],
@@ -842,7 +847,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 62]]);
+  const kindsByVersion = new Map([[1, 63]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

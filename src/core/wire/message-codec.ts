@@ -90,6 +90,8 @@ import { readMembership, writeMembership } from "./membership-codec.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
 import { INDEX_READ } from "./index-codec.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
+import type { HandoverEnvelope } from "../replication/handover/messages.ts";
+import { HANDOVER_MESSAGES } from "./handover-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
@@ -148,6 +150,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeCollectionEnvelope(writer, message);
     case "tombstone-gc":
       return encodeGcEnvelope(writer, message);
+    case "handover":
+      return encodeHandoverEnvelope(writer, message);
     case "key-watch":
       return encodeKeyWatchEnvelope(writer, message);
     case "size-limit":
@@ -236,6 +240,8 @@ export function decodeMessage(
       return decodeCollectionEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
+    case FRAME_KIND.handoverEnvelope:
+      return decodeHandoverEnvelope(reader);
     case FRAME_KIND.keyWatchEnvelope:
       return decodeKeyWatchEnvelope(reader);
     case FRAME_KIND.sizeLimitEnvelope:
@@ -653,6 +659,17 @@ function encodeKeyWatchEnvelope(writer: ByteWriter, { payload }: KeyWatchEnvelop
 function decodeKeyWatchEnvelope(reader: ByteReader): KeyWatchEnvelope | undefined {
   const payload = KEY_WATCH_MESSAGES.read(reader);
   return payload !== undefined && reader.finished ? { kind: "key-watch", payload } : undefined;
+}
+
+function encodeHandoverEnvelope(writer: ByteWriter, { payload }: HandoverEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.handoverEnvelope);
+  HANDOVER_MESSAGES.write(writer, payload);
+  endFrame(writer, frame);
+}
+
+function decodeHandoverEnvelope(reader: ByteReader): HandoverEnvelope | undefined {
+  const payload = HANDOVER_MESSAGES.read(reader);
+  return payload !== undefined && reader.finished ? { kind: "handover", payload } : undefined;
 }
 
 function encodeJournalMessage(writer: ByteWriter, message: JournalMessage): void {

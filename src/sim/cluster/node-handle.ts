@@ -178,6 +178,12 @@ export class NodeHandle {
     this.onDown({ silent: false });
   }
 
+  /** Begins a shutdown, as SIGTERM does. Call `stop` once the node has no open requests. */
+  leave(): void {
+    this.#assertUp("leave");
+    this.#deps.host.leave();
+  }
+
   /** Starts a node that is down. By default it keeps all data that survived the stop. */
   restart(boot: BootMode = "default"): void {
     assert(this.isDown, "cannot restart {}: it is not down", this.id);

@@ -36,7 +36,7 @@ import { Node } from "../../core/node/node.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { forwardRequest, hello, type Hello } from "../../core/protocol/messages.ts";
-import type { Outcome } from "../../core/protocol/outcomes.ts";
+import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
@@ -161,6 +161,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #turn: Turn | undefined = undefined;
   readonly #turnRandom: Random;
   #isPaused = false;
+  #isLeaving = false;
   #slowdown = 1;
   #busyUntil: Instant = 0;
   #isWorkDue = false;
@@ -371,9 +372,16 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
     const isClean = !this.#hadRejectedWrite;
-    this.#node!.leave(this.#scheduler.now + this.#originMs);
+    this.leave();
     this.#resetProcessState();
     this.storage.close(isClean);
+  }
+
+  /** Announces a shutdown. The node refuses new client requests, and goes on with the open ones. */
+  leave(): void {
+    if (this.#isLeaving) return;
+    this.#isLeaving = true;
+    this.#node!.leave(this.#scheduler.now + this.#originMs);
   }
 
   pause(): void {
@@ -409,7 +417,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   request(request: ClientRequest): void {
-    this.#input(REQUEST, -1, 0, undefined, request);
+    if (!this.#isLeaving) return this.#input(REQUEST, -1, 0, undefined, request);
+    const refusal = failed("UNAVAILABLE", "the node is shutting down");
+    this.#scheduler.schedule(0, () => this.#delegate.reply(request.id, refusal));
   }
 
   // The next five methods implement `Effects`.
@@ -718,7 +728,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#wakeAt = Infinity;
     this.#inbox = [];
     this.#turn = undefined;
-    this.#isPaused = false;
+    this.#isPaused = this.#isLeaving = false;
     this.#busyUntil = 0;
     this.#isWorkDue = false;
     this.#hadRejectedWrite = false;

@@ -11,7 +11,10 @@ import {
 } from "../../core/replication/coordinator/operation.ts";
 import { WriteOperation } from "../../core/replication/coordinator/write.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
-import { SessionGetOperation, WriteBack } from "../../core/replication/coordinator/session-get.ts";
+import {
+  MonotonicGetOperation,
+  WriteBack,
+} from "../../core/replication/coordinator/monotonic-get.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -126,13 +129,13 @@ function writeBackNotAwaited(): Undo {
 
 /** A session read skips the check that a majority holds its result. */
 function sessionsUnchecked(): Undo {
-  const read = SessionGetOperation.prototype as unknown as SessionInternals;
+  const read = MonotonicGetOperation.prototype as unknown as SessionInternals;
   return patchMethod(
     read,
     "onQuorum",
     () =>
       function (this: SessionInternals, now) {
-        Object.getPrototypeOf(SessionGetOperation.prototype).onQuorum.call(this, now);
+        Object.getPrototypeOf(MonotonicGetOperation.prototype).onQuorum.call(this, now);
       },
   );
 }

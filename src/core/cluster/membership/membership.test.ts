@@ -416,9 +416,9 @@ test("a known node that joins the layout is contacted at its known address", () 
   assert.deepEqual(harness.contacted.slice(length), ["b at b:2"]);
 });
 
-test("three members are contacted at startup, and dead members at their last address", () => {
+test("all members are contacted at startup, and dead members at their last address", () => {
   const harness = new Harness();
-  assert.equal(harness.contacted.length, 3);
+  assert.equal(harness.contacted.length, PEERS.length);
   harness.contacted.length = 0;
   harness.gossip(A, [stateUpdate(B, "alive")]);
   harness.run(60_000, PEERS);

@@ -27,8 +27,6 @@ import type { MembershipEnv } from "./membership-env.ts";
 
 /** The number of missing members contacted per probe interval. */
 const MISSING_CONTACTED = 2;
-/** The number of members contacted at their configured address at startup. */
-const FIRST_CONTACTED = 3;
 /** The maximum delay between seed contacts on an isolated node, in probe intervals. */
 const ISOLATED_INTERVALS = 5;
 /** Spreads out the retries of nodes that started at the same time. */
@@ -61,10 +59,9 @@ export class Rejoin implements DeadlineTarget {
 
   start(now: Instant): void {
     const { config, random, deadlines, members, effects } = this.#env;
-    const hasAddress = (member: ClusterMember): boolean =>
-      member.isInLayout && member.address !== "";
-    for (const { id, address } of members.pick(random, FIRST_CONTACTED, hasAddress)) {
-      effects.contact(address, id);
+    // Any member may be coordinating this node's keys, and must connect before it hands them back.
+    for (const { id, address, isInLayout } of members.values()) {
+      if (isInLayout && address !== "") effects.contact(address, id);
     }
     this.contactSeeds(now);
     deadlines.set(this.#deadline, now + random.fraction() * config.rejoinIntervalMs);

@@ -38,7 +38,6 @@ import {
   type ClientRequest,
   isReadOnly,
   type Level,
-  needsPreferredCoordinator,
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
@@ -68,20 +67,22 @@ import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
 import { ForwardOperation } from "./forward.ts";
-import { GetOperation } from "./get.ts";
+import { HandoverWait, hasLocalRole, roleOfRequest } from "./handover-wait.ts";
+import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
-import { kindOf } from "../../model/ring/key.ts";
+import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
 import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { SessionGetOperation } from "./session-get.ts";
+import { getOperationFor } from "./monotonic-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { UniquePlan } from "./unique-plan.ts";
-import { ValuePlan } from "./value-plan.ts";
+import { contestedDotOf, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
@@ -103,6 +104,7 @@ export interface CoordinatorDeps extends Omit<
   | "close"
   | "onResponded"
   | "restart"
+  | "awaitOverwrite"
 > {
   /** The number of requests that wait for their rows. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
@@ -125,6 +127,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
+  readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
@@ -166,6 +169,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.journals = deps.journals;
     this.indexes = deps.indexes;
     this.logs = deps.logs;
+    this.roles = deps.roles;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
     this.deadlines = deps.deadlines;
@@ -304,12 +308,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   #programOf(run: number): ProgramPlan | undefined {
-    const operation = this.#operations.get(run);
-    const hasPlan =
-      operation instanceof WriteOperation || operation instanceof LinearizableOperation;
-    const plan = hasPlan ? operation.plan : undefined;
-    const inner = plan instanceof UniquePlan ? plan.plan : plan;
-    return inner instanceof ProgramPlan ? inner : undefined;
+    const plan = planOf(this.#operations.get(run));
+    return plan instanceof ProgramPlan ? plan : undefined;
   }
 
   /** Returns the failure of a write, its stall, or undefined if it may run at once. */
@@ -483,6 +483,42 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return oldest;
   }
 
+  /** Returns the roles with requests that must end before this peer may coordinate. */
+  busyRoles(peer: NodeId): ReadonlySet<number> {
+    const layout = this.layout();
+    const isNear = layout.regionOf(peer) === layout.regionOf(this.self);
+    const roles = new Set<number>();
+    for (const id of this.#operations.ids()) {
+      const open = this.#operations.get(id)!;
+      const isFast = open instanceof FastRequest;
+      const hasPlan = open instanceof WriteOperation || open instanceof LinearizableOperation;
+      if (open.hasResponded || !(isFast ? open.isWrite : hasPlan)) continue;
+      const { request } = isFast ? open : open.admitted;
+      const route = isFast ? open.route : open.admitted;
+      if (!needsCoordinator(layout, request, route)) continue;
+      if (!isNear && hasLocalRole(request, route)) continue;
+      roles.add(isFast ? roleOf(open.route.partition, false) : roleOfRequest(open.admitted));
+    }
+    return roles;
+  }
+
+  awaitOverwrite(
+    now: Instant,
+    key: Key,
+    record: CausalRecord,
+    resume: (now: Instant) => void,
+  ): boolean {
+    if (contestedDotOf(this, record) === undefined) return false;
+    for (const id of this.#operations.ids()) {
+      const open = this.#operations.get(id)!;
+      const { request } = open instanceof FastRequest ? open : open.admitted;
+      if (open.hasResponded || request.operation !== "put" || request.key !== key) continue;
+      const plan = planOf(this.#operation(now, id));
+      if (plan instanceof ValuePlan && plan.waiters?.push(resume)) return true;
+    }
+    return false;
+  }
+
   /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // One operation may close another, so look each one up again.
@@ -529,7 +565,13 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
       return this.#fail(now, before.admitted, outcome);
     }
-    const routing = { id: this.nextId(), runsHere: false, passesOn: false, mayGoBack: false };
+    const routing = {
+      id: this.nextId(),
+      runsHere: false,
+      passesOn: false,
+      mayGoBack: false,
+      skipsHandover: false,
+    };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
@@ -594,12 +636,25 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (mayPassOn && !this.logs.shouldLead(now, admitted.rowId.partition)) {
       return new ForwardOperation(this, { ...admitted, passesOn: true });
     }
+    const needsRole =
+      admitted.onOutcome === undefined && needsCoordinator(this.layout(), request, admitted);
+    const lacksRole =
+      needsRole && !this.roles.holds(roleOfRequest(admitted), hasLocalRole(request, admitted));
+    if (lacksRole && this.#isHandedOver(now, admitted)) {
+      return new ForwardOperation(this, { ...admitted, mayGoBack: true });
+    }
     if (this.#shouldForward(now, admitted)) return new ForwardOperation(this, admitted);
     if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
       const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
       if (stall !== undefined && "kind" in stall) return stall;
       if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
       if (stall !== undefined) return stall;
+    }
+    if (lacksRole && admitted.skipsHandover !== true) {
+      // A read that has left a slow coordinator must not take the role from it.
+      const mayClaim =
+        isLinearizable || !isReadOnly(request.operation) || this.#isFirstResponsive(admitted);
+      if (mayClaim) return new HandoverWait(this, admitted);
     }
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
@@ -614,9 +669,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
       return new CollectionRead(this, admitted);
     }
-    return request.session
-      ? new SessionGetOperation(this, admitted)
-      : new GetOperation(this, admitted);
+    return getOperationFor(this, admitted);
   }
 
   #planFor(admitted: AdmittedRequest): Plan {
@@ -652,9 +705,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const needsIndex =
       admitted.needsIndex ??
       (replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId));
-    const isOrdered =
-      needsPreferredCoordinator(request) ||
-      needsBucketCoordinator(this.layout(), request, admitted);
+    const isOrdered = needsCoordinator(this.layout(), request, admitted);
     if (needsIndex || isOrdered) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return coordinatorsOf(admitted).some((replica) => {
@@ -662,10 +713,25 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     });
   }
 
+  /**
+   * Whether an earlier replica has just taken over, which the forwarder of the request did not know.
+   * A request from an earlier replica stays here, so that it cannot circle.
+   */
+  #isHandedOver(now: Instant, admitted: AdmittedRequest): boolean {
+    const { forwarder, runsHere } = admitted;
+    if (forwarder === undefined || runsHere === true) return false;
+    const successor = this.roles.successorOf(now, roleOfRequest(admitted));
+    const replicas = coordinatorsOf(admitted);
+    const earlier = replicas.slice(0, Math.max(0, replicas.indexOf(this.self)));
+    return successor !== undefined && earlier.includes(successor) && !earlier.includes(forwarder);
+  }
+
   #isFirstResponsive(admitted: AdmittedRequest): boolean {
     const { liveness, self } = this;
     const replicas = coordinatorsOf(admitted);
-    return replicas.find((replica) => replica === self || liveness.isResponsive(replica)) === self;
+    const isUp = (node: NodeId): boolean =>
+      liveness.isConnected(node) && liveness.isResponsive(node);
+    return replicas.find((replica) => replica === self || isUp(replica)) === self;
   }
 
   #admit(
@@ -812,6 +878,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.liveness.onLateResponse(from);
     this.effects.emit({ kind: "message-dropped", from, reason: "unknown-id" });
   }
+}
+
+function planOf(operation: CoordinatorOperation | FastRequest | undefined): Plan | undefined {
+  const hasPlan = operation instanceof WriteOperation || operation instanceof LinearizableOperation;
+  const plan = hasPlan ? operation.plan : undefined;
+  return plan instanceof UniquePlan ? plan.plan : plan;
 }
 
 /** Returns the replicas that may coordinate the request, in preference order. */

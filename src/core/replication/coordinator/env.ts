@@ -28,6 +28,7 @@ import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
+import type { LocalRoles } from "../../protocol/coordinator-role.ts";
 import type { ProgramQueues } from "./program-queues.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
@@ -219,6 +220,7 @@ export interface RequestChanges {
   readonly runsHere?: boolean;
   readonly mayGoBack?: true;
   readonly skipsStall?: boolean;
+  readonly skipsHandover?: boolean;
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;
   readonly deadlineAt?: Instant;
@@ -237,6 +239,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
+  readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
@@ -265,6 +268,16 @@ export interface CoordinatorEnv extends TimerEnv {
    * operation's successor continues it, if it has one.
    */
   restart(now: Instant, id: number, changes?: RequestChanges): void;
+  /**
+   * Returns true if the record has the value of an open overwrite beside older data that the
+   * overwrite has yet to replace. No request may see that state. `resume` is called after its end.
+   */
+  awaitOverwrite(
+    now: Instant,
+    key: Key,
+    record: CausalRecord,
+    resume: (now: Instant) => void,
+  ): boolean;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */

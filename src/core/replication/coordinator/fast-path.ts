@@ -37,19 +37,26 @@ import {
 } from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
 import { NO_WAITS, type RequestTiming } from "../../protocol/request-timing.ts";
-import { type BucketMode, type ClientRequest, clientRequest } from "../../protocol/requests.ts";
+import {
+  type BucketMode,
+  type ClientRequest,
+  clientRequest,
+  isOrderedMode,
+} from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
-import { GetOperation } from "./get.ts";
+import { roleOf } from "../../protocol/coordinator-role.ts";
+import { hasLocalRole } from "./handover-wait.ts";
+import { getOperationFor } from "./monotonic-get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
 import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
-import { type ReplicaSet, resolveReplicaSet, needsBucketCoordinator } from "./replica-set.ts";
+import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { valueDelta, ValuePlan } from "./value-plan.ts";
+import { contestedDotOf, valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 
@@ -269,7 +276,7 @@ export class CoordinatorFastPath {
       put.resume(now, acked, fast.relays, fast.hasResponded);
       return put;
     }
-    const get = new GetOperation(this.#env, admitted);
+    const get = getOperationFor(this.#env, admitted);
     this.#open.replace(get);
     get.resume(now, { record, digest: fast.digest, acked, awaited });
     return get;
@@ -312,8 +319,11 @@ export class CoordinatorFastPath {
     if (route === null || env.isRefilling(route.partition)) return false;
     if (layout.catalogue.isClosed(key)) return false;
     if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return false;
-    const mayStay = route.isPreferred || request.forwarded;
-    if (!mayStay && needsBucketCoordinator(layout, request, route)) return false;
+    if (needsCoordinator(layout, request, route)) {
+      if (!route.isPreferred && !request.forwarded) return false;
+      if (!env.roles.holds(roleOf(route.partition, false), hasLocalRole(request, route)))
+        return false;
+    }
     const { config } = env;
     const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;
     const isWrite = operation === "put";
@@ -346,6 +356,7 @@ export class CoordinatorFastPath {
       fast.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
       if (fast.value === undefined) fast.decoded = decodeRecord(bytes);
       if (fast.value === undefined && fast.decoded === undefined) return false;
+      if (fast.decoded !== undefined && contestedDotOf(env, fast.decoded)) return false;
       fast.encoded = bytes;
       if (fast.awaited !== 0) fast.digest = digestOf(bytes);
     }
@@ -361,7 +372,7 @@ export class CoordinatorFastPath {
     const { localReplica, self, sizeLimits, config } = this.#env;
     const { id, route, batch, request } = fast;
     const { key, mode } = request;
-    if ((mode !== "overwrite" && mode !== "lww") || sizeLimits.of(key) !== undefined) return false;
+    if (!isOrderedMode(mode) || sizeLimits.of(key) !== undefined) return false;
     if (request.value.length > config.recordBytesMax) return false;
     for (let replica = 0; replica < route.replicas.length; replica++) {
       if (replica === route.self) continue;

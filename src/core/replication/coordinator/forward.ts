@@ -1,7 +1,7 @@
 /**
  * Forwards a request from a node that is not a replica of its key to a replica, and relays the
- * response. A request travels one hop, except that a put over a large collection may need a second
- * one to reach the preferred coordinator.
+ * response. A request travels one hop. It needs a second one if its receiver has just handed the
+ * key over, or if a put turns out to replace a large collection.
  *
  *     replica seen recently ────────────▶ forward ──▶ response
  *     otherwise ──▶ ping ──▶ pong ──────▶ forward ──▶ response
@@ -25,16 +25,12 @@ import {
   type ForwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
-import {
-  isReadOnly,
-  needsPreferredCoordinator,
-  needsSingleCoordinator,
-  withEnvelope,
-} from "../../protocol/requests.ts";
+import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
+import { canConflict } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import { needsBucketCoordinator } from "./replica-set.ts";
+import { needsCoordinator } from "./replica-set.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
@@ -68,6 +64,7 @@ export class ForwardOperation extends CoordinatorOperation {
    */
   #rejection: Outcome | undefined = undefined;
   #isAbandoned = false;
+  #hasLeftCoordinator = false;
 
   protected override get isForwarded(): boolean {
     return true;
@@ -162,6 +159,7 @@ export class ForwardOperation extends CoordinatorOperation {
 
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    if (this.#current >= 0) return this.#leaveSlowCoordinator(now);
     this.#markUnresponsive();
     this.#readmitRecovered();
     // Stop waiting for pongs: one replica has rejected the request, and the grace period for the
@@ -200,7 +198,7 @@ export class ForwardOperation extends CoordinatorOperation {
     if (code !== "OVERLOADED") return false;
     if (request.mode === "linearizable") return true;
     if (needed === 0) return false;
-    return needsIndex || this.#needsSingleCoordinator || isCollectionQuery(request);
+    return needsIndex || this.#canConflict || isCollectionQuery(request);
   }
 
   /**
@@ -215,8 +213,33 @@ export class ForwardOperation extends CoordinatorOperation {
     } = admitted;
     // A distant leader would lose its ballot to a replica that merely has not waited for the pong.
     const isDistantLeader = this.#isDistantLeader(target);
-    if (!needsIndex && !this.#needsSingleCoordinator && !isDistantLeader) return fallbackDelayMs;
+    if (!needsIndex && !this.#canConflict && !isDistantLeader) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
+  }
+
+  /**
+   * A read of an available bucket is correct on any replica, so it leaves a slow coordinator, once.
+   * The query of a large collection stays, because another replica would load a second index.
+   */
+  #responseTimeoutMs(now: Instant, target: NodeId): number {
+    const { env, admitted } = this;
+    const { request, rowId } = admitted;
+    const isRead = request.mode !== "linearizable" && isReadOnly(request.operation);
+    if (!isRead || this.#hasLeftCoordinator || !this.#isOrdered) return Infinity;
+    if (isCollectionQuery(request) && (!this.#isLocalReplica() || isLarge(now, env, rowId))) {
+      return Infinity;
+    }
+    const expectedMs = env.config.fallbackDelayMs + 2 * env.liveness.latencyMs(target);
+    return Math.min(expectedMs, this.remainingMs(now) / 2);
+  }
+
+  #leaveSlowCoordinator(now: Instant): void {
+    const { env, admitted } = this;
+    this.#hasLeftCoordinator = true;
+    if (this.#isLocalReplica()) return env.restart(now, admitted.id, { runsHere: true });
+    if (this.#nextReplica() < 0) return env.deadlines.set(this.deadline, admitted.deadlineAt);
+    this.abandonPending(now);
+    this.#tryNext(now);
   }
 
   #isDistantLeader(target: NodeId): boolean {
@@ -287,12 +310,13 @@ export class ForwardOperation extends CoordinatorOperation {
     return !this.#hasMoved && this.admitted.replicas.includes(this.env.self);
   }
 
-  get #needsSingleCoordinator(): boolean {
-    const { env, admitted } = this;
-    const { request } = admitted;
-    return (
-      needsSingleCoordinator(request) || needsBucketCoordinator(env.layout(), request, admitted)
-    );
+  get #isOrdered(): boolean {
+    return needsCoordinator(this.env.layout(), this.admitted.request, this.admitted);
+  }
+
+  /** Whether the request is a write that could conflict with those of another coordinator. */
+  get #canConflict(): boolean {
+    return canConflict(this.admitted.request) && this.#isOrdered;
   }
 
   get #hasMoved(): boolean {
@@ -346,7 +370,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const { id, replicas, request, rowId, deadlineAt } = this.admitted;
     const target = replicas[replica]!;
     const { effects, liveness, deadlines } = this.env;
-    deadlines.set(this.deadline, deadlineAt);
+    deadlines.set(this.deadline, Math.min(deadlineAt, now + this.#responseTimeoutMs(now, target)));
     liveness.onRequestSent(target);
     this.admitted.timer.onForwarded(target);
     const envelope = {
@@ -357,12 +381,12 @@ export class ForwardOperation extends CoordinatorOperation {
     };
     effects.send(target, forwardRequest(withEnvelope(request, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
-    if (request.mode === "linearizable") this.#pingSkipped(replica);
+    if (this.#isOrdered) this.#pingSkipped(replica);
   }
 
   /**
    * Pings the unresponsive replicas that precede this one. A node that is not a replica may hear
-   * nothing else from them, and would keep a second leader in competition with the first.
+   * nothing else from them, and would keep a second coordinator in competition with the first.
    */
   #pingSkipped(replica: number): void {
     const { effects, liveness } = this.env;
@@ -392,8 +416,7 @@ export class ForwardOperation extends CoordinatorOperation {
   #nextReplica(): number {
     const { liveness } = this.env;
     const { request, needsIndex = false } = this.admitted;
-    const isOrdered = needsPreferredCoordinator(request) || this.#needsSingleCoordinator;
-    if (needsIndex || isOrdered || isCollectionQuery(request)) {
+    if (needsIndex || this.#isOrdered || isCollectionQuery(request)) {
       return this.#firstInOrder();
     }
     const { coordinators = -1, remote = [] } = this.admitted.regions ?? {};
@@ -426,7 +449,10 @@ export class ForwardOperation extends CoordinatorOperation {
       if (target === self) continue;
       if ((this.#tried & (1 << replica)) !== 0 || !liveness.isConnected(target)) continue;
       if (liveness.isResponsive(target)) return replica;
-      if (unresponsive < 0) unresponsive = replica;
+      // The cost of an unresponsive replica is the order of its failure, so they take turns.
+      const other = this.admitted.replicas[unresponsive];
+      if (other === undefined || liveness.cost(target) < liveness.cost(other))
+        unresponsive = replica;
     }
     return unresponsive;
   }

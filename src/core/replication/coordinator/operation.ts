@@ -80,6 +80,8 @@ export interface AdmittedRequest {
   readonly mayGoBack?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
+  /** Set if the request has waited for a handover. */
+  readonly skipsHandover?: boolean;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;

@@ -33,6 +33,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { CollectionRead } from "./collection-read.ts";
 import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
 import { isLarge } from "./local-rows.ts";
+import { roleOfRequest } from "./handover-wait.ts";
 import { HoldersRead } from "./holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
 import type { AdmittedRequest } from "./operation.ts";
@@ -286,6 +287,17 @@ export class PreparedKeys {
     }
   }
 
+  /** Calls `CoordinatorEnv.awaitOverwrite` for the keys that have been read. */
+  awaitOverwrite(now: Instant, resume: (now: Instant) => void): boolean {
+    for (const [key, { readAt }] of this.#keys) {
+      if (readAt === undefined) continue;
+      const header = this.collection(now, key)?.index(now)?.header;
+      const row = header === undefined ? this.row(key) : { record: header };
+      if (row !== DAMAGED && this.#env.awaitOverwrite(now, key, row.record, resume)) return true;
+    }
+    return false;
+  }
+
   /** Adds to `OpenKey.unstoredCommits` of these keys. */
   countUnstored(keys: readonly Key[], change: 1 | -1): void {
     for (const key of keys) this.#key(key).open.unstoredCommits += change;
@@ -469,6 +481,8 @@ export class PreparedKeys {
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
+    // The previous coordinator may have written the key after the forwarder computed its digest.
+    const hasDigest = key === write.rowId.key && !this.#env.roles.isNew(now, roleOfRequest(write));
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
     return {
       id: this.#env.nextId(),
@@ -486,7 +500,7 @@ export class PreparedKeys {
       gcEpoch: write.gcEpoch,
       context: undefined,
       forwarder: write.forwarder,
-      forwarderDigest: key === write.rowId.key ? write.forwarderDigest : undefined,
+      forwarderDigest: hasDigest ? write.forwarderDigest : undefined,
       startedAt: now,
       runsAt: now,
       deadlineAt: Math.max(now, this.deadlineAt),

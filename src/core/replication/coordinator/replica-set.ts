@@ -17,14 +17,13 @@ import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
 import { failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
-import { isReadOnly } from "../../protocol/requests.ts";
+import { dependsOnState, isOrderedMode, isReadOnly } from "../../protocol/requests.ts";
 import { DRAINING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest, RegionRoute } from "./operation.ts";
-import { bitCount } from "../../base/bit-count.ts";
 import { type QuorumSet } from "./quorum.ts";
 
 export type ReplicaSet = Pick<
@@ -119,24 +118,26 @@ function levelsOf(
 }
 
 /**
- * Whether a request for an unsharded bucket must run on its coordinator, to be isolated from the
- * transactions there. The coordinator stores a write before it sends it, so whatever another
- * replica reads is on two nodes. A read can run on any replica if every read quorum includes one
- * of any two nodes. A read of a single replica promises no isolation. A put that a unique index
- * checks needs one coordinator in any bucket.
+ * Whether the request runs on the key's coordinator, its first responsive replica. Any replica can
+ * run a put that is concurrent by definition, and a level of one promises no order. A read of all
+ * replicas includes the coordinator anyway.
  */
-export function needsBucketCoordinator(
+export function needsCoordinator(
   layout: Layout,
-  { key, operation, mode }: ClientRequest,
-  { replicas, regions, readNeeded }: Pick<ReplicaSet, "replicas" | "regions" | "readNeeded">,
+  request: ClientRequest,
+  {
+    replicas,
+    readNeeded,
+    writeNeeded,
+  }: Pick<ReplicaSet, "replicas" | "readNeeded" | "writeNeeded">,
 ): boolean {
-  if (mode === "linearizable") return false;
-  if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
+  const { key, operation, mode } = request;
+  if (mode === "linearizable" || dependsOnState(request)) return true;
   if (isReadOnly(operation)) {
-    const sets = regions?.readSets;
-    const candidates = sets?.length === 1 ? bitCount(sets[0]!.mask) : replicas.length;
-    if (readNeeded === 1 || readNeeded + 2 > candidates) return false;
-  }
+    if (readNeeded === 1 || readNeeded === replicas.length) return false;
+    if (isOrderedMode(mode)) return true;
+  } else if (isOrderedMode(mode) && writeNeeded > 1) return true;
+  if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
   return layout.partitioner.unshardedPartitionOf(key) !== undefined;
 }
 

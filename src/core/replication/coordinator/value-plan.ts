@@ -66,6 +66,8 @@ export class ValuePlan implements Plan {
   /** The first commit of an overwrite, if a replica has reported a conflict with it. */
   #conflict: { readonly dot: Dot; readonly outcome: Outcome } | undefined = undefined;
   #hasRead = false;
+  /** The requests that wait for a validated overwrite. It is set from its first commit to its end. */
+  waiters: ((now: Instant) => void)[] | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
     this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
@@ -139,6 +141,7 @@ export class ValuePlan implements Plan {
     delta: CausalRecord,
     isValidated: boolean,
   ): Commit {
+    if (isValidated && writeNeeded > 1) this.waiters ??= [];
     return {
       kind: "commit",
       changes: [{ key: request.key, delta, isMinted: true }],
@@ -158,7 +161,10 @@ export class ValuePlan implements Plan {
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {
+    const { waiters = [] } = this;
+    this.waiters = undefined;
     this.#clearing?.end(now, outcome);
+    for (const resume of waiters) resume(now);
   }
 
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
@@ -166,6 +172,19 @@ export class ValuePlan implements Plan {
     if (request.mode === "linearizable") return false;
     return request.operation === "put" && needsIndex !== true && this.#conflict === undefined;
   }
+}
+
+/** Returns the dot of a value that this node has put, if dots of other nodes are live beside it. */
+export function contestedDotOf(
+  { identity }: CoordinatorEnv,
+  { dots }: CausalRecord,
+): Dot | undefined {
+  if (dots.length < 2) return undefined;
+  const isOwn = ({ high, low }: Dot): boolean => high === identity.high && low === identity.low;
+  const value = dots.find((dot) => {
+    return dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING) && isOwn(dot);
+  });
+  return value === undefined || dots.every(isOwn) ? undefined : value;
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */

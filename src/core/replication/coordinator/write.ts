@@ -93,6 +93,8 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
       return this.#finish(now, unstoredCommit(this.env));
     }
     if (!isPrepared) return;
+    const mayWait = this.admitted.request.operation !== "put" && !this.#progress.hasCommitted;
+    if (mayWait && this.keys.awaitOverwrite(now, (at) => this.proceed(at))) return;
     const result = plan.run(now, this);
     if (result === undefined) return;
     if (result.kind === "commit") this.#commit(now, result);

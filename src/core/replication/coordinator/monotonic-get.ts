@@ -1,6 +1,6 @@
 /**
- * Coordinates a session read, which is monotonic: any session read that starts after it has ended
- * returns data that is at least as new.
+ * Coordinates a monotonic read: any such read that starts after it has ended returns data that is
+ * at least as new. These are session reads, and strict quorum reads of `overwrite` and `lww` buckets.
  *
  *     reading ──R primaries responded──▶ a majority stores the result ──▶ respond
  *                                   └──▶ writing back ──a majority stores it──▶ respond
@@ -8,7 +8,7 @@
  *                                            └─ deadline ──▶ QUORUM_NOT_MET
  *
  * An ordinary read may return a value that only one replica stores, and the next read may miss that
- * replica. A session read responds only once a majority stores its result, and every later majority
+ * replica. A monotonic read responds only once a majority stores its result, and every later majority
  * overlaps with that one. Ordinary read repair runs after the response, which is too late, because
  * the next read may overtake it.
  *
@@ -17,16 +17,30 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
+import { type CausalRecord, compareDots } from "../../model/causality/record.ts";
 import { write, type RejectReason } from "../../protocol/messages.ts";
-import { failed } from "../../protocol/outcomes.ts";
+import { failed, type FailureCode } from "../../protocol/outcomes.ts";
+import { isOrderedMode } from "../../protocol/requests.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { contestedDotOf } from "./value-plan.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { type QuorumTracker } from "./quorum.ts";
 
-export class SessionGetOperation extends GetOperation {
+export function getOperationFor(env: CoordinatorEnv, admitted: AdmittedRequest): GetOperation {
+  const { request, readNeeded, readPrimaries } = admitted;
+  const isStrict = readNeeded > 1 && readPrimaries === readNeeded;
+  return request.session || (isStrict && isOrderedMode(request.mode))
+    ? new MonotonicGetOperation(env, admitted)
+    : new GetOperation(env, admitted);
+}
+
+export class MonotonicGetOperation extends GetOperation {
+  /** Whether the read waits for an overwrite, after which it starts again. */
+  #isWaiting = false;
+  #hasFullReplica = false;
   #writeBack: WriteBack | undefined = undefined;
 
   override onWriteAck(now: Instant, replica: number): void {
@@ -42,6 +56,7 @@ export class SessionGetOperation extends GetOperation {
     if (this.#writeBack === undefined || this.quorumRead.isAwaited(replica)) {
       return super.onRejected(now, replica, reason);
     }
+    this.#hasFullReplica ||= reason === "full";
     this.#writeBack.onRejected(now, replica);
     this.proceed(now);
   }
@@ -64,17 +79,21 @@ export class SessionGetOperation extends GetOperation {
   }
 
   protected override onQuorum(now: Instant): void {
+    if (this.#writeBack === undefined && this.#mustRepeat(now)) return;
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker, record } = writeBack;
-    if (tracker.isMet) this.succeed(now, record, tracker.acked);
+    // A full cluster must stay readable, so that its users can find what to delete.
+    const isExcused =
+      tracker.isImpossible && this.#hasFullReplica && !this.admitted.request.session;
+    if (tracker.isMet || isExcused) this.succeed(now, record, tracker.acked);
     else if (tracker.isImpossible) {
-      this.fail(now, "too few replicas are available to store the result of the session read");
+      this.fail(now, "too few replicas are available to store the result of the read");
     }
   }
 
-  protected override fail(now: Instant, detail: string): void {
-    if (this.#writeBack === undefined) return super.fail(now, detail);
+  protected override fail(now: Instant, detail: string, code?: FailureCode): void {
+    if (this.#writeBack === undefined) return super.fail(now, detail, code);
     const { needed, got } = this.#writeBack.tracker;
     this.respond(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
   }
@@ -83,11 +102,33 @@ export class SessionGetOperation extends GetOperation {
     return super.isComplete && (this.#writeBack?.isComplete ?? true);
   }
 
+  /** Whether the result shows an incomplete overwrite, which may have ended since it was read. */
+  #mustRepeat(now: Instant): boolean {
+    const { env, admitted } = this;
+    const { partition, key } = admitted.rowId;
+    const merged = this.quorumRead.merged();
+    const contested = isOrderedMode(admitted.request.mode) && contestedDotOf(env, merged);
+    if (!contested) return false;
+    const repeat = (at: Instant): void => {
+      if (!this.hasResponded) env.restart(at, admitted.id, { runsHere: true });
+    };
+    if ((this.#isWaiting ||= env.awaitOverwrite(now, key, merged, repeat))) return true;
+    const row = env.localReplica.load(partition, key);
+    if (row === DAMAGED) return false;
+    if (merged.join(row.record).dots.some((dot) => compareDots(dot, contested) === 0)) return false;
+    repeat(now);
+    return true;
+  }
+
   /** Starts the write-back, or responds immediately if none is needed. */
   #startWriteBack(now: Instant): WriteBack | undefined {
-    const { quorumRead, env, admitted } = this;
+    const { quorumRead, env } = this;
     const merged = quorumRead.merged();
     const stored = quorumRead.upToDateMask();
+    const { session } = this.admitted.request;
+    if (!session && stored === quorumRead.tracker.acked)
+      return void this.succeed(now, merged, stored);
+    const admitted = session ? this.admitted : withReadQuorum(this.admitted);
     const { quorumSets, regions, writeNeeded } = admitted;
     const isStored =
       quorumSets === undefined
@@ -110,8 +151,21 @@ export class SessionGetOperation extends GetOperation {
   }
 }
 
+/** Outside a session, the result is written back to R of the replicas that serve the read. */
+function withReadQuorum(admitted: AdmittedRequest): AdmittedRequest {
+  const { replicas, readNeeded, regions } = admitted;
+  const quorumSets = regions?.readSets;
+  const majority = quorumSets === undefined ? (replicas.length >> 1) + 1 : readNeeded;
+  return {
+    ...admitted,
+    writeReplicas: replicas,
+    quorumSets,
+    writeNeeded: Math.min(readNeeded, majority),
+  };
+}
+
 /**
- * The write phase of a session read. It sends the result to replicas that lack it, until enough of
+ * The write phase of a monotonic read. It sends the result to replicas that lack it, until enough of
  * them store it.
  *
  *     already stores the record ──▶ counts
@@ -119,7 +173,7 @@ export class SessionGetOperation extends GetOperation {
  *     all others ──write──▶ the same, but only after a replica is lost, rejects or is slow
  *
  * The write carries merged state and never a new dot, so a late, duplicate or redundant write is
- * harmless. It uses no fallbacks, because the next session read queries primary replicas only.
+ * harmless. It uses no fallbacks, because the next monotonic read queries primary replicas only.
  */
 
 export class WriteBack {
@@ -180,6 +234,7 @@ export class WriteBack {
   }
 
   onLost(now: Instant, replica: number): void {
+    if (replica >= this.tracker.replicaCount) return;
     this.tracker.reject(replica);
     if (!this.tracker.isMet) this.sendToOthers(now);
   }

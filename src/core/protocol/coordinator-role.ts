@@ -1,0 +1,36 @@
+/**
+ * The interface between the coordinator and the handover, which `replication/handover/` implements.
+ *
+ * A role is the right to coordinate the keys of one partition. Its linearizable buckets have a role
+ * of their own, because a replica that cannot lead the commit log can still coordinate the others.
+ */
+import type { Instant } from "../base/instant.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+
+export const ROLES_PER_PARTITION = 2;
+
+export function roleOf(partition: number, isLinearizable: boolean): number {
+  return partition * ROLES_PER_PARTITION + Number(isLinearizable);
+}
+
+/** A request that waits for a role. */
+export interface RoleWaiter {
+  /** Whether the request needs the grant of this peer. */
+  needs(peer: NodeId): boolean;
+  onGrant(now: Instant): void;
+}
+
+export interface LocalRoles {
+  /** Whether every replica that is up has granted the role, or every one in this node's region. */
+  holds(role: number, isLocal: boolean): boolean;
+  /**
+   * Claims the role, and notifies the waiter of each grant until `stopWaiting`. Returns the time
+   * since which all peers that it still needs have been silent, or -Infinity if there are none.
+   */
+  claim(now: Instant, role: number, waiter: RoleWaiter): Instant;
+  stopWaiting(role: number, waiter: RoleWaiter): void;
+  /** Returns the peer that has just claimed the role from this node. */
+  successorOf(now: Instant, role: number): NodeId | undefined;
+  /** Whether this node has received a grant of the role within the last request timeout. */
+  isNew(now: Instant, role: number): boolean;
+}

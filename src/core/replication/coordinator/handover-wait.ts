@@ -1,0 +1,93 @@
+/**
+ * Delays a request until the other replicas have handed its partition over to this node.
+ *
+ *     all of them have granted the role ──────────────────▶ the request runs
+ *     the others are silent for half of the timeout ──────▶ the request runs: an unplanned failover
+ *     one responds, but its open writes do not end ───────▶ OVERLOADED
+ *
+ * A read or a linearizable request cannot conflict with another coordinator. It waits only briefly,
+ * and not for an unresponsive replica.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { roleOf, type RoleWaiter } from "../../protocol/coordinator-role.ts";
+import { failed } from "../../protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+
+/** A write may wait for this fraction of its remaining time. It needs the rest for replication. */
+const WAIT_TIMEOUT_RATIO = 3 / 4;
+
+export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
+  #since: Instant = 0;
+
+  start(now: Instant): void {
+    this.#since = now;
+    this.onGrant(now);
+  }
+
+  needs(peer: NodeId): boolean {
+    const { env, admitted } = this;
+    if (!canConflict(admitted.request) && !env.liveness.isResponsive(peer)) return false;
+    const isNear = env.layout().regionOf(peer) === env.layout().regionOf(env.self);
+    return isNear || !hasLocalRole(admitted.request, admitted);
+  }
+
+  onGrant(now: Instant): void {
+    const { env, admitted } = this;
+    if (now >= admitted.deadlineAt) return this.expire(now);
+    const { requestTimeoutMs, fallbackDelayMs } = env.config;
+    const leftMs = admitted.deadlineAt - this.#since;
+    const patienceMs = Math.min(leftMs, requestTimeoutMs) / 2;
+    const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
+    const runAt = canConflict(admitted.request)
+      ? silentSince + patienceMs
+      : Math.min(silentSince, this.#since) + Math.min(patienceMs, fallbackDelayMs);
+    if (now >= runAt) {
+      return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
+    }
+    const failAt = this.#since + leftMs * WAIT_TIMEOUT_RATIO;
+    if (now >= failAt) return this.expire(now);
+    env.deadlines.set(this.deadline, Math.min(runAt, failAt));
+  }
+
+  onDeadline(now: Instant): void {
+    this.onGrant(now);
+  }
+
+  expire(now: Instant): void {
+    const detail =
+      `node ${this.env.self} is taking over this key, and its previous coordinator still has ` +
+      "open writes; nothing was written, so retry";
+    // `needed` keeps a forwarder from trying a further coordinator.
+    this.respond(now, failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 1 }));
+    this.close(now);
+  }
+
+  onLost(): void {}
+
+  protected abandonPending(): void {
+    this.env.roles.stopWaiting(roleOfRequest(this.admitted), this);
+  }
+}
+
+/** Whether the request could conflict with one that another node coordinates at the same time. */
+export function canConflict({ operation, mode }: ClientRequest): boolean {
+  return mode !== "linearizable" && !isReadOnly(operation);
+}
+
+export function roleOfRequest({ rowId, request }: AdmittedRequest): number {
+  return roleOf(rowId.partition, request.mode === "linearizable");
+}
+
+/**
+ * Whether the request needs no grants from other regions. With a local level, each region has its
+ * own coordinator. An election across regions leaves no time for a further round trip.
+ */
+export function hasLocalRole(
+  { mode }: ClientRequest,
+  { regions }: Pick<AdmittedRequest, "regions">,
+): boolean {
+  if (regions === undefined) return false;
+  return mode === "linearizable" || regions.remote.every((mask) => !(mask & regions.coordinators));
+}
