@@ -10,6 +10,8 @@ import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
+import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
@@ -75,25 +77,77 @@ test("commit log: a leader that was paused does not answer from its old rows", (
   check();
 });
 
-test("commit log: writes to different keys share entries, and those to one key do not", () => {
-  const { sim, client, first, put, check } = started();
-  assert.equal(put(first, "0"), "ok");
-  const tokensOf = (keyOf: (at: number) => string): number => {
-    const tokens: (number | undefined)[] = [];
-    for (let at = 0; at < 20; at++) {
-      const command = { kind: "put", key: keyOf(at), value: `${sim.now} ${at}` } as const;
-      client.send(command, first, {}, ({ token }) => tokens.push(token));
-    }
-    assert.ok(sim.runUntil(() => tokens.length === 20, { within: 1_000 }));
-    assert.ok(!tokens.includes(undefined));
-    return new Set(tokens).size;
+test("commit log: writes to one key share entries, and each has its own fencing token", () => {
+  const commands = {
+    text: (value: string): Command => ({ kind: "put", key: KEY, value }),
+    "large hash": (name: string): Command => {
+      const steps = [{ kind: "put", name, value: name, when: "always" }] as const;
+      return { kind: "mutate", key: KEY, type: "hash", steps };
+    },
   };
-  assert.ok(tokensOf((at) => `{0}k${at}`) <= 5);
-  assert.equal(
-    tokensOf(() => KEY),
-    20,
-  );
+  for (const [name, commandOf] of Object.entries(commands)) {
+    const { sim, client, first, run, check } = started();
+    for (let at = 0; at < 80; at++) assert.equal(run(first, commandOf(`old ${at}`)).status, "ok");
+    const sequences = new Set<number>();
+    sim.observe({
+      onSend: (_from, _to, message) => {
+        assert.notEqual(message.kind, "collection", "the key is read only once in a term");
+        for (const each of message.kind === "commit-log" ? message.messages : []) {
+          if (each.kind === "log-accept") sequences.add(each.sequence);
+        }
+      },
+    });
+    const tokens: (number | undefined)[] = [];
+    for (let at = 0; at < 40; at++) {
+      client.send(commandOf(`new ${at}`), first, {}, ({ token }) => tokens.push(token));
+    }
+    assert.ok(sim.runUntil(() => tokens.length === 40, { within: 1_000 }));
+    assert.ok(!tokens.includes(undefined));
+    assert.equal(new Set(tokens).size, 40);
+    assert.ok(sequences.size <= 5, `the writes of a ${name} took ${sequences.size} entries`);
+    check();
+  }
+});
+
+test("commit log: no reply shows a pending write that is never chosen", () => {
+  const { sim, client, first, second, put, get, check } = started();
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  dropMessages(sim, (message, _to, from) => {
+    if (message.kind !== "commit-log" || from !== first) return false;
+    return message.messages.some(({ kind }) => kind === "log-accept");
+  });
+  client.send({ kind: "put", key: KEY, value: "2" }, first, {}, () => {});
+  sim.runFor(10);
+  assert.equal(get(first), undefined);
+  sim.node(first).crash();
+  assert.deepEqual(get(second), ["1"]);
   check();
+});
+
+test("commit log: a plan runs again if a write that it has built on times out in the queue", () => {
+  const { sim, client, first, put, get } = started();
+  assert.equal(put(first, "100"), "ok");
+  const restore = dropMessages(sim, ({ kind }) => kind === "commit-log");
+  const add = (amount: number, timeoutMs: number) => {
+    const step = { kind: "add", path: "", amount, arithmetic: "integer" } as const;
+    const value = encodeMutation({ dataType: "text", steps: [step] });
+    const request = { key: client.keyOf(KEY), value, timeoutMs, mode: "linearizable" } as const;
+    const sent = sim
+      .client("adder")
+      .send(clientRequest({ operation: "mutate", ...request }), first, 0);
+    sim.runFor(5);
+    return sent;
+  };
+  const sent = [add(1, 1_000), add(2, 20), add(4, 1_000)];
+  sim.runFor(40);
+  restore();
+  sim.runFor(1_000);
+  assert.deepEqual(
+    sent.map(({ entry }) => entry.status),
+    ["ok", "fail", "ok"],
+  );
+  assert.deepEqual(get(first), ["105"]);
 });
 
 test("commit log: a new disk does not vote until the only other copy of a write is back", () => {

@@ -9,11 +9,13 @@ import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { isMarkedRow, recordBytesOf } from "../storage/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
+import type { PendingRows } from "../protocol/pending-rows.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 
 export interface CollectionsDeps extends BackgroundDeps {
   readonly coordinator: () => Coordinator;
+  readonly pending: PendingRows;
   readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }

@@ -44,6 +44,7 @@ import {
   forwarded,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
+import { PendingRows } from "../protocol/pending-rows.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
@@ -138,6 +139,10 @@ export class Node {
   readonly #wall: WallTime = new WallTime();
   readonly #layouts: ClusterLayout;
   readonly #subsystems: readonly Subsystem[];
+  readonly #pending: PendingRows = new PendingRows((key, added) => {
+    this.#coordinator.openKeys.onRow(key);
+    this.#collections.onPending(key, added);
+  });
   readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
     persist: (write, onCompleted) => {
@@ -206,6 +211,7 @@ export class Node {
     this.#collections = createCollections(deps, this.#settings.collections, {
       ...this.#backgroundDeps(),
       coordinator: () => this.#coordinator,
+      pending: this.#pending,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });
@@ -912,7 +918,7 @@ export class Node {
       onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
-        this.#coordinator.openKeys.onRow(key);
+        if (!this.#pending.isMerging) this.#coordinator.openKeys.onRow(key);
         if (before === DAMAGED) this.logs.onRowRepaired(this.#now, partition);
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
@@ -992,6 +998,7 @@ export class Node {
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.#replica,
+      pending: this.#pending,
       completions: this.#completions,
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
@@ -1019,6 +1026,7 @@ export class Node {
       sizeLimits: this.#sizeLimits,
       collections: this.#collections,
       logs: this.logs,
+      pending: this.#pending,
       roles: this.#handover,
       deadlines: this.#deadlines,
       layout: () => this.layout,

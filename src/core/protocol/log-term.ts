@@ -10,18 +10,20 @@ import type { RowChange } from "./row-change.ts";
 /** A dropped commit has had no effect and never will. */
 export type ProposalFate = "chosen" | "dropped" | "unknown";
 
-/** The commit of one request. */
+/** The commit of one request. It has no changes if the request has only read pending ones. */
 export interface LogProposal {
   readonly changes: readonly RowChange[];
   /** The encoded changes. */
   readonly rows: readonly RowDelta[];
   readonly onlyDeletes: boolean;
+  /** Whether the plan has seen pending changes. It is then dropped if an earlier proposal is. */
+  readonly isDependent: boolean;
   /** The time after which nobody waits for the fate. */
   readonly deadlineAt: Instant;
-  /** Called just before the commit is sent. If it returns false, `done` is never called. */
+  /** Called just before the commit is sent. If it returns false, the commit is dropped. */
   onSend(): boolean;
-  /** `accepted` is a bitmask of the holders that have stored the entry with this sequence. */
-  done(now: Instant, fate: ProposalFate, sequence: number, accepted: number): void;
+  /** `accepted` is a bitmask of the holders that have stored the entry. */
+  done(now: Instant, fate: ProposalFate, token: number, accepted: number): void;
 }
 
 /**
@@ -30,8 +32,8 @@ export interface LogProposal {
  */
 export interface LogTerm {
   readonly isOver: boolean;
-  /** The position of the last chosen entry. */
-  readonly sequence: number;
+  /** The fencing token of the last chosen commit. */
+  readonly token: number;
   /** A bitmask of the holders that vote in this term. Only their rows count in a read. */
   readonly responders: number;
   /** The number of owners whose rows together have every chosen entry. */
@@ -41,14 +43,11 @@ export interface LogTerm {
   /** Records that a quorum read has shown this. Every later entry is merged here first. */
   markCurrent(key: Key): void;
   /**
-   * Returns true if a commit that is not in the rows yet changes one of the keys, or a key with one
-   * of the prefixes. `resume` is then called after the next entry is chosen, or earlier.
+   * Returns true if a key with one of the prefixes has pending changes, which a range does not show,
+   * or if another plan waits for that. `resume` is then called after the next entry, or earlier.
    */
-  awaitPending(
-    keys: readonly Key[],
-    prefixes: readonly Key[],
-    resume: (now: Instant) => void,
-  ): boolean;
+  awaitRanges(prefixes: readonly Key[], resume: (now: Instant) => void): boolean;
+  /** The changes are pending (`pending-rows.ts`) until their fate is known. */
   propose(proposal: LogProposal): void;
   /**
    * Calls `done` once a quorum has confirmed that no other node led at the time of this call. After

@@ -36,7 +36,7 @@ export interface CoreReceipt {
   readonly hinted: number;
   readonly siblings: number;
   /**
-   * In a linearizable bucket, the position in the partition's commit log at which the request took
+   * In a linearizable bucket, the position among the partition's commits at which the request took
    * effect. It is the fencing token: every later write of the key has a higher one.
    */
   readonly sequence?: number;

@@ -29,10 +29,15 @@ import {
 const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 const ballot = where(anyBallot, ({ counter }) => counter > 0);
 const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
-const entry = struct<LogEntry>({
-  origin: anyBallot,
-  rows: list(varint, struct<RowDelta>({ key, delta: blob })),
-});
+const entry = where(
+  struct<LogEntry>({
+    origin: anyBallot,
+    token: varint,
+    groupSizes: list(varint, inRange(varint, 1, Number.MAX_SAFE_INTEGER)),
+    rows: list(varint, struct<RowDelta>({ key, delta: blob })),
+  }),
+  ({ groupSizes, rows }) => groupSizes.reduce((sum, size) => sum + size, 0) === rows.length,
+);
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
 const request = { partition, ballot, epoch: varint };
 

@@ -853,7 +853,12 @@ test("golden bytes: a new frame kind needs a new protocol version", () => {
 
 function logMessages(): readonly LogMessage[] {
   const ballot = { counter: 7, proposer: 0x1234 };
-  const entry = { origin: ballot, rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }] };
+  const entry = {
+    origin: ballot,
+    token: 400,
+    groupSizes: [1],
+    rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }],
+  };
   const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
   const [vote, request] = [
     { partition: 9, ballot },

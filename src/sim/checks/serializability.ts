@@ -25,7 +25,7 @@ import {
 } from "../cluster/commands.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { decodeBinaryString } from "../../core/base/bytes.ts";
-import type { LogEntry } from "../../core/consensus/commit-log/messages.ts";
+import { groupsOf, type LogEntry } from "../../core/consensus/commit-log/messages.ts";
 
 const STEPS_MAX = 200_000;
 
@@ -63,13 +63,17 @@ class SerializabilityChecker extends BaseChecker {
     this.observe({
       onSend: (_from, _to, envelope) => {
         for (const message of envelope.kind === "commit-log" ? envelope.messages : []) {
-          if (message.kind === "log-accept") this.#onProposed(message.sequence, message.entry);
+          if (message.kind === "log-accept") {
+            for (const [at, rows] of groupsOf(message.entry, message.entry.rows).entries()) {
+              this.#onProposed(message.entry.token + at, rows);
+            }
+          }
         }
       },
     });
   }
 
-  #onProposed(sequence: number, { rows }: LogEntry): void {
+  #onProposed(sequence: number, rows: LogEntry["rows"]): void {
     for (const { delta } of rows) {
       for (const [value] of decodeBinaryString(delta, 0, delta.length).matchAll(/<[\d.]+>/g)) {
         this.#sequences.set(value, Math.max(sequence, this.#sequences.get(value) ?? 0));

@@ -3,6 +3,7 @@ import { LogAcceptor } from "../../core/consensus/commit-log/acceptor.ts";
 import { LogStore } from "../../core/consensus/commit-log/log-store.ts";
 import { LogRecovery } from "../../core/consensus/commit-log/recovery.ts";
 import { Term } from "../../core/consensus/commit-log/term.ts";
+import { PendingRows } from "../../core/protocol/pending-rows.ts";
 import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
 import { withLinearizable } from "../runner/linearizable-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -23,7 +24,7 @@ function rowsWrittenBeforeChosen(): Undo {
       function (this: LogAcceptor, now, request, respond) {
         const rejection = original.call(this, now, request, respond);
         if (rejection === undefined && request.kind === "log-accept") {
-          this.mergePrevious(request.partition, request.entry.rows, true);
+          this.mergePrevious(request.partition, request.entry, true);
         }
         return rejection;
       },
@@ -52,7 +53,7 @@ function leaderTrustsOwnRows(): Undo {
 }
 
 function planIgnoresPendingCommits(): Undo {
-  return patchMethod(Term.prototype, "awaitPending", () => () => false);
+  return patchMethod(PendingRows.prototype, "joinedWith", () => (_key, stored) => stored);
 }
 
 function expiryNotAgreed(): Undo {
@@ -155,7 +156,10 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
   ],
   [
     "plan-ignores-pending-commits",
-    bug("a plan runs while an earlier commit of its keys is in flight", planIgnoresPendingCommits),
+    bug(
+      "a plan does not see the commits of its keys that are in flight",
+      planIgnoresPendingCommits,
+    ),
   ],
   [
     "expiry-not-agreed",

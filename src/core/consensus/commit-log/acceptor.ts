@@ -14,11 +14,18 @@ import { isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { LogStore } from "./log-store.ts";
-import type { AcceptorRequest, AcceptorResponse, LogAccept, LogRejection } from "./messages.ts";
+import {
+  type AcceptorRequest,
+  type AcceptorResponse,
+  groupsOf,
+  type LogAccept,
+  type LogEntry,
+  type LogRejection,
+} from "./messages.ts";
 
 /** This node's rows. The methods that write return false if the disk has no space. */
 export interface ChosenRows {
-  /** Adds a chosen entry to the journals. Its rows must be merged next. */
+  /** Adds a group of a chosen entry to the journals. Its rows must be merged next. */
   journalChosen(
     partition: number,
     rows: readonly RowDelta[],
@@ -77,12 +84,14 @@ export class LogAcceptor {
    */
   onChosen(partition: number, changes: readonly RowChange[] | undefined, stamp: number): boolean {
     const log = this.#store.log(partition);
-    const { rows } = log.tail!.entry;
-    if (!this.#rows.journalChosen(partition, rows, stamp, true)) return (log.isMerged = false);
-    return (log.isMerged =
-      changes === undefined
+    const { entry } = log.tail!;
+    const planned = changes && groupsOf(entry, changes);
+    return (log.isMerged = groupsOf(entry, entry.rows).every((rows, at) => {
+      if (!this.#rows.journalChosen(partition, rows, stamp, true)) return false;
+      return planned === undefined
         ? this.#rows.mergeChosen(partition, rows, true)
-        : this.#rows.storeChosen(partition, changes));
+        : this.#rows.storeChosen(partition, planned[at]!);
+    }));
   }
 
   /** See `ChosenRows.skippedChanges`. */
@@ -91,15 +100,11 @@ export class LogAcceptor {
   }
 
   /** Merges a chosen entry before the log forgets the one before it. */
-  mergePrevious(
-    partition: number,
-    rows: readonly RowDelta[],
-    canUseReserve: boolean,
-    stamp = 0,
-  ): boolean {
-    return (
-      this.#rows.journalChosen(partition, rows, stamp, canUseReserve) &&
-      this.#rows.mergeChosen(partition, rows, canUseReserve)
+  mergePrevious(partition: number, entry: LogEntry, canUseReserve: boolean, stamp = 0): boolean {
+    return groupsOf(entry, entry.rows).every(
+      (rows) =>
+        this.#rows.journalChosen(partition, rows, stamp, canUseReserve) &&
+        this.#rows.mergeChosen(partition, rows, canUseReserve),
     );
   }
 
@@ -125,10 +130,7 @@ export class LogAcceptor {
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
-    if (
-      !(isNext && isMerged) &&
-      !this.mergePrevious(partition, previous.rows, canUseReserve, stamp)
-    ) {
+    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve, stamp)) {
       return "full";
     }
     const next = { ballot, sequence, entry, previous };

@@ -23,6 +23,7 @@ import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowReader } from "../../storage/engine.ts";
+import type { PendingRows } from "../../protocol/pending-rows.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
@@ -53,6 +54,7 @@ export interface CommitLogsDeps {
   readonly rows: RowReader;
   readonly replica: ChosenRows;
   readonly effects: Pick<Effects<LogEnvelope>, "send" | "persist">;
+  readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
   readonly completions: Completions;
   readonly random: Random;
@@ -94,6 +96,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       acceptor: new LogAcceptor(store, deps.replica, (now, partition, rows) => {
         this.#onLogged(now, partition, rows);
       }),
+      pending: deps.pending,
       deadlines: deps.deadlines,
       random,
       layout,

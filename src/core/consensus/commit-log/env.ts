@@ -5,6 +5,7 @@ import type { Random } from "../../base/random.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
+import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { LogAcceptor } from "./acceptor.ts";
 import type { LogStore } from "./log-store.ts";
 import type { AcceptorRequest, LogMessage, LogRejection } from "./messages.ts";
@@ -15,6 +16,7 @@ export interface LogEnv {
   readonly proposer: number;
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
+  readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
   readonly random: Random;
   readonly layout: () => Layout;

@@ -33,7 +33,7 @@ import {
   type LogTail,
   NO_ENTRY,
 } from "./messages.ts";
-import { RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
+import { changesOf, RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
 import { Voters } from "./voters.ts";
 
 const BACKOFF_MS = { min: 8, max: 256 };
@@ -180,9 +180,11 @@ export class Leader implements TermOwner, DeadlineTarget {
     this.quorumFullUntil = now + QUORUM_FULL_MS;
   }
 
-  #resolve(now: Instant, { proposals, sequence }: SentEntry, fate: ProposalFate): void {
+  #resolve(now: Instant, { proposals, tokens }: SentEntry, fate: ProposalFate): void {
     const accepted = this.#term?.responders ?? 0;
-    for (const proposal of proposals) proposal.done(now, fate, sequence, accepted);
+    this.#env.pending.drop(changesOf(proposals));
+    for (const [at, proposal] of proposals.entries())
+      proposal.done(now, fate, tokens[at]!, accepted);
   }
 
   #dropExpired(now: Instant): void {
@@ -242,12 +244,12 @@ export class Leader implements TermOwner, DeadlineTarget {
 }
 
 /**
- * A log starts at the wall-clock time in microseconds. Each entry takes longer than a microsecond,
+ * A log starts at the wall-clock time in microseconds. Each commit takes longer than a microsecond,
  * so a log that replaces a lost one starts above all of its fencing tokens.
  */
 function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
   const sequence = Math.min(Math.max(1, Math.floor(wallMs) * 1_000), FIRST_SEQUENCE_MAX);
-  return { sequence, entry: NO_ENTRY, previous: NO_ENTRY };
+  return { sequence, entry: { ...NO_ENTRY, token: sequence + 1 }, previous: NO_ENTRY };
 }
 
 /** Tells what became of an entry, given a tail that is chosen under a later ballot. */
@@ -261,8 +263,11 @@ function fateOf(sent: SentEntry, tail: Omit<LogTail, "ballot">): ProposalFate {
 
 /** Copies a tail whose deltas are views of a receive buffer. */
 export function copyTail(tail: LogTail): LogTail {
-  const copy = ({ origin, rows }: LogEntry): LogEntry => {
-    return { origin, rows: rows.map(({ key, delta }) => ({ key, delta: copyTransient(delta) })) };
+  const copy = (entry: LogEntry): LogEntry => {
+    return {
+      ...entry,
+      rows: entry.rows.map(({ key, delta }) => ({ key, delta: copyTransient(delta) })),
+    };
   };
   return { ...tail, entry: copy(tail.entry), previous: copy(tail.previous) };
 }

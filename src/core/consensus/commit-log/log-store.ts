@@ -2,7 +2,7 @@
  * Stores this node's commit logs, in a reserved partition that replication never reads.
  *
  *     log/12                 │ promised ballot │                            of partition 12
- *     log/12-0, log/12-1     │ ballot │ sequence │ origin │ count │ key, delta … │
+ *     log/12-0, log/12-1     │ ballot │ sequence │ origin │ token │ group sizes │ key, delta … │
  *     log/intact             │ actor │ a bitmap of partitions │
  *     log/used               present once any log has a row
  *
@@ -40,7 +40,7 @@ export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
 /** The most bytes that an entry's row needs beside its keys and deltas. */
-const ENTRY_HEAD_BYTES_MAX = 48;
+const ENTRY_HEAD_BYTES_MAX = 56;
 
 /** The acceptor state of one partition. */
 export class PartitionLog {
@@ -254,13 +254,17 @@ function removals(keys: readonly Key[]): RowWrite[] {
 function encodeEntry(
   ballot: Ballot,
   sequence: number,
-  { origin, rows }: LogEntry,
+  { origin, token, groupSizes, rows }: LogEntry,
 ): { readonly row: Uint8Array; readonly stored: LogEntry } {
-  const writer = new ByteWriter(allocTransient(ENTRY_HEAD_BYTES_MAX + rowBytes(rows)));
+  const writer = new ByteWriter(
+    allocTransient(ENTRY_HEAD_BYTES_MAX + 3 * groupSizes.length + rowBytes(rows)),
+  );
   writeBallot(writer, ballot);
   writer.varint(sequence);
   writeBallot(writer, origin);
-  writer.varint(rows.length);
+  writer.varint(token);
+  writer.varint(groupSizes.length);
+  for (const size of groupSizes) writer.varint(size);
   const views = rows.map(({ key, delta }) => {
     writer.binary(key);
     writer.varint(delta.length);
@@ -268,16 +272,24 @@ function encodeEntry(
     writer.raw(delta);
     return { key, delta: writer.bytes.subarray(start, writer.length) };
   });
-  return { row: writer.view(), stored: { origin, rows: views } };
+  return { row: writer.view(), stored: { origin, token, groupSizes, rows: views } };
 }
 
 function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
   const [ballot, sequence, origin] = [readBallot(reader), reader.varint(), readBallot(reader)];
+  const token = reader.varint();
+  const groupSizes: number[] = [];
+  for (let left = reader.varint(); left > 0 && !reader.failed; left--)
+    groupSizes.push(reader.varint());
   const rows: RowDelta[] = [];
-  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
+  for (
+    let left = groupSizes.reduce((sum, size) => sum + size, 0);
+    left > 0 && !reader.failed;
+    left--
+  ) {
     rows.push({ key: reader.binary() as Key, delta: reader.blob() });
   }
-  return { ballot, sequence, entry: { origin, rows } };
+  return { ballot, sequence, entry: { origin, token, groupSizes, rows } };
 }
 
 function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {

@@ -19,15 +19,29 @@
 import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 
-/** The deltas of the transactions that are committed together. Their keys are distinct. */
+/** The deltas of the transactions that are committed together. */
 export interface LogEntry {
   /** The ballot under which the entry was first proposed. With the sequence, it identifies it. */
   readonly origin: Ballot;
+  /** The fencing token of the first group. Each further group has the next one. */
+  readonly token: number;
+  /** Divides the rows into consecutive groups of whole transactions with distinct keys. */
+  readonly groupSizes: readonly number[];
   readonly rows: readonly RowDelta[];
 }
 
 /** The entry before the first one. */
-export const NO_ENTRY: LogEntry = { origin: NO_BALLOT, rows: [] };
+export const NO_ENTRY: LogEntry = { origin: NO_BALLOT, token: 0, groupSizes: [], rows: [] };
+
+/** Divides a list that has one item for each row of the entry into its groups. */
+export function groupsOf<Item>(
+  { groupSizes }: LogEntry,
+  items: readonly Item[],
+): readonly (readonly Item[])[] {
+  if (groupSizes.length === 1) return [items];
+  let end = 0;
+  return groupSizes.map((size) => items.slice(end, (end += size)));
+}
 
 /** The end of a log. All earlier entries are in the rows of a majority. */
 export interface LogTail {

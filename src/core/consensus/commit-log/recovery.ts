@@ -314,7 +314,7 @@ export class LogRecovery implements DeadlineTarget {
       const intact = owners.filter((owner) => states.get(owner)?.isIntact).length;
       survey.needsForce = 2 * intact < owners.length && !this.#forced.has(partition);
       if (survey.needsForce) return;
-      if (!acceptor.mergePrevious(partition, tail.previous.rows, true)) return;
+      if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }
     let { promised } = log;
     for (const state of states.values()) promised = higherBallot(promised, state.promised);

@@ -7,12 +7,14 @@
  * tells the acceptors that its predecessor is chosen. The leader merges each entry into its own
  * rows at once, so these and the rows of a read quorum always have every chosen entry.
  *
+ * A commit may build on those before it in the queue or in flight. It is dropped if one of them is.
+ *
  * An idle leader proposes empty entries. The first one gets the last commit into the rows of the
  * other holders, and the second one out of their logs, where it would block tombstone GC.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import { type Key, headerKeyOf } from "../../model/ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import type { LogProposal, LogTerm } from "../../protocol/log-term.ts";
@@ -22,6 +24,7 @@ import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
+  groupsOf,
   type LogAccept,
   type LogEntry,
   type LogTail,
@@ -42,6 +45,8 @@ export interface SentEntry {
   readonly sequence: number;
   readonly entry: LogEntry;
   readonly proposals: readonly LogProposal[];
+  /** The fencing token of each proposal. */
+  readonly tokens: readonly number[];
 }
 
 /** In the bitmasks, bit i stands for voter i. */
@@ -76,6 +81,7 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly ballot: Ballot;
   readonly voters: Voters;
   sequence = 0;
+  token = 0;
   responders = 0;
   isLeading = false;
   isOver = false;
@@ -94,11 +100,8 @@ export class Term implements LogTerm, DeadlineTarget {
   /** The voters to which the last entry was sent. */
   #sentTo = 0;
   #queue: LogProposal[] = [];
-  /** The keys of the commits that are queued or in flight. */
-  readonly #pending: Set<Key> = new Set();
+  /** The first one needs a range without pending changes, so later plans wait too. */
   #waiters: Callback[] = [];
-  /** Whether a waiter needs a range without pending commits, so that later commits wait too. */
-  #isDraining = false;
   readonly #current: Set<Key> = new Set();
   /** Oldest first. */
   #reads: ReadRound[] = [];
@@ -122,7 +125,7 @@ export class Term implements LogTerm, DeadlineTarget {
 
   /** Proposes the latest tail of a quorum again, because it may have been chosen. */
   complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
-    this.#start(now, { sequence, entry, previous, proposals: [], canUseReserve: true });
+    this.#start(now, { sequence, entry, previous, proposals: [], tokens: [], canUseReserve: true });
   }
 
   isCurrent(key: Key): boolean {
@@ -133,18 +136,17 @@ export class Term implements LogTerm, DeadlineTarget {
     if (!this.isOver) this.#owner.currentKeys.add(this.#current, key);
   }
 
-  awaitPending(keys: readonly Key[], prefixes: readonly Key[], resume: Callback): boolean {
-    const pending = this.#pending;
-    if (pending.size === 0) return false;
+  awaitRanges(prefixes: readonly Key[], resume: Callback): boolean {
     const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
-    this.#isDraining ||= prefixes.length > 0 && [...pending].some(isInRange);
-    if (!this.#isDraining && !keys.some((key) => pending.has(key))) return false;
-    this.#waiters.push(resume);
-    return true;
+    const mustWait =
+      this.#waiters.length > 0 ||
+      (prefixes.length > 0 && [...this.#env.pending.keys()].some(isInRange));
+    if (mustWait) this.#waiters.push(resume);
+    return mustWait;
   }
 
   propose(proposal: LogProposal): void {
-    for (const { key } of proposal.rows) this.#pending.add(headerKeyOf(key));
+    this.#env.pending.add(proposal.changes);
     this.#queue.push(proposal);
     if (this.#round === undefined) this.#defer();
   }
@@ -208,8 +210,8 @@ export class Term implements LogTerm, DeadlineTarget {
     const sent = this.#round;
     this.#round = undefined;
     this.#owner.onEnded(now, sent);
+    this.#drop(this.#queue.splice(0));
     this.#env.defer((at) => {
-      for (const proposal of this.#queue.splice(0)) proposal.done(at, "dropped", 0, 0);
       for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
       this.#resumeWaiters(at);
     });
@@ -218,10 +220,13 @@ export class Term implements LogTerm, DeadlineTarget {
   /** A term can be without a quorum for any length of time, while new requests keep arriving. */
   #dropExpired(now: Instant): void {
     this.#reads = this.#reads.filter(({ until }) => until >= now);
-    const expired = this.#queue.filter(({ deadlineAt }) => deadlineAt < now);
-    this.#queue = this.#queue.filter(({ deadlineAt }) => deadlineAt >= now);
-    for (const proposal of expired) this.#release(proposal);
-    for (const proposal of expired) proposal.done(now, "dropped", 0, 0);
+    const dropped: LogProposal[] = [];
+    this.#queue = this.#queue.filter((proposal) => {
+      const isKept = proposal.deadlineAt >= now && !mayDependOn(proposal, dropped);
+      if (!isKept) dropped.push(proposal);
+      return isKept;
+    });
+    this.#drop(dropped);
     // Only the waiters that have not timed out wait again.
     this.#resumeWaiters(now);
   }
@@ -243,24 +248,21 @@ export class Term implements LogTerm, DeadlineTarget {
 
   #startNext(now: Instant): void {
     const proposals: LogProposal[] = [];
-    const rows: RowDelta[] = [];
-    let [taken, bytes, canUseReserve] = [0, 0, true];
-    for (const proposal of this.#queue) {
-      if (proposals.length > 0 && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES) break;
-      taken++;
-      if (!proposal.onSend()) {
-        this.#release(proposal);
-        continue;
-      }
-      if (proposals.push(proposal) === 1) bytes = rowBytes(proposal.rows);
-      for (const row of proposal.rows) rows.push(row);
-      canUseReserve &&= proposal.onlyDeletes;
-    }
-    this.#queue = this.#queue.slice(taken);
+    const dropped: LogProposal[] = [];
+    let bytes = 0;
+    this.#queue = this.#queue.filter((proposal) => {
+      const isValid = !mayDependOn(proposal, dropped);
+      if (isValid && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES && proposals.length > 0)
+        return true;
+      (isValid && proposal.onSend() ? proposals : dropped).push(proposal);
+      return false;
+    });
+    this.#drop(dropped);
     const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
-    const entry = { origin: this.ballot, rows };
+    const { entry, tokens } = entryOf(this.ballot, this.token + 1, proposals);
+    const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
-    this.#start(now, { sequence, entry, proposals, previous, canUseReserve });
+    this.#start(now, { sequence, entry, proposals, tokens, previous, canUseReserve });
   }
 
   /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
@@ -358,31 +360,33 @@ export class Term implements LogTerm, DeadlineTarget {
     this.end(now);
   }
 
-  #onChosen(now: Instant, { sequence, stamp, entry, proposals, accepted }: Round): void {
+  #onChosen(now: Instant, { sequence, stamp, entry, proposals, tokens, accepted }: Round): void {
     const env = this.#env;
     this.#round = undefined;
     this.sequence = sequence;
     this.#roundMs = now - this.#sentAt;
-    const changes: RowChange[] = [];
-    for (const proposal of proposals) {
-      for (const change of proposal.changes) changes.push(change);
-      this.#release(proposal);
-    }
+    this.token = entry.token + entry.groupSizes.length - 1;
+    const changes = changesOf(proposals);
     const { skippedChanges } = env.acceptor;
+    env.pending.isMerging = this.isLeading;
     const isMerged = env.acceptor.onChosen(
       this.#owner.partition,
       this.isLeading ? changes : undefined,
       stamp,
     );
-    for (const node of entry.rows.length === 0 ? [] : this.voters.nodes) {
-      if (!env.isUp(node)) env.storeHint(now, entry.rows, node);
+    env.pending.isMerging = false;
+    for (const node of this.voters.nodes) {
+      if (env.isUp(node)) continue;
+      for (const rows of groupsOf(entry, entry.rows)) env.storeHint(now, rows, node);
     }
     if (!isMerged) env.onFull(now);
     // A waiting plan may have read a row before it was damaged, and would not see this entry.
     if (!isMerged || (this.isLeading && env.acceptor.skippedChanges > skippedChanges)) {
       this.end(now);
-    }
-    for (const proposal of proposals) proposal.done(now, "chosen", sequence, accepted);
+      env.pending.drop(changes);
+    } else env.pending.remove(changes);
+    for (let at = 0; at < proposals.length; at++)
+      proposals[at]!.done(now, "chosen", tokens[at]!, accepted);
     if (this.isOver) return;
     if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
     // Each entry postpones the timer, so a confirmation that one has overtaken is repeated here.
@@ -395,15 +399,18 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#owner.onLeading(now);
   }
 
-  #release({ rows }: LogProposal): void {
-    for (const { key } of rows) this.#pending.delete(headerKeyOf(key));
+  #drop(proposals: readonly LogProposal[]): void {
+    if (proposals.length === 0) return;
+    this.#env.pending.drop(changesOf(proposals));
+    this.#env.defer((now) => {
+      for (const proposal of proposals) proposal.done(now, "dropped", 0, 0);
+    });
   }
 
   #resumeWaiters(now: Instant): void {
     const waiters = this.#waiters;
     if (waiters.length === 0) return;
     this.#waiters = [];
-    this.#isDraining = false;
     for (const resume of waiters) resume(now);
   }
 
@@ -422,4 +429,37 @@ export class Term implements LogTerm, DeadlineTarget {
     if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
     else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
   }
+}
+
+export function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
+  const changes: RowChange[] = [];
+  for (const proposal of proposals) for (const change of proposal.changes) changes.push(change);
+  return changes;
+}
+
+function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal[]): boolean {
+  return isDependent && dropped.some(({ rows }) => rows.length > 0);
+}
+
+/**
+ * A commit that builds on others starts a new group, and so does one that follows a read. Every later
+ * write of a key thus has a higher fencing token.
+ */
+function entryOf(
+  origin: Ballot,
+  token: number,
+  proposals: readonly LogProposal[],
+): Pick<SentEntry, "entry" | "tokens"> {
+  const rows: RowDelta[] = [];
+  const groupSizes: number[] = [];
+  let isOpen = false;
+  const tokens = proposals.map((proposal) => {
+    const size = proposal.rows.length;
+    if (size > 0)
+      groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
+    isOpen = size > 0;
+    for (const row of proposal.rows) rows.push(row);
+    return token + groupSizes.length - 1;
+  });
+  return { entry: { origin, token, groupSizes, rows }, tokens };
 }

@@ -7,6 +7,7 @@ import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { isMarkedRecord } from "../../model/causality/record-codec.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
 import { chunkNumberOf } from "../../model/ring/collection-row.ts";
 import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
@@ -123,6 +124,11 @@ export class Collections implements Subsystem, SyncRegistry {
     if (row !== HEADER_ROW) this.#liveChunks.onChunk(header, record);
     this.#loaded.get(header)?.onWrite(row, before, record);
     this.#markers.schedule(now, partition, header);
+  }
+
+  /** See `PendingRows`. */
+  onPending(key: Key, added: CausalRecord | undefined): void {
+    if (this.#loaded.size > 0) this.#loaded.get(headerKeyOf(key))?.onPending(key, added);
   }
 
   /** Schedules a check of the marker. `key` is that of the header or of a chunk. */

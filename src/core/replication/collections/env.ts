@@ -6,6 +6,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowRead } from "../../storage/engine.ts";
+import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { CollectionsConfig } from "./config.ts";
 import type { CollectionMessage } from "./messages.ts";
 
@@ -28,6 +29,7 @@ export interface CollectionStore {
 
 export interface CollectionsEnv {
   readonly self: NodeId;
+  readonly pending: PendingRows;
   readonly config: CollectionsConfig;
   readonly store: CollectionStore;
   readonly deadlines: DeadlineWheel;

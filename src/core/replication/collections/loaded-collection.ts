@@ -1,7 +1,7 @@
 /**
  * What a node holds in memory for one large collection: the digests of its rows, and on the
  * coordinator also the index of its parts. Both are loaded from the rows in slices, and every write
- * to a row updates them.
+ * to a row updates them. On the leader of a commit log, the index also has the pending changes.
  *
  * Requests run in arrival order. They wait for the load, and while a write in several steps holds
  * the lock.
@@ -15,11 +15,12 @@ import {
   encodeRecord,
   type RecordDigest,
 } from "../../model/causality/record-codec.ts";
-import { EMPTY_RECORD } from "../../model/causality/record.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
 import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { LogTerm } from "../../protocol/log-term.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED, type RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
@@ -58,6 +59,8 @@ export class LoadedCollection {
    * first sync replaces that row, but no majority has every write of every level.
    */
   unsynced: Set<NodeId> | undefined = undefined;
+  /** The last sync with a quorum by the leader of a commit log. See `LogTerm.isCurrent`. */
+  syncedIn: { readonly term: LogTerm; readonly generation: number } | undefined = undefined;
   readonly #env: CollectionsEnv;
   readonly #onResize: (bytes: number) => void;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#proceed(now) });
@@ -165,8 +168,28 @@ export class LoadedCollection {
    * the next write to that row can be the first sign of the rollback.
    */
   onWrite(row: number, before: RowRead, record: RowRead): void {
-    if (this.#hasDigests && before !== DAMAGED && !this.#matches(row, before)) this.rollbacks++;
-    this.#onRow(row, record);
+    const isExpected = this.#hasDigests && before !== DAMAGED && this.#matches(row, before);
+    if (this.#hasDigests && before !== DAMAGED && !isExpected) this.rollbacks++;
+    const isIndexed = isExpected && this.#hasIndex && this.#env.pending.isMerging;
+    if (isIndexed && typeof record === "object") this.digests.set(row, digestOf(record));
+    else this.#onRow(row, record);
+  }
+
+  /** Updates the index after a pending delta has been added to a row, or dropped. */
+  onPending(key: Key, added: CausalRecord | undefined): void {
+    const index = this.#index;
+    if (index === undefined) return;
+    const row = key === this.key ? HEADER_ROW : chunkNumberOf(key)!;
+    // The index has no record for a chunk that is a tombstone.
+    const indexed = added && this.#hasIndex ? index.record(row) : EMPTY_RECORD;
+    if (!indexed.isTombstone) index.setRow(row, indexed.join(added!));
+    else {
+      const stored = this.#env.store.record(this.partition, key);
+      const isIntact = stored !== DAMAGED && this.#matches(row, stored);
+      if (this.#hasDigests && !isIntact) this.rollbacks++;
+      this.#setRow(row, stored, true);
+    }
+    this.#reportSize();
   }
 
   /** Reads the first of these rows that fit in one message. */
@@ -230,6 +253,7 @@ export class LoadedCollection {
     if (this.#cursor !== undefined) this.#loadSlice(this.#cursor);
     if (this.#hasIndex && !hadIndex) {
       this.keptUntil = now + KEEP_LOAD_TIMES * (now - this.#indexStartedAt);
+      for (const key of this.#env.pending.rowsOf(this.key)) this.onPending(key, undefined);
     }
     if (this.#cursor !== undefined) deadlines.set(this.#deadline, now);
     this.#release(now);
@@ -308,9 +332,9 @@ export class LoadedCollection {
     const isChanged = this.digests.set(row, isReadable ? digestOf(bytes) : missing);
     if (this.#index === undefined || !(isChanged || isIndexing)) return;
     const record = isReadable ? decodeRecord(bytes) : undefined;
-    if (isReadable && record !== undefined) return this.#index.setRow(row, record, bytes);
-    if (isReadable) this.digests.set(row, DAMAGED_DIGEST);
-    this.#index.setRow(row, EMPTY_RECORD);
+    if (isReadable && record === undefined) this.digests.set(row, DAMAGED_DIGEST);
+    const joined = this.#env.pending.joinedWith(rowKeyOf(this.key, row), record ?? EMPTY_RECORD);
+    this.#index.setRow(row, joined, isReadable && joined === record ? bytes : undefined);
   }
 
   #reportSize(): void {

@@ -86,6 +86,7 @@ import { contestedDotOf, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { PendingRows } from "../../protocol/pending-rows.ts";
 import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
 import { ReadPlan } from "./read-plan.ts";
 
@@ -127,6 +128,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
+  readonly pending: PendingRows;
   readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -169,6 +171,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.journals = deps.journals;
     this.indexes = deps.indexes;
     this.logs = deps.logs;
+    this.pending = deps.pending;
     this.roles = deps.roles;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;

@@ -20,7 +20,7 @@ import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
-import { damagedRow, cannotStore, nextDotOf } from "./local-rows.ts";
+import { damagedRow, cannotStore, loadRow, nextDotOf } from "./local-rows.ts";
 import type { PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
 
@@ -176,7 +176,7 @@ export class Draft {
     const indexed = view.stored.record(number);
     const isVerified = collection?.verify(number) ?? true;
     const known = isVerified && !indexed.isTombstone ? indexed : undefined;
-    const stored = env.localReplica.load(admitted.rowId.partition, key, known);
+    const stored = loadRow(env, admitted.rowId.partition, key, known);
     if (stored === DAMAGED) return damagedRow(env);
     return isVerified ? { stored, record: stored.record } : cannotStore(env);
   }

@@ -27,8 +27,9 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
-import type { LocalLogs } from "../../protocol/log-term.ts";
+import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { LocalRoles } from "../../protocol/coordinator-role.ts";
+import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { ProgramQueues } from "./program-queues.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
@@ -171,8 +172,6 @@ export interface LocalReplica {
     rows: readonly RowDelta[],
     waiter: { readonly to: NodeId; readonly id: number },
   ): RejectReason | "malformed" | undefined;
-  reserveDots(changes: readonly RowChange[]): void;
-  releaseDots(changes: readonly RowChange[]): void;
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
 
@@ -182,6 +181,7 @@ export interface LocalCollection {
   readonly rollbacks: number;
   readonly clearings: number;
   unconfirmed: readonly RowChange[];
+  syncedIn: { readonly term: LogTerm; readonly generation: number } | undefined;
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
   index(now: Instant): Collection | undefined;
   digest(): RecordDigest | undefined;
@@ -239,6 +239,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
+  readonly pending: PendingRows;
   readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;

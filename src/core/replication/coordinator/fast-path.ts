@@ -373,7 +373,7 @@ export class CoordinatorFastPath {
     const { id, route, batch, request } = fast;
     const { key, mode } = request;
     if (!isOrderedMode(mode) || sizeLimits.of(key) !== undefined) return false;
-    if (request.value.length > config.recordBytesMax) return false;
+    if (request.value.length > config.recordBytesMax || this.#env.pending.has(key)) return false;
     for (let replica = 0; replica < route.replicas.length; replica++) {
       if (replica === route.self) continue;
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;

@@ -6,9 +6,9 @@
  *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
  *       └── the term has ended, and nothing was written
  *
- * A plan runs only when no earlier commit of its keys is still on its way into the rows. It thus
- * sees every commit before it in the log, and the log is the serial order. A read need not wait,
- * because it comes before those commits.
+ * A plan sees the rows and the pending changes of every commit before it, so the log is the serial
+ * order. An outcome that rests on pending changes follows them through the log, even if it writes
+ * nothing. If they are dropped, the plan runs again.
  *
  * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
  * it would return under a leader whose clock is behind.
@@ -28,7 +28,6 @@ import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
 import { PreparedKeys, type Reads } from "./prepare.ts";
-import type { QueuedProgram } from "./program-queues.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
@@ -43,14 +42,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #term: LogTerm | undefined = undefined;
   /** The replicas that the reads of the prepare may count. */
   #readable = 0;
-  /** The place of a write in the queues of its keys. A program keeps its own. */
-  #queued: QueuedProgram | undefined = undefined;
   #phase: "preparing" | "waiting" | "proposed" | "sent" = "preparing";
   /** Whether a commit of the plan itself is in flight, or has been chosen. */
   #mayHaveWritten = false;
   #hasCommitted = false;
-  /** The commit that is proposed, and whose dots are reserved. */
-  #changes: readonly RowChange[] = [];
   /** Frees the room that this commit has reserved under the bucket's size limit. */
   #freeRoom: (() => void) | undefined = undefined;
   /** Ends the claim of this commit on its entries in unique indexes. */
@@ -112,7 +107,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
     const expired = this.expiredKeys(reads.keys);
     const writes = expired.length > 0 || plan.writes(this).length > 0;
-    if (writes && this.#mustWait(term, reads)) return;
+    if (this.#mustWait(term, reads, writes)) return;
     const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
     if ("kind" in removal) return this.#finish(now, removal);
     if (removal.length > 0) return this.#propose(now, removal, undefined);
@@ -129,7 +124,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   override retire(now: Instant): void {
     super.retire(now);
-    this.#leave(now, undefined);
+    this.plan.end?.(now, undefined);
   }
 
   onLost(): void {}
@@ -158,7 +153,6 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   #releaseReservations(): void {
-    this.env.localReplica.releaseDots(this.#changes);
     this.#freeRoom?.();
     this.#freeEntries?.();
   }
@@ -204,17 +198,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     });
   }
 
-  /** The queues make the writes of a key take turns. The term decides whether one may run. */
-  #mustWait(term: LogTerm, { keys, ranges = [] }: Reads): boolean {
-    const { programs } = this.env;
-    if (this.admitted.request.operation !== "transaction") {
-      const queued = (this.#queued ??= programs.arrive(this.#resume));
-      for (const key of keys) programs.join(queued, key);
-      queued.isWaiting = queued.blockers > 0;
-    }
+  /** A plain range need not wait, because it comes before the pending changes. */
+  #mustWait(term: LogTerm, { keys, ranges = [] }: Reads, writes: boolean): boolean {
+    if (!writes && (keys.length === 0 || ranges.length === 0)) return false;
     const prefixes = ranges.map(({ key }) => key);
-    const mustWait =
-      this.#queued?.isWaiting === true || term.awaitPending(keys, prefixes, this.#resume);
+    const mustWait = term.awaitRanges(prefixes, this.#resume);
     if (mustWait) this.#phase = "waiting";
     return mustWait;
   }
@@ -286,11 +274,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.#freeEntries = this.keys.keepEntries();
     this.#phase = "proposed";
     admitted.timer.begin(now, "replicas");
-    env.localReplica.reserveDots((this.#changes = changes));
     const proposal: LogProposal = {
       changes,
       rows,
       onlyDeletes,
+      isDependent: this.keys.hasPending,
       deadlineAt: admitted.deadlineAt,
       onSend: () => {
         if (this.hasResponded) return false;
@@ -298,14 +286,15 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#mayHaveWritten ||= commit !== undefined;
         return true;
       },
-      done: (at, fate, sequence, accepted) => {
+      done: (at, fate, token, accepted) => {
         if (this.#phase === "sent" || !this.hasResponded) this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
-        this.#onFate(at, commit, fate, this.#receiptOf(sequence, accepted, 1));
+        this.#onFate(at, commit, fate, this.#receiptOf(token, accepted, 1));
       },
     };
     this.#term!.propose(proposal);
+    if (commit !== undefined) this.plan.onCommitted?.(now);
   }
 
   #onFate(
@@ -333,15 +322,24 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #confirm(now: Instant, outcome: Outcome): void {
     const term = this.#term!;
     if (this.#hasCommitted) return this.#finish(now, outcome);
-    const receipt = this.#receiptOf(term.sequence, term.responders, 0);
-    this.#phase = "waiting";
-    this.admitted.timer.begin(now, "replicas");
-    this.#leave(now, outcome);
-    term.confirm(this.admitted.deadlineAt, (at) => {
+    const { deadlineAt, timer } = this.admitted;
+    const done: LogProposal["done"] = (at, fate, token, voters) => {
       if (this.hasResponded) return;
-      if (term.isOver) this.#startOver(at);
-      else this.#finish(at, withReceipt(outcome, receipt));
-    });
+      if (fate !== "chosen") this.#startOver(at);
+      else this.#finish(at, withReceipt(outcome, this.#receiptOf(token, voters, 0)));
+    };
+    this.#phase = "waiting";
+    timer.begin(now, "replicas");
+    if (this.keys.hasPending) {
+      const empty = { changes: [], rows: [], onlyDeletes: true, isDependent: true };
+      term.propose({ ...empty, deadlineAt, onSend: () => true, done });
+    } else {
+      const { token, responders } = term;
+      term.confirm(deadlineAt, (at) =>
+        done(at, term.isOver ? "dropped" : "chosen", token, responders),
+      );
+    }
+    this.plan.end?.(now, outcome);
   }
 
   #receiptOf(sequence: number, voters: number, siblings: number): CoreReceipt {
@@ -363,14 +361,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const result = detail ? failed("OUTCOME_UNKNOWN", detail) : outcome;
     this.respond(now, result);
     this.close(now);
-    this.#leave(now, result);
-  }
-
-  #leave(now: Instant, outcome: Outcome | undefined): void {
-    const queued = this.#queued;
-    this.#queued = undefined;
-    this.plan.end?.(now, outcome);
-    if (queued !== undefined) this.env.programs.leave(now, queued);
+    this.plan.end?.(now, result);
   }
 }
 

@@ -8,6 +8,8 @@ import { readDataType } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { failed, type Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
 
 export type NewDot = Actor & { readonly n: number };
@@ -22,6 +24,19 @@ export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: R
   const header = env.localReplica.recordBytes(partition, key);
   if (typeof header === "object" && isMarkedRecord(header)) return true;
   return env.collections.hasChunks(now, partition, key);
+}
+
+/** Like `LocalReplica.load`, with the changes that are pending in a commit log. */
+export function loadRow(
+  { localReplica, pending }: CoordinatorEnv,
+  partition: number,
+  key: Key,
+  known?: CausalRecord,
+): LocalRow | typeof DAMAGED {
+  const row = localReplica.load(partition, key, known);
+  if (row === DAMAGED || row.record === known) return row;
+  const record = pending.joinedWith(key, row.record);
+  return record === row.record ? row : { reservedEpoch: row.reservedEpoch, record };
 }
 
 /** Returns the dot of a new write. `seen` is the context that the write is based on. */

@@ -32,7 +32,7 @@ export interface Plan {
    * undefined calls `write.proceed` or restarts the request when it can go on.
    */
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined;
-  /** Called when the rows of a commit are stored locally and sent. */
+  /** Called when the rows of a commit are visible to the next plan. */
   onCommitted?(now: Instant): void;
   /** Called when the request has its outcome, or leaves this node. */
   end?(now: Instant, outcome: Outcome | undefined): void;

@@ -32,7 +32,7 @@ import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { CollectionRead } from "./collection-read.ts";
 import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
-import { isLarge } from "./local-rows.ts";
+import { isLarge, loadRow } from "./local-rows.ts";
 import { roleOfRequest } from "./handover-wait.ts";
 import { HoldersRead } from "./holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
@@ -69,7 +69,7 @@ export const NO_READS: Reads = { keys: [], needsQuorum: false };
 
 /** The local state of a key's own row. */
 export interface PreparedRow {
-  /** The row as it is stored. The next dot follows from it. */
+  /** The stored row with its pending changes. The next dot follows from it. */
   readonly stored: LocalRow;
   /** The stored record, joined with everything else that this node knows of it. */
   readonly record: CausalRecord;
@@ -222,7 +222,7 @@ export class PreparedKeys {
   row(key: Key): PreparedRow | typeof DAMAGED {
     const prepared = this.#key(key);
     if (prepared.row !== undefined) return prepared.row;
-    const stored = this.#env.localReplica.load(this.#admitted.rowId.partition, key);
+    const stored = loadRow(this.#env, this.#admitted.rowId.partition, key);
     if (stored === DAMAGED) return stored;
     return (prepared.row = { stored, record: stored.record.join(prepared.open.known) });
   }
@@ -266,7 +266,10 @@ export class PreparedKeys {
     const { partition } = this.#admitted.rowId;
     const { known, hasChunks } = prepared.open;
     prepared.isLarge ??=
-      hasChunks || hasMarker(known) || isLarge(now, this.#env, { partition, key });
+      hasChunks ||
+      hasMarker(known) ||
+      this.#hasPendingChunks(key) ||
+      isLarge(now, this.#env, { partition, key });
     return prepared.isLarge ? this.#env.collections.use(now, partition, key) : undefined;
   }
 
@@ -308,6 +311,12 @@ export class PreparedKeys {
     return false;
   }
 
+  /** Whether a key that the plan has used has pending changes. */
+  get hasPending(): boolean {
+    for (const key of this.#keys.keys()) if (this.#env.pending.has(key)) return true;
+    return false;
+  }
+
   close(now: Instant): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -316,6 +325,11 @@ export class PreparedKeys {
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
     this.#entries?.forEach((_, id) => this.#env.openKeys.releaseEntry(id));
+  }
+
+  #hasPendingChunks(key: Key): boolean {
+    for (const row of this.#env.pending.rowsOf(key)) if (row !== key) return true;
+    return false;
   }
 
   #entry(entry: IndexEntry): PreparedEntry {
@@ -362,13 +376,24 @@ export class PreparedKeys {
   /** A key that has become large, or whose chunks have lost writes, must be read again. */
   #isRead(now: Instant, key: Key): boolean {
     const prepared = this.#key(key);
-    if (!prepared.hasQuorum && this.#term?.isCurrent(key) && this.row(key) !== DAMAGED) {
+    const currentAt = this.#term && this.#currentAt(now, key, this.#term);
+    if (currentAt !== undefined) {
       prepared.hasQuorum = true;
-      prepared.readAt = -1;
+      prepared.readAt = currentAt;
     }
     const { readAt, hasQuorum } = prepared;
     if (!hasQuorum) return !this.#needsQuorum && (readAt !== undefined || this.#hasGivenUp);
     return readAt === (generationOf(this.collection(now, key)) ?? readAt);
+  }
+
+  /** Returns the `readAt` of an earlier read in this term, if that still holds. */
+  #currentAt(now: Instant, key: Key, term: LogTerm): number | undefined {
+    const collection = this.collection(now, key);
+    if (collection === undefined)
+      return term.isCurrent(key) && this.row(key) !== DAMAGED ? -1 : undefined;
+    const { syncedIn } = collection;
+    const isCurrent = syncedIn?.term === term && syncedIn.generation === generationOf(collection);
+    return isCurrent && collection.digest() !== undefined ? syncedIn.generation : undefined;
   }
 
   #hasIndex(now: Instant, key: Key): boolean {
@@ -419,7 +444,10 @@ export class PreparedKeys {
       prepared.hasQuorum = failure === undefined;
       // The log has already put the rows of a linearizable bucket on a majority.
       prepared.hadMismatch = hadMismatch && this.#term === undefined;
-      if (this.#term !== undefined && this.#isStored(at, key)) this.#term.markCurrent(key);
+      const term = this.#term;
+      if (term !== undefined && collection)
+        collection.syncedIn = { term, generation: prepared.readAt };
+      else if (term !== undefined && this.#isStored(at, key)) term.markCurrent(key);
       this.#onReadEnded(at);
     };
     const isDamaged = collection === undefined && this.row(key) === DAMAGED;
@@ -460,8 +488,8 @@ export class PreparedKeys {
 
   /** Whether the key is one row, and the disk has all that this node knows of it. */
   #isStored(now: Instant, key: Key): boolean {
-    const row = this.row(key);
-    if (row === DAMAGED || !row.stored.record.absorbs(row.record)) return false;
+    const row = this.#env.localReplica.load(this.#admitted.rowId.partition, key);
+    if (row === DAMAGED || !row.record.absorbs(this.#key(key).open.known)) return false;
     return this.collection(now, key) === undefined;
   }
 

@@ -96,6 +96,9 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     const mayWait = this.admitted.request.operation !== "put" && !this.#progress.hasCommitted;
     if (mayWait && this.keys.awaitOverwrite(now, (at) => this.proceed(at))) return;
     const result = plan.run(now, this);
+    // The changes of a commit log may never be chosen, and their dots are not in the rows yet.
+    if (result !== undefined && this.keys.hasPending)
+      return this.#finish(now, pendingCommit(this.env));
     if (result === undefined) return;
     if (result.kind === "commit") this.#commit(now, result);
     else this.#finish(now, result);
@@ -351,4 +354,11 @@ function unstoredCommit({ self }: CoordinatorEnv): Failed {
     `node ${self} could not store an earlier transaction on this key; nothing was written, so ` +
     "retry, and check whether its disk or memory is full";
   return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
+}
+
+function pendingCommit({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} is committing a linearizable write of this key; nothing was written, so retry, ` +
+    "and use one mode for all requests of a bucket";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }

@@ -185,8 +185,6 @@ export class Replica {
     },
   };
   readonly #unpersisted: UnpersistedDots;
-  /** The keys whose next dot is in a commit log, and not in the row yet. */
-  readonly #reserved: Set<Key> = new Set();
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
@@ -278,7 +276,7 @@ export class Replica {
    * Returns undefined if no epoch is leased, or if a full disk has left too many dots unpersisted.
    */
   nextDot(key: Key, row: Row, context: CausalContext | undefined): LocalDot | undefined {
-    if (this.isBlockedByFullDisk(key) || this.#isReserved(key)) return undefined;
+    if (this.isBlockedByFullDisk(key)) return undefined;
     const own = this.#highestKnown(key, row);
     const claimed = context === undefined ? undefined : highestDotOf(context, this.#identity);
     if (own === undefined) return this.#startEpoch(key, "first");
@@ -325,7 +323,6 @@ export class Replica {
   overwrite(rowId: RowId, put: ValueWrite, waiter: Waiter): Uint8Array | undefined {
     const { partition, key } = rowId;
     if (this.#unpersisted.isFull || this.#unpersisted.get(key) !== undefined) return undefined;
-    if (this.#isReserved(key)) return undefined;
     const row = this.#read(partition, key);
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
@@ -416,17 +413,8 @@ export class Replica {
     return undefined;
   }
 
-  /** Keeps a write in another mode from taking the dots of changes that wait for their log. */
-  reserveDots(changes: readonly RowChange[]): void {
-    for (const { key, isMinted } of changes) if (isMinted) this.#reserved.add(key);
-  }
-
-  releaseDots(changes: readonly RowChange[]): void {
-    for (const { key } of changes) this.#reserved.delete(key);
-  }
-
   /**
-   * Adds a chosen log entry to the journals, as one entry. That comes before its rows, which are
+   * Adds a group of a chosen log entry to the journals. That comes before its rows, which are
    * written one by one: after a crash, the log merges them again.
    */
   journalChosen(
@@ -722,10 +710,6 @@ export class Replica {
   #isNewChunk(partition: number, key: Key): boolean {
     if (kindOf(key) !== "chunk" || this.#hasLostKeys(partition)) return false;
     return this.#rows.range(partition, key, boundAfter(key), false, 1).length === 0;
-  }
-
-  #isReserved(key: Key): boolean {
-    return this.#reserved.size > 0 && this.#reserved.has(key);
   }
 
   #get(partition: number, key: Key): RowRead {

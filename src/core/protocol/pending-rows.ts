@@ -1,0 +1,81 @@
+/**
+ * The changes that this node has proposed to a commit log, and that are not in its rows yet. The
+ * next plan of a linearizable bucket sees each row joined with them, so it need not wait for them.
+ */
+import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
+import { headerKeyOf, type Key } from "../model/ring/key.ts";
+import type { RowChange } from "./row-change.ts";
+
+interface PendingRow {
+  readonly changes: Set<RowChange>;
+  /** The join of their deltas, unless one has been removed since it was computed. */
+  joined: CausalRecord | undefined;
+}
+
+export class PendingRows {
+  /** Set while chosen changes move from here into the rows, which changes nothing for a plan. */
+  isMerging = false;
+  /** By the key of the header, and then by that of the row. */
+  readonly #keys: Map<Key, Map<Key, PendingRow>> = new Map();
+  readonly #onChanged: (key: Key, added: CausalRecord | undefined) => void;
+
+  /** `onChanged` is called for each row after a delta has been added to it, or dropped. */
+  constructor(onChanged: (key: Key, added: CausalRecord | undefined) => void) {
+    this.#onChanged = onChanged;
+  }
+
+  /** Whether the key or one of its chunks has pending changes. */
+  has(key: Key): boolean {
+    return this.#keys.size > 0 && this.#keys.has(key);
+  }
+
+  keys(): Iterable<Key> {
+    return this.#keys.keys();
+  }
+
+  /** Returns the keys of the changed rows of a key. */
+  rowsOf(key: Key): Iterable<Key> {
+    return this.#keys.get(key)?.keys() ?? [];
+  }
+
+  /** Returns the stored record of a row, joined with its pending changes. */
+  joinedWith(key: Key, stored: CausalRecord): CausalRecord {
+    const row = this.#keys.size === 0 ? undefined : this.#keys.get(headerKeyOf(key))?.get(key);
+    if (row === undefined) return stored;
+    row.joined ??= [...row.changes].reduce((all, { delta }) => all.join(delta), EMPTY_RECORD);
+    return stored.join(row.joined);
+  }
+
+  add(changes: readonly RowChange[]): void {
+    for (const change of changes) {
+      const { key, delta } = change;
+      const header = headerKeyOf(key);
+      let rows = this.#keys.get(header);
+      if (rows === undefined) this.#keys.set(header, (rows = new Map<Key, PendingRow>()));
+      let row = rows.get(key);
+      if (row === undefined) rows.set(key, (row = { changes: new Set(), joined: undefined }));
+      row.changes.add(change);
+      row.joined = row.joined?.join(delta);
+      this.#onChanged(key, delta);
+    }
+  }
+
+  /** Removes changes that have been merged into the rows. */
+  remove(changes: readonly RowChange[]): void {
+    for (const change of changes) {
+      const header = headerKeyOf(change.key);
+      const rows = this.#keys.get(header)!;
+      const row = rows.get(change.key)!;
+      row.changes.delete(change);
+      row.joined = undefined;
+      if (row.changes.size === 0) rows.delete(change.key);
+      if (rows.size === 0) this.#keys.delete(header);
+    }
+  }
+
+  /** Removes changes that may never reach the rows. */
+  drop(changes: readonly RowChange[]): void {
+    this.remove(changes);
+    for (const key of new Set(changes.map((change) => change.key))) this.#onChanged(key, undefined);
+  }
+}
