@@ -42,6 +42,14 @@ export function copyTransient(source: Uint8Array): Uint8Array {
   return copy;
 }
 
+/**
+ * Returns bytes that can be kept for long: a copy, unless the view fills most of its buffer. The
+ * buffer must be one that is never reused.
+ */
+export function retainable(view: Uint8Array): Uint8Array {
+  return 8 * view.length >= 7 * view.buffer.byteLength ? view : new Uint8Array(view);
+}
+
 /** From this size on, bytes that never change are passed on by reference instead of copied. */
 export const UNCOPIED_BYTES_MIN: number = 1024 * 1024;
 

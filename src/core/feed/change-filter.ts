@@ -16,7 +16,7 @@
  * entries show its parts only while it is in sequence: each entry is the next write, or an exact
  * copy of one. For one window after any other entry, a read follows each part that is named.
  */
-import { bytesEqual } from "../base/bytes.ts";
+import { bytesEqual, retainable } from "../base/bytes.ts";
 import { compareActors } from "../model/causality/actor.ts";
 import { joinContexts } from "../model/causality/context.ts";
 import { decodeRecord, digestOf, type RecordDigest } from "../model/causality/record-codec.ts";
@@ -365,9 +365,11 @@ export class ChangeFilter {
 
 function decodeWrite(
   time: number,
-  { key, writeId, record: bytes, paths }: JournalRow,
+  { key, writeId, record: view, paths }: JournalRow,
   isFresh: boolean,
 ): SeenWrite | undefined {
+  // The window counts only this record, and not the journal page that it arrived in.
+  const bytes = retainable(view);
   const record = decodeRecord(bytes);
   if (record === undefined || record.context.length === 0) return undefined;
   const id = writeId ?? digestOf(bytes);

@@ -12,6 +12,7 @@
  * older one is dropped. Small rows are copied into their generation's own slabs, because a view
  * would retain the buffer of a whole batch of reads.
  */
+import { retainable } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import { DAMAGED, type RowRead } from "./engine.ts";
 
@@ -123,7 +124,7 @@ export class RowCache {
 
   #own(row: Uint8Array): Uint8Array {
     const { length } = row;
-    if (length > COPIED_BYTES_MAX) return 2 * length > row.buffer.byteLength ? row : row.slice();
+    if (length > COPIED_BYTES_MAX) return retainable(row);
     if (this.#slabUsed + length > this.#slab.length) {
       this.#slab = new Uint8Array(SLAB_BYTES);
       this.#slabUsed = 0;

@@ -13,6 +13,7 @@ import type { Socket } from "node:net";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
+import { retainable } from "../../core/base/bytes.ts";
 import {
   type SocketEnv,
   type SocketHandler,
@@ -75,8 +76,8 @@ const UNAUTHENTICATED_LIMITS: CommandLimits = {
 const WAITING_BYTES_MAX = 64 * 1024;
 /** More input is parsed at once, so that it counts toward the budget before the next read. */
 const DEFERRED_BYTES_MAX = 1_024;
-/** The approximate memory for one subscription with a long name. */
-const SUBSCRIPTION_BYTES = 512;
+/** The approximate memory for one subscription or watched key with a long name. */
+const NAME_BYTES = 512;
 const TOO_MANY_CLIENTS = new ErrorReply("ERR max number of clients reached");
 const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
@@ -230,9 +231,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   #updateAccount(): void {
     const { outboundBytes, reader } = this.#socket;
-    const { transaction, subscriptions } = this.#session;
+    const { transaction, subscriptions, watched } = this.#session;
     const subscribed = subscriptions[""].size + subscriptions.p.size + subscriptions.s.size;
-    const sessionBytes = (transaction?.bytes ?? 0) + subscribed * SUBSCRIPTION_BYTES;
+    const sessionBytes = (transaction?.bytes ?? 0) + (subscribed + watched.size) * NAME_BYTES;
     const waitingBytes = this.#waiting === undefined ? 0 : this.#waitingBytes;
     const commandBytes = reader.bufferedBytes + waitingBytes + this.#replies.heldBytes;
     this.#account.set(outboundBytes + commandBytes + this.#partialBytes + sessionBytes);
@@ -319,7 +320,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       return new ErrorReply(`ERR Protocol error: ${reader.problem}`);
     }
     const command = session.server.commands.find(args);
-    if (!(command instanceof ErrorReply)) return { command, args };
+    if (!(command instanceof ErrorReply)) {
+      // The account counts the arguments of a waiting command, and not the chunks around them.
+      const mayWait = session.transaction !== undefined || command.flags.includes("blocking");
+      return { command, args: mayWait ? args.map(retainable) : args };
+    }
     if (session.transaction !== undefined) session.transaction.isAborted = true;
     return command;
   }

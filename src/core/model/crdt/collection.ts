@@ -71,9 +71,10 @@ interface Row {
 }
 
 const DECODED_CHUNKS_MAX = 8;
-/** Estimates of the memory that the objects of a chunk, and an entry of a tree, take. */
+/** Estimates of the memory that the objects of a chunk, an entry of a tree and a dot take. */
 const CHUNK_OVERHEAD_BYTES = 400;
 const ENTRY_OVERHEAD_BYTES = 48;
+const DOT_OVERHEAD_BYTES = 240;
 const NO_ROWS: readonly number[] = [];
 
 export class Collection {
@@ -131,10 +132,15 @@ export class Collection {
   }
 
   get memoryBytes(): number {
-    return this.#memoryBytes;
+    let bytes = this.#memoryBytes + this.#header.bytes + decodedBytes(this.header);
+    for (const { record } of this.#decoded) bytes += decodedBytes(record!);
+    return bytes;
   }
 
-  /** Replaces the contents of a row. Pass its encoding too, if it is at hand. */
+  /**
+   * Replaces the contents of a row. The index keeps both arguments. If it outlives the request,
+   * `encoded` must have a buffer of its own, and the record must be decoded from it.
+   */
   setRow(id: number, record: CausalRecord, encoded?: Uint8Array): void {
     if (id !== HEADER_ROW) this.#scoreTree();
     const row = this.#row(id) ?? { id, parts: 0, bytes: 0, encoded: undefined, record: undefined };
@@ -300,10 +306,10 @@ export class Collection {
     if (row.encoded !== undefined) this.#memoryBytes -= row.bytes + CHUNK_OVERHEAD_BYTES;
     if (record.isTombstone) {
       this.#chunks.delete(rowKey(row.id));
+      if (row.record !== undefined) this.#decoded.splice(this.#decoded.indexOf(row), 1);
       return;
     }
-    // The copy does not keep a larger buffer alive.
-    row.encoded = new Uint8Array(encoded ?? encodeRecord(record));
+    row.encoded = encoded ?? encodeRecord(record);
     row.bytes = row.encoded.length;
     this.#memoryBytes += row.bytes + CHUNK_OVERHEAD_BYTES;
     this.#keepDecoded(row, record);
@@ -390,6 +396,13 @@ function rowKey(id: number): string {
 
 function entryBytes(path: string): number {
   return path.length + ENTRY_OVERHEAD_BYTES;
+}
+
+/** The payloads are not included, because they are views of the encoded row. */
+function decodedBytes({ dots }: CausalRecord): number {
+  let bytes = 0;
+  for (const { path } of dots) bytes += path.length + DOT_OVERHEAD_BYTES;
+  return bytes;
 }
 
 function onlyDotAt({ dots }: CausalRecord, path: string): Dot | undefined {

@@ -32,7 +32,7 @@ type Waiter = (now: Instant) => void;
 /** Hashing a row is this much faster than indexing its parts. */
 const DIGEST_SPEEDUP = 8;
 const REQUESTS_PER_SLICE = 64;
-/** The memory of an empty instance. */
+/** The memory of an empty instance, and also that of an empty index. */
 const BASE_BYTES = 2_048;
 /** A new index is kept for this multiple of its load time, even above the memory limit. */
 const KEEP_LOAD_TIMES = 10;
@@ -182,7 +182,7 @@ export class LoadedCollection {
     const row = key === this.key ? HEADER_ROW : chunkNumberOf(key)!;
     // The index has no record for a chunk that is a tombstone.
     const indexed = added && this.#hasIndex ? index.record(row) : EMPTY_RECORD;
-    if (!indexed.isTombstone) index.setRow(row, indexed.join(added!));
+    if (!indexed.isTombstone) this.#indexJoined(row, indexed.join(added!));
     else {
       const stored = this.#env.store.record(this.partition, key);
       const isIntact = stored !== DAMAGED && this.#matches(row, stored);
@@ -331,14 +331,26 @@ export class LoadedCollection {
     const missing = bytes === DAMAGED ? DAMAGED_DIGEST : ABSENT_DIGEST;
     const isChanged = this.digests.set(row, isReadable ? digestOf(bytes) : missing);
     if (this.#index === undefined || !(isChanged || isIndexing)) return;
-    const record = isReadable ? decodeRecord(bytes) : undefined;
+    // A decoded record has views of its bytes, which would keep the whole slab of the row alive.
+    const copy = isReadable ? new Uint8Array(bytes) : undefined;
+    const record = copy && decodeRecord(copy);
     if (isReadable && record === undefined) this.digests.set(row, DAMAGED_DIGEST);
-    const joined = this.#env.pending.joinedWith(rowKeyOf(this.key, row), record ?? EMPTY_RECORD);
-    this.#index.setRow(row, joined, isReadable && joined === record ? bytes : undefined);
+    const stored = record ?? EMPTY_RECORD;
+    const joined = this.#env.pending.joinedWith(rowKeyOf(this.key, row), stored);
+    if (joined === stored) this.#index.setRow(row, stored, record && copy);
+    else this.#indexJoined(row, joined);
+  }
+
+  /** Indexes a copy of a record with pending changes, whose values are views of slabs. */
+  #indexJoined(row: number, joined: CausalRecord): void {
+    const copy = new Uint8Array(encodeRecord(joined));
+    // A record that exceeds the limits of the codec cannot be decoded.
+    this.#index!.setRow(row, decodeRecord(copy) ?? joined, copy);
   }
 
   #reportSize(): void {
-    const bytes = BASE_BYTES + this.digests.memoryBytes + (this.#index?.memoryBytes ?? 0);
+    const indexBytes = this.#index === undefined ? 0 : BASE_BYTES + this.#index.memoryBytes;
+    const bytes = BASE_BYTES + this.digests.memoryBytes + indexBytes;
     this.#onResize(bytes - this.#memoryBytes);
     this.#memoryBytes = bytes;
   }
