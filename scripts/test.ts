@@ -34,7 +34,7 @@ const SIMULATION_SUITE = [
 ];
 /** The long suite: tests that start many processes, move much data, or need other programs. */
 const LONG_SUITE = [
-  /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
+  /^test\/(acceptance|browser|deploy|end-to-end|fuzz|linearizability|monitoring|package)\//,
   /^test\/(adapters\/(express-session|keyv)|chaos\/chaos)\./,
   /^test\/conformance\//,
   /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,

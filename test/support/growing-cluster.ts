@@ -14,13 +14,22 @@ import { at, freePorts } from "./ports.ts";
 
 const WITHIN_MS = 20_000;
 
+export interface GrowingOptions {
+  readonly isDurable?: boolean;
+  /** Keeps the default partition count and disk reserve, which make a start slower. */
+  readonly hasDefaultSizes?: boolean;
+  /** Extra arguments for one node, such as the address of a listener. */
+  readonly ownArgs?: (index: number) => readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+}
+
 export class GrowingCluster {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-growing-"));
   /** A test may replace these while the nodes are down. */
   addresses: readonly string[];
   readonly #initialMembers: number;
   readonly #args: readonly string[];
-  readonly #isDurable: boolean;
+  readonly #options: GrowingOptions;
   readonly #running: Map<number, RunningProcess> = new Map();
 
   /** Reserves ports for all nodes and starts the first `initialMembers` of them. */
@@ -28,10 +37,10 @@ export class GrowingCluster {
     initialMembers: number,
     nodeCount: number,
     args: readonly string[] = [],
-    { isDurable }: { readonly isDurable: boolean } = { isDurable: true },
+    options: GrowingOptions = {},
   ): Promise<GrowingCluster> {
     const addresses = (await freePorts(nodeCount)).map(at);
-    const cluster = new GrowingCluster(addresses, initialMembers, args, isDurable);
+    const cluster = new GrowingCluster(addresses, initialMembers, args, options);
     try {
       const starts = Array.from({ length: initialMembers }, (_, index) =>
         cluster.startMember(index),
@@ -48,9 +57,9 @@ export class GrowingCluster {
     addresses: readonly string[],
     initialMembers: number,
     args: readonly string[],
-    isDurable: boolean,
+    options: GrowingOptions,
   ) {
-    this.#isDurable = isDurable;
+    this.#options = options;
     this.addresses = addresses;
     this.#initialMembers = initialMembers;
     this.#args = args;
@@ -58,12 +67,13 @@ export class GrowingCluster {
 
   /** Starts or restarts a node and waits until it is ready. */
   async startMember(index: number, args: readonly string[] = []): Promise<void> {
-    this.#running.set(index, await RunningProcess.start([...this.argsOf(index), ...args]));
+    const running = await RunningProcess.start([...this.argsOf(index), ...args], this.#options.env);
+    this.#running.set(index, running);
   }
 
   /** Does not wait for readiness, because the node must first be added to the layout. */
   join(index: number, args: readonly string[] = []): RunningProcess {
-    const running = RunningProcess.watch([...this.argsOf(index), ...args]);
+    const running = RunningProcess.watch([...this.argsOf(index), ...args], this.#options.env);
     this.#running.set(index, running);
     return running;
   }
@@ -72,13 +82,19 @@ export class GrowingCluster {
    * Initial members list each other with `--peers`. Other nodes use `--join` with the first node.
    */
   argsOf(index: number): readonly string[] {
+    const { isDurable = true, hasDefaultSizes, ownArgs } = this.#options;
+    const [reserve, ring] = hasDefaultSizes ? [[], []] : [SMALL_RESERVE, SMALL_RING];
     const listen = ["start", "--id", `n${index}`, "--listen", this.addresses[index]!];
-    const dir = ["--data-dir", join(this.root, `n${index}`), ...SMALL_RESERVE];
-    const own = [...listen, ...(this.#isDurable ? dir : [])];
+    const dir = ["--data-dir", this.directory(index), ...reserve];
+    const own = [...listen, ...(isDurable ? dir : []), ...(ownArgs?.(index) ?? [])];
     if (index >= this.#initialMembers) return [...own, "--join", this.addresses[0]!];
     const peers = this.addresses.slice(0, this.#initialMembers);
     const named = peers.map((address, each) => `n${each}=${address}`).join(",");
-    return [...own, "--peers", named, ...SMALL_RING, ...this.#args];
+    return [...own, "--peers", named, ...ring, ...this.#args];
+  }
+
+  directory(index: number): string {
+    return join(this.root, `n${index}`);
   }
 
   running(index: number): RunningProcess {
