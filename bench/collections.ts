@@ -181,12 +181,17 @@ class CollectionRun {
     await stale.stop();
     await this.#fill(this.#members, this.#members + Math.ceil(this.#members / 10));
     await stale.start();
+    // Only an available database can read from all replicas.
+    await this.#runCli("bucket", "set", "db0", "--mode", "overwrite");
     await this.#client!.call("GRAMME.OPTIONS", "r", "all");
     return this.#usageOf(true, async () => {
       await this.#read();
-      const args = [CLI, "repair", "--replica", stale.id, "--node", this.#nodes.addresses[0]!];
-      await promisify(execFile)(process.execPath, args);
+      await this.#runCli("repair", "--replica", stale.id);
     });
+  }
+
+  async #runCli(...args: readonly string[]): Promise<void> {
+    await promisify(execFile)(process.execPath, [CLI, ...args, "--node", this.#nodes.addresses[0]!]);
   }
 
   async #connect(): Promise<void> {

@@ -13,7 +13,8 @@ const HEADING = "\n## Commands\n";
 
 const INTRO = `
 These tables are generated from the command definitions by \`npm run docs\`. The last column
-describes the result when other clients write the same key at the same time, through any node.
+describes the result when other clients write the same key at the same time, through any node. Its
+remarks on merges and network partitions apply only to [available databases](#available-databases).
 `;
 
 export function withCommands(page: string): string {

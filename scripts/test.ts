@@ -39,7 +39,7 @@ const LONG_SUITE = [
   /^test\/conformance\//,
   /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,
   /^test\/redis\/(keyspace-events|memory|pubsub|socket-io|three-nodes|transactions)\./,
-  /^test\/redis\/(stream-|untrusted-input)/,
+  /^test\/redis\/(databases|stream-|untrusted-input)/,
 ];
 /** These end-to-end tests are in the quick suite, because they start few processes or none. */
 const QUICK_END_TO_END = [

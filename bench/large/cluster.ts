@@ -24,7 +24,7 @@ export class LimitedNode {
     this.#http = http;
     this.#cgroup = new Cgroup(id);
     const storage = ["--data-dir", this.dir, "--engine", "rocksdb"];
-    const redis = ["--redis", "127.0.0.1:0", "--redis-databases", `0=${BUCKET}`];
+    const redis = ["--redis", "127.0.0.1:0"];
     const all = ["--id", id, "--http", http, ...storage, ...redis, ...args];
     this.process = new NodeProcess(id, all, READY_WITHIN_MS, NODE_FLAGS);
   }

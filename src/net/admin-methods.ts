@@ -308,6 +308,7 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
       v.strictObject({ paths: v.array(v.string()), unique: v.exactOptional(v.boolean()) }),
     ),
   ),
+  database: v.nullish(COUNT),
 });
 
 const KEY_COUNTS = v.object({

@@ -61,33 +61,24 @@ test("cli: a setting maps a database to a bucket, and a token is bound to one", 
   t.after(() => rmSync(dir, { recursive: true }));
   const file = join(dir, "tokens");
   const create = async (...args: string[]): Promise<string> => {
-    const flags = ["--allow", "read *", "--allow", "write *", "--file", file];
+    const flags = ["--allow", "read *", "--allow", "write *", "--allow", "admin", "--file", file];
     return `AUTH ${String((await grammeJson(["tokens", "create", ...args, ...flags]))["token"])}`;
   };
   const [asRoot, asShop] = [await create("root"), await create("shop", "--bucket", "carts")];
   const [port = 0, redisPort = 0] = await freePorts(2);
   const listeners = ["--listen", at(port), "--redis", at(redisPort), "--tokens", file];
-  const args = ["start", "--id", "n0", ...listeners, "--redis-databases"];
-  assert.match((await gramme([...args, "1=db2"])).stderr, /two databases the same bucket/);
-  const node = await RunningProcess.start([...args, "3=carts"]);
+  const args = ["start", "--id", "n0", ...listeners];
+  const node = await RunningProcess.start(args);
   t.after(() => node.stop());
   using client = new RawRedisClient(redisPort);
+  assert.match(await client.send(asRoot, asShop), /-ERR .* bucket set carts --mode linearizable/);
+  const set = ["bucket", "set", "carts", "--database", "3", "--mode", "linearizable"];
+  const env = { GRAMME_TOKEN: asRoot.slice("AUTH ".length) };
+  assert.equal((await gramme([...set, "--node", at(port)], { env })).stderr, "");
   assert.equal(await client.send(asShop, "SET a 1", "SELECT 0"), "+OK\r\n".repeat(3));
   assert.match(await client.send("SELECT 1", "GRAMME.BUCKET db1"), /^-ERR DB .*\r\n-NOPERM/);
   assert.equal(
     await client.send(asRoot, "GET a", "SELECT 3", "GET a"),
     "+OK\r\n$-1\r\n+OK\r\n$1\r\n1\r\n",
   );
-});
-
-test("cli: dev passes --redis-databases on to its nodes", async (t) => {
-  const [redisPort = 0] = await freePorts(1);
-  const dev = await Dev.start(
-    ["--redis-port", `${redisPort}`, "--redis-databases", "0=default"],
-    1,
-  );
-  t.after(() => dev.stop());
-  using client = new RawRedisClient(redisPort);
-  await client.send("SET motto hello");
-  assert.match((await dev.run(["get", "motto"])).stdout, /^hello/);
 });

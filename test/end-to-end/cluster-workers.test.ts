@@ -35,7 +35,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
     join(root, `n${node}`),
     ...(node === 3 ? ["--join", address(0)] : ["--peers", peers, ...SMALL_RING]),
     ...(node === 0
-      ? ["--redis", at(redis), "--redis-databases", "0=default", "--http", at(base + 9)]
+      ? ["--redis", at(redis), "--http", at(base + 9)]
       : []),
   ];
   const start = (node: number, workers: number): RunningProcess => {
@@ -48,6 +48,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   // Consecutive connections go to different workers.
   using one = new RawRedisClient(redis);
   using other = new RawRedisClient(redis);
+  for (const client of [one, other]) await client.send("GRAMME.BUCKET default");
   const written = await one.send(...KEYS.map((key) => `SET ${key} ${key}`));
   assert.equal(written, "+OK\r\n".repeat(KEYS.length));
   const values = KEYS.map((key) => `$${key.length}\r\n${key}\r\n`).join("");

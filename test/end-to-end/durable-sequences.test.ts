@@ -1,6 +1,6 @@
 /**
- * Commands in sequence act as on one Redis server, although a node restarts or pauses. These
- * variables raise the size of the tests:
+ * In an available database, commands in sequence act as on one Redis server, although a node
+ * restarts or pauses. These variables raise the size of the tests:
  *
  *     GRAMME_TEST_KEYS     the keys of each sequence
  *     GRAMME_TEST_HINTS    the other hints that wait for the node that restarts
@@ -10,6 +10,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
+import { grammeJson } from "../support/cli.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { grammeJson } from "../support/cli.ts";
 import type { DurableCluster } from "../support/durable-cluster.ts";
@@ -59,6 +60,7 @@ const SEQUENCES: Readonly<Record<string, Sequence>> = {
 
 test("sequences: a node that has just restarted acts on the writes that it missed", async (t) => {
   const { cluster, connect } = await startDurableRedis(t);
+  await makeAvailable(cluster.addresses[0]!);
   const first = connect(0);
   const keys = Array.from({ length: KEYS }, (_, at) => {
     return Object.entries(SEQUENCES).map(([name, each]) => ({ ...each, key: `${name}:${at}` }));
@@ -125,6 +127,7 @@ test("sequences: nothing that was removed comes back after a node was paused", a
     "--set",
     `request.timeoutMs=${TIMEOUT_MS}`,
   ]);
+  await makeAvailable(cluster.addresses[0]!);
   const removed: (readonly [exists: string, name: string])[] = [];
   let names = 0;
   const load = { isRunning: true };
@@ -167,6 +170,10 @@ test("sequences: nothing that was removed comes back after a node was paused", a
   t.diagnostic(`${removed.length} of ${names} names were added and removed`);
   assert.deepEqual(back, []);
 });
+
+async function makeAvailable(address: string): Promise<void> {
+ await grammeJson(["bucket", "set", "db0", "--mode", "overwrite", "--node", address]);
+}
 
 function send(client: Redis, line: string, key: string): Promise<unknown> {
   const [name, ...args] = line.replace("%", key).split(" ");

@@ -262,9 +262,9 @@ test("gateways: they serve TLS with the node's certificate and accept public add
 
 test("gateways: a token's rate limit and channel grants are enforced", async () => {
   const file = join(certificates.dir, "limited");
-  const allowed = ["--allow", "read default/*", "read channels/shop.*", "--rate", "5"];
+  const allowed = ["--allow", "read db0/*", "read channels/shop.*", "--rate", "5"];
   const { stdout } = await gramme(["tokens", "create", "shop", ...allowed, "--file", file]);
-  await using node = await redisNode({ tokens: file, databases: ["0=default"] });
+  await using node = await redisNode({ tokens: file });
   using redisClient = new RawRedisClient(node.port);
   await redisClient.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
   assert.match(await redisClient.send("PSUBSCRIBE shop.*"), /^>3/);
@@ -290,10 +290,10 @@ test("gateways: a keyspace event reaches only the tokens that may read its key",
     ]);
     return `HELLO 3 AUTH ${name} ${stdout.trim()}`;
   };
-  const asReader = await create("reader", "read default/open*", "read channels/*");
-  const asOutsider = await create("outsider", "read default/*");
-  const asWriter = await create("writer", "admin", "read *", "write default/*");
-  await using node = await redisNode({ tokens: file, databases: ["0=default"] });
+  const asReader = await create("reader", "read db0/open*", "read channels/*");
+  const asOutsider = await create("outsider", "read db0/*");
+  const asWriter = await create("writer", "admin", "read *", "write db0/*");
+  await using node = await redisNode({ tokens: file });
   using reader = new RawRedisClient(node.port);
   using writer = new RawRedisClient(node.port);
   await reader.send(asReader, "PSUBSCRIBE *");

@@ -7,7 +7,6 @@ import { Dev, gramme } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
-import { SHARDED } from "../support/redis-cluster.ts";
 
 test("http: inspecting data", async (t) => {
   const port = await freeBasePort(3);
@@ -18,7 +17,6 @@ test("http: inspecting data", async (t) => {
     `${port}`,
     "--redis-port",
     `${redisPort}`,
-    ...SHARDED,
   ]);
   t.after(() => dev.stop());
   await using db = await connect(dev.addresses);
@@ -118,6 +116,7 @@ test("http: inspecting data", async (t) => {
   await t.test("a stream shows only its entries", async () => {
     using redis = new RawRedisClient(redisPort);
     const adds = Array.from({ length: 101 }, (_, n) => `XADD log ${n + 1} n "\\xff"`);
+    await redis.send("GRAMME.BUCKET default");
     await redis.send("GRAMME.OPTIONS w all", "XGROUP CREATE log g 0 MKSTREAM", ...adds);
     const value = '["n",{"base64":"/w=="}]';
     const { type, memberCount, next } = await json<InspectedKey>("inspect/default/log");

@@ -45,7 +45,7 @@ function start(node: number, tls: "off" | "optional" | "required"): Promise<Runn
     ["start", "--id", `n${node}`, "--data-dir", join(directory, `n${node}`)],
     ["--peers", NODES.map((each) => `n${each}=${at(portOf(each, "listen"))}`).join()],
     PORTS.flatMap((name) => [`--${name}`, at(portOf(node, name))]),
-    ["--redis-databases", `0=${BUCKET}`, "--set", `request.timeoutMs=${TIMEOUT_MS}`],
+    ["--set", `request.timeoutMs=${TIMEOUT_MS}`],
     [...SMALL_RING, ...SMALL_RESERVE],
     tls === "off" ? [] : ["--tls-ca", certificates.ca, "--tls-cert", cert, "--tls-key", key],
     tls === "optional" ? ["--allow-insecure", "--tls-optional"] : [],
@@ -80,7 +80,7 @@ const GATEWAYS: Record<string, (node: number, isTls: boolean, key: string) => Pr
   async redis(node, isTls, key) {
     const options = { retryStrategy: null, enableReadyCheck: false, ...(isTls && { tls: { ca } }) };
     const redis = new Redis(portOf(node, "redis"), "127.0.0.1", options).on("error", () => {});
-    await redis.set(key, key).finally(() => redis.disconnect());
+    await redis.call("GRAMME.BUCKET", BUCKET).then(() => redis.set(key, key)).finally(() => redis.disconnect());
   },
 };
 

@@ -52,9 +52,9 @@ test(
     // No node stores all keys, and database 0 is sharded.
     const settings = { replicas: 2, partitions: 16, request: { timeoutMs: 10_000 } };
     const cluster = await LocalCluster.start({ settings });
-    const databases = ["0=default"];
-    const server = await RespServer.start(cluster.nodes[0]!, { listen: at(0), databases });
+    const server = await RespServer.start(cluster.nodes[0]!, { listen: at(0) });
     t.after(() => server.close().then(() => cluster.stop()));
+    await shardDatabase(server);
     await Promise.all([runCommands(redisPort), runCommands(server.port)]);
 
     const scrape = async (port: number): Promise<readonly string[]> => {

@@ -10,7 +10,7 @@ import { Random } from "#src/core/base/random.ts";
 import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
 import { commandKeys } from "#src/gateway/redis/session/command-spec.ts";
 import { startDurableRedis } from "../support/durable-redis.ts";
-import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
+import { redisNode, RawRedisClient, shardDatabase } from "../support/raw-redis-client.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 import { drawCommand, FORMS, LARGE_FORMS } from "../support/redis-commands.ts";
 import {
@@ -234,14 +234,16 @@ async function fuzz(
   assert.ok(examples.size === 0, [...examples.values()].join("\n"));
 }
 
-for (const [protocol, isSharded] of [
-  [2, false],
-  [3, false],
-  [2, true],
+for (const [protocol, isSharded, isAvailable] of [
+  [2, false, false],
+  [3, false, true],
+  [2, true, false],
 ] as const) {
-  const where = isSharded ? "sharded buckets" : `RESP${protocol}`;
+  const where = isSharded ? "sharded buckets" : `RESP${protocol}${isAvailable ? " in an available database" : ""}`;
   test(`redis: replies to random commands in ${where} as Redis does`, { skip }, async (t) => {
-    await using node = await redisNode({ databases: isSharded ? ["0=default", "1=other"] : [] });
+    await using node = await redisNode();
+ for (const database of isSharded ? [0, 1] : []) await shardDatabase(node.server, database);
+    if (isAvailable) await node.server.catalogue.change("db0", { mode: "overwrite" });
     await fuzz(t, node.port, { protocol, rounds: SEEDS / 20, isSharded });
   });
 }

@@ -6,7 +6,7 @@ import { GrammeError } from "#src/client/request/gramme-error.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { SessionKeyspace } from "#src/gateway/redis/session/keyspace.ts";
 import { eventually } from "../support/eventually.ts";
-import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
+import { RawRedisClient, redisNode, shardDatabase } from "../support/raw-redis-client.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
 const cluster = await RedisCluster.start();
@@ -137,7 +137,8 @@ test("blocking: the limit on keys applies to one client, and only if it must wai
 });
 
 test("blocking: a BLMOVE across slots does not repeat a push whose outcome is unknown", async (t) => {
-  await using node = await redisNode({ databases: ["0=default"] });
+  await using node = await redisNode();
+  await shardDatabase(node.server);
   using raw = new RawRedisClient(node.port);
   await raw.send("RPUSH source a");
   const send = Reflect.get(SessionKeyspace.prototype, "request");

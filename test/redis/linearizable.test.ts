@@ -38,7 +38,6 @@ after(async () => {
   await dev.running.stop();
   rmSync(dir, { recursive: true });
 });
-await grammeJson(["bucket", "set", "db0", "--mode", "linearizable", "--node", at(dev.basePort)]);
 
 /** Calls `run` with one connection after the other, until it returns. No command is sent twice. */
 async function withConnection<T>(node: number, run: (redis: Redis) => Promise<T>): Promise<T> {

@@ -10,7 +10,7 @@ import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
+import { RawRedisClient, redisNode, shardDatabase } from "../support/raw-redis-client.ts";
 
 declare const WebAssembly: { Module: () => object };
 
@@ -104,7 +104,8 @@ test("scripts: other work runs between the compilations of a pipeline or a block
 
 test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
   // Only in a sharded bucket does a plain command run alongside a script.
-  await using node = await redisNode({ databases: ["0=default"] });
+  await using node = await redisNode();
+  await shardDatabase(node.server);
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;

@@ -4,11 +4,13 @@ import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { until } from "../support/local-cluster.ts";
-import { RedisCluster, SHARDED } from "../support/redis-cluster.ts";
+import { RedisCluster } from "../support/redis-cluster.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
-const cluster = await RedisCluster.start(SHARDED);
+const cluster = await RedisCluster.start();
 after(() => cluster[Symbol.asyncDispose]());
+// Both listeners then serve the same sharded bucket.
+await cluster.setBucket("db-cluster --database 0");
 const { clients } = cluster;
 const [first, second] = clients;
 const NUMBERS = Array.from({ length: 60 }, (_, index) => `${index}`);

@@ -4,8 +4,9 @@ import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
-const cluster = await RedisCluster.start(["--redis-databases", "1=sharded"]);
+const cluster = await RedisCluster.start();
 after(() => cluster[Symbol.asyncDispose]());
+await cluster.setBucket("sharded --database 1 --mode linearizable");
 const { clients } = cluster;
 const [first, second] = clients;
 

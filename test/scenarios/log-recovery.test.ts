@@ -1,4 +1,4 @@
-/** A node recovers its lost commit logs. If a majority has lost them, an operator must force it. */
+/** A node recovers its lost commit logs. If most disks are lost, an operator must force it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/index.ts";
@@ -122,6 +122,73 @@ test("forced recovery: unblocks a waiting membership change", () => {
     assert.deepEqual(read.entry.returned, [`${key}1`]);
   }
 });
+
+test("log reset: in-memory nodes continue from the survivor, and report it", () => {
+  const sim = started();
+  const resets = watchResets(sim);
+  restartInMemory(sim, ["n2"]);
+  awaitRecovery(sim);
+  assert.equal(resets.size, 0);
+  const token = put(sim, "a", "a1");
+  restartInMemory(sim, ["n2", "n3"]);
+  awaitRecovery(sim);
+  assert.deepEqual(resets, new Set(sim.keys.map((key) => sim.layout.partitioner.of(key))));
+  assertKeysKept(sim);
+  assert.ok(put(sim, "a", "a2") > token);
+});
+
+for (const ending of ["returns", "is removed"]) {
+  test(`log reset: in-memory nodes wait for an owner that is down until it ${ending}`, () => {
+    const sim = started(5);
+    const resets = watchResets(sim);
+    const [survivor, restarted, down] = sim.replicas(sim.keys[0]!);
+    sim.node(down!).crash();
+    restartInMemory(sim, [restarted!]);
+    sim.runFor(20_000);
+    assert.ok(!sim.node(restarted!).hasAcceptorState);
+    assert.equal(resets.size, 0);
+    const others = sim.members.filter((node) => node !== down);
+    if (ending === "returns") sim.node(down!).restartInMemory();
+    else {
+      sim.abandonMembers(others, survivor!, () => {});
+      const hasMoved = (): boolean => sim.members.length === 4 && !sim.layout.change;
+      assert.ok(sim.runUntil(hasMoved, { within: 120_000 }), sim.layoutBlockers);
+    }
+    awaitRecovery(sim);
+    assertKeysKept(sim, survivor);
+  });
+}
+
+test("log reset: an in-memory node waits for the operator if another owner has lost a disk", () => {
+  const sim = started();
+  lose(sim, ["n2"]);
+  restartInMemory(sim, ["n3"]);
+  sim.runFor(10_000);
+  assert.ok(!sim.node("n2").hasAcceptorState && !sim.node("n3").hasAcceptorState);
+});
+
+function restartInMemory(sim: Simulation, nodes: readonly string[]): void {
+  for (const node of nodes) sim.node(node).crash();
+  for (const node of nodes) sim.node(node).restartInMemory();
+}
+
+/** Collects the partitions whose logs are reset. */
+function watchResets(sim: Simulation): ReadonlySet<number> {
+  const partitions = new Set<number>();
+  sim.observe({
+    onEvent: (_, event) => {
+      if (event.kind === "log-reset") partitions.add(event.partition);
+    },
+  });
+  return partitions;
+}
+
+function assertKeysKept(sim: Simulation, node = "n1"): void {
+  for (const key of KEYS) {
+    const read = ended(sim, sim.client("c1").get(key, { ...LINEARIZABLE, node }));
+    assert.deepEqual(read.entry.returned, [`${key}1`]);
+  }
+}
 
 function started(nodes = 3, members = nodes): Simulation {
   const sim = new Simulation({ seed: 1, nodes, members, wire: true });

@@ -43,6 +43,11 @@ export async function redisNode(
   };
 }
 
+/** Maps a database to a sharded bucket. */
+export async function shardDatabase({ catalogue }: RespServer, database = 0): Promise<void> {
+  await catalogue.change(`sharded${database}`, { database, mode: "linearizable" });
+}
+
 const END = "end of talk";
 
 export class RawRedisClient implements Disposable {

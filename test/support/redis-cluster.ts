@@ -2,11 +2,8 @@
  * A cluster of three in-memory node processes, each with a standalone and a Redis Cluster listener.
  */
 import { Redis } from "ioredis";
-import { RunningProcess, SMALL_RING } from "./cli.ts";
+import { grammeJson, RunningProcess, SMALL_RING } from "./cli.ts";
 import { at, freePorts } from "./ports.ts";
-
-/** Makes database 0 a sharded bucket, which the cluster listener serves too. */
-export const SHARDED: readonly string[] = ["--redis-databases", "0=default"];
 
 export class RedisCluster implements AsyncDisposable {
   readonly ports: readonly number[];
@@ -14,24 +11,30 @@ export class RedisCluster implements AsyncDisposable {
   readonly slotPorts: readonly number[];
   /** One client per node. */
   readonly clients: readonly [Redis, Redis, Redis];
-  readonly nodes: readonly RunningProcess[];
+  readonly nodes: RunningProcess[];
+  /** The native address of each node. */
+  readonly addresses: readonly string[];
+  readonly #args: readonly string[][];
   readonly #opened: Redis[] = [];
 
   static async start(flags: readonly string[] = []): Promise<RedisCluster> {
     const free = await freePorts(9);
     const peers = [0, 1, 2].map((index) => `n${index}=${at(free[index]!)}`).join();
-    const nodes = [0, 1, 2].map((index) => {
+    const args = [0, 1, 2].map((index) => {
       const member = ["--id", `n${index}`, "--listen", at(free[index]!), "--peers", peers];
       const listeners = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
-      return RunningProcess.start(["start", ...member, ...listeners, ...SMALL_RING, ...flags]);
+      return ["start", ...member, ...listeners, ...SMALL_RING, ...flags];
     });
-    return new RedisCluster(await Promise.all(nodes), free.slice(3, 6), free.slice(6));
+    const nodes = await Promise.all(args.map((each) => RunningProcess.start(each)));
+    return new RedisCluster(nodes, args, free);
   }
 
-  private constructor(nodes: readonly RunningProcess[], ports: number[], slotPorts: number[]) {
-    this.nodes = nodes;
-    this.ports = ports;
-    this.slotPorts = slotPorts;
+  private constructor(nodes: RunningProcess[], args: readonly string[][], ports: readonly number[]) {
+ this.nodes = nodes;
+ this.#args = args;
+ this.addresses = ports.slice(0, 3).map((port) => at(port));
+ this.ports = ports.slice(3, 6);
+ this.slotPorts = ports.slice(6);
     this.clients = [this.connect(0), this.connect(1), this.connect(2)];
   }
 
@@ -40,6 +43,16 @@ export class RedisCluster implements AsyncDisposable {
     const client = new Redis(this.ports[node]!).on("error", () => {});
     this.#opened.push(client);
     return client;
+  }
+
+  /** Runs `gramme bucket set` with these arguments. */
+  async setBucket(args: string): Promise<void> {
+    await grammeJson(["bucket", "set", ...args.split(" "), "--node", this.addresses[0]!]);
+  }
+
+  /** Starts a node that has been killed. */
+  async restart(node: number): Promise<void> {
+    this.nodes[node] = await RunningProcess.start(this.#args[node]!);
   }
 
   async kill(node: number): Promise<void> {

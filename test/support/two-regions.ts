@@ -81,6 +81,9 @@ export class TwoRegions implements Disposable {
     });
     await Promise.allSettled(starts);
     await Promise.all(starts);
+    // Only an available database has local levels.
+    await using store = await connect(this.nodes.map(({ address }) => address));
+    await store.bucket("db0").configure({ mode: "overwrite" });
   }
 
   #accept(near: Socket, region: string, port: number): void {

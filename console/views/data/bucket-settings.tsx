@@ -26,6 +26,7 @@ interface SettingField {
 }
 
 const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
+const DATABASES = Array.from({ length: 16 }, (_, database) => String(database));
 const FIELDS: readonly SettingField[] = [
   {
     name: "mode",
@@ -41,6 +42,7 @@ const FIELDS: readonly SettingField[] = [
   { name: "maxKeys", label: "Key limit" },
   { name: "policy", label: "At the limit", choices: ["reject", "lru"] },
   { name: "journal", label: "Journal retention (h)", unit: 3_600_000 },
+  { name: "database", label: "Redis database", choices: DATABASES },
 ];
 
 interface SettingsProps {

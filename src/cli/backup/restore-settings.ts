@@ -31,7 +31,7 @@ export async function restorePlacements(
   options: SettingsOptions,
 ): Promise<void> {
   for (const [bucket, { sharded }] of entries) {
-    if (sharded !== false || client.layout().catalogue.get(bucket) !== undefined) continue;
+    if (sharded !== false || client.layout().catalogue.declared(bucket) !== undefined) continue;
     await restoreBucket(client, [bucket, { sharded }], options);
   }
 }
@@ -42,7 +42,10 @@ export async function restoreSettings(
   options: SettingsOptions,
 ): Promise<readonly SettingsResult[]> {
   const results: SettingsResult[] = [];
-  for (const entry of entries) results.push(await restoreBucket(client, entry, options));
+  // One bucket must give up a Redis database before another one can hold it.
+  const rank = ([, { database }]: CatalogueEntry): number => Number(database !== undefined);
+  const ordered = entries.toSorted((one, other) => rank(one) - rank(other));
+  for (const entry of ordered) results.push(await restoreBucket(client, entry, options));
   return results;
 }
 
@@ -51,7 +54,7 @@ async function restoreBucket(
   [bucket, saved]: CatalogueEntry,
   { overwrite = false, dryRun = false }: SettingsOptions,
 ): Promise<SettingsResult> {
-  const current = client.layout().catalogue.get(bucket);
+  const current = client.layout().catalogue.declared(bucket);
   if (JSON.stringify(current) === JSON.stringify(changedSettings(saved, {}))) {
     return { bucket, result: "present" };
   }

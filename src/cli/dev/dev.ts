@@ -104,9 +104,8 @@ export function defineDev(command: Command): void {
     const configured = await readSettings(command, SHARED_SETTINGS);
     // Report an invalid setting once, before any node starts.
     const { id, address: listen } = members[0]!;
-    // The nodes get the addresses of their gateways later, and then check these settings.
-    const late = new Set(["redis.databases", "http.corsOrigins"]);
-    const early = new Map([...configured].filter(([name]) => !late.has(name)));
+    // The nodes get the addresses of their gateways later, and then check this setting.
+    const early = new Map([...configured].filter(([name]) => name !== "http.corsOrigins"));
     checkSettings(early, { id, listen, peers: members, ...(dataDir && { dataDir }) });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);

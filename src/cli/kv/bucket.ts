@@ -5,6 +5,7 @@ import { type BucketCount, listBuckets } from "../../client/api/key-counts.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
+  DATABASES,
   DECLARED_MODES,
   JOURNAL_BYTES_DEFAULT,
   type JournalSettings,
@@ -56,6 +57,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   policy: "policy",
   journal: "journal",
   indexes: "indexes",
+  database: "database",
 };
 
 export function defineBucket(command: Command): void {
@@ -144,12 +146,14 @@ function defineSet(command: Command): void {
       "--journal-max-bytes <size>",
       "limit on the journal of each member (default: 256MiB)",
       parseSize,
-    );
+    )
+    .option("--database <number>", "the Redis database that this bucket holds", integerIn(0, DATABASES - 1));
   addExamples(command, [
     ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
     ["gramme bucket set bank --sharded false", "a transaction can then cover any keys"],
     ["gramme bucket set orders --journal 1d", "a change feed can then resume from a cursor"],
+    ["gramme bucket set db0 --mode overwrite", "make Redis database 0 available"],
     ["gramme bucket set sessions --ttl 30m", ""],
   ]);
   command.action(async (bucket: string, flags: SetFlags) => {
@@ -165,6 +169,7 @@ function defineSet(command: Command): void {
       maxKeys,
       policy,
       journal: journalOf(flags),
+      database: flags.database,
     };
     if (Object.values(change).every((value) => value === undefined)) {
       const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";

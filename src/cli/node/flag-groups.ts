@@ -34,7 +34,7 @@ export const SETTING_FLAG_GROUPS: readonly FlagGroup[] = [
     common: "--http --grpc --redis",
     rare:
       "--http-allow-anonymous --http-cors-origins --grpc-allow-anonymous --redis-allow-anonymous " +
-      "--redis-cluster --redis-cluster-published --redis-databases",
+      "--redis-cluster --redis-cluster-published",
   },
   { heading: "Logging and shutdown", rare: "--log --log-slow --shutdown-delay --shutdown-timeout" },
 ];

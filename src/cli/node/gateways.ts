@@ -113,12 +113,8 @@ function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
     cluster: redisCluster,
     clusterPublished: published,
     allowAnonymous,
-    databases,
   } = all.redis;
-  const at = (listen: string): RespSettings => ({
-    ...gatewaySettings(listen, allowAnonymous, all),
-    databases,
-  });
+  const at = (listen: string): RespSettings => gatewaySettings(listen, allowAnonymous, all);
   const gateways: readonly RespSettings[] = [
     ...(redis === undefined ? [] : [at(redis)]),
     ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true, published }]),

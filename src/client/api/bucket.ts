@@ -253,7 +253,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return this as unknown as Bucket<V, UserKey, unknown>;
   }
 
-  /** Returns the bucket's settings, without a request. They are empty if none are declared. */
+  /** Returns the bucket's settings, without a request. A Redis database always has a mode. */
   settings(): BucketSettings {
     toFullKey(this.name, "any");
     return { ...declaredSettings(this.#scope.backend, this.name) };
@@ -849,7 +849,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   async #drop(options: DropOptions): Promise<number> {
-    const isDeclared = Object.keys(this.settings()).length > 0;
+    const isDeclared = this.#scope.backend.layout?.()?.catalogue.declared(this.name) !== undefined;
     // An empty change checks the grant before any key is deleted.
     const { mode = this.mode, sharded } = isDeclared ? await this.configure({}) : {};
     const bucket = new Bucket(this.#scope, this.name, this.#codec, {

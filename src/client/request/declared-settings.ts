@@ -6,7 +6,7 @@ import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { RequestBackend } from "./backend.ts";
 
-/** Returns undefined if the bucket is not declared, or if the backend has no layout. */
+/** Returns undefined if the bucket has no settings, or if the backend has no layout. */
 export function declaredSettings(
   backend: Pick<RequestBackend, "layout">,
   bucket: string,

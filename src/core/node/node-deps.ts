@@ -35,6 +35,8 @@ export interface NodeDeps {
   readonly seeds: readonly string[];
   /** The operator has declared this node's data valid, even if no other member can confirm it. */
   readonly trustRestoredData?: boolean;
+  /** The node has no data directory, so every restart loses its rows and its votes. */
+  readonly isVolatile?: boolean;
   readonly epochs: EpochLease;
   /** The cluster-wide key that authenticates the causal contexts handed to clients. */
   readonly secret: SipKey;

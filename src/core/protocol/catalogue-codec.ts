@@ -5,6 +5,7 @@
  *
  *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
+ *                 · the database plus 1 (u8)
  *     index       name · unique u8 · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
@@ -51,6 +52,7 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     writer.varint(journal?.retentionMs ?? 0);
     if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
     writeIndexes(writer, settings.indexes ?? {});
+    writer.u8((settings.database ?? -1) + 1);
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -78,6 +80,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       policy: readChoice(reader, LIMIT_POLICIES),
       journal: readJournal(reader),
       indexes: readIndexes(reader),
+      database: readDatabase(reader),
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
@@ -91,6 +94,11 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   const isValid =
     !reader.failed && KEYSPACE_EVENT_FLAGS.test(flags) && checkCatalogue(entries) === undefined;
   return isValid ? new Catalogue(entries, flags, placements) : undefined;
+}
+
+function readDatabase(reader: ByteReader): number | undefined {
+  const code = reader.u8();
+  return code === 0 ? undefined : code - 1;
 }
 
 function readJournal(reader: ByteReader): JournalSettings | undefined {

@@ -68,8 +68,9 @@ const MESSAGES = new MessageTable<LogMessage>({
     fields: {
       partition,
       id: u64,
-      isIntact: firstFlag(2),
+      isIntact: firstFlag(3),
       hasLogs: nextFlag(1),
+      isVolatile: nextFlag(2),
       promised: anyBallot,
       tail,
     },

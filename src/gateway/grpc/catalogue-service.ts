@@ -89,6 +89,7 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
         return [name, { paths: [...paths], unique }];
       }),
     ),
+    ...(settings.database !== undefined && { database: settings.database }),
     ...(journal !== undefined && {
       journal: {
         retentionMs: BigInt(journal.retentionMs),
@@ -116,6 +117,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
     maxKeys: Number(maxKeys) || null,
     policy: toPolicy(message.policy) ?? null,
     journal: journal === undefined ? null : toJournal(journal),
+    database: message.database ?? null,
     indexes: Object.fromEntries(
       Object.entries(message.indexes).map(([name, { paths, unique }]) => [name, { paths, unique }]),
     ),

@@ -225,6 +225,19 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#endWhenDone();
   }
 
+  /**
+   * Switches to the bucket that holds the selected database now. A command or transaction must not
+   * span two buckets, so a connection that is in one is closed instead, and its client reconnects.
+   */
+  followDatabase(): void {
+    const session = this.#session;
+    const { database, transaction, watched, afterReply } = session;
+    if (database === undefined || session.bucketOf(database) === session.bucket) return;
+    const isInCommand = this.#replies.length > 0 || afterReply !== undefined;
+    if (isInCommand || transaction !== undefined || watched.size > 0) this.drain();
+    else session.select(database);
+  }
+
   destroy(reason: string): void {
     this.#socket.destroy(reason);
   }

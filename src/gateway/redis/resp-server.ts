@@ -1,7 +1,7 @@
 /**
  * The Redis gateway: a RESP server in front of a node in this process. It accepts connections and
  * holds the state that they share. `docs/reference/redis.md` lists the supported commands and
- * explains how their guarantees differ in a leaderless store.
+ * explains how their guarantees differ from those of Redis.
  */
 import { randomInt } from "node:crypto";
 import { createServer, type Server, type Socket } from "node:net";
@@ -54,7 +54,6 @@ export class RespServer implements RespServerState {
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly members: MemberRows;
-  readonly databases: readonly string[];
   readonly thresholds: Map<string, string> = new Map();
   readonly catalogue: CatalogueClient;
   readonly commands: CommandTable = COMMANDS;
@@ -74,6 +73,7 @@ export class RespServer implements RespServerState {
   readonly #server: Server;
   readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #admitted: FairLimit<Socket>;
+  #stopFollowingLayout: (() => void) | undefined = undefined;
   /** The random start keeps the IDs of different nodes apart. */
   #lastId = randomInt(2 ** 20) * 2 ** 32;
 
@@ -93,11 +93,10 @@ export class RespServer implements RespServerState {
   }
 
   private constructor(node: RunningNode, config: RespConfig) {
-    const { authenticator, isCluster, published, databases } = config;
+    const { authenticator, isCluster, published } = config;
     this.#node = node;
     this.host = node.host;
     this.settings = node.settings;
-    this.databases = databases;
     this.members = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.members, published) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
@@ -119,6 +118,7 @@ export class RespServer implements RespServerState {
       (socket) => socket.destroy(),
     );
     const reports = new SubscriberReports(this.members, node.host.id);
+    const databases = (): readonly string[] => this.databases;
     this.channels = new PubSub(node, this.members, reports, databases, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
@@ -142,6 +142,11 @@ export class RespServer implements RespServerState {
     return this.#node.host.id;
   }
 
+  get databases(): readonly string[] {
+    const { catalogue } = this.layout();
+    return this.slots === undefined ? catalogue.databases : catalogue.clusterDatabases;
+  }
+
   layout(): Layout {
     return this.#node.host.layout();
   }
@@ -163,6 +168,7 @@ export class RespServer implements RespServerState {
    * running.
    */
   async close(): Promise<void> {
+    this.#stopFollowingLayout?.();
     this.#tlsAcceptor?.close();
     this.blocked.close();
     this.channels.close();
@@ -175,6 +181,11 @@ export class RespServer implements RespServerState {
 
   async #listen(address: Address): Promise<void> {
     const bound = await listenAt(this.#server, address);
+    this.#stopFollowingLayout = this.#node.host.onEvent(({ kind }) => {
+      if (kind !== "layout-adopted") return;
+      // A listener must not call back into the node, as the end of a blocking command would.
+ queueMicrotask(() => this.#connections.forEach((connection) => connection.followDatabase()));
+    });
     this.port = bound.port;
     this.address = formatAddress(bound);
     const name = this.slots === undefined ? "redis" : CLUSTER_LISTENER;

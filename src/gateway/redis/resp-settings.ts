@@ -10,7 +10,6 @@ import {
   type GatewayConfig,
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
-import { resolveDatabases } from "./session/databases.ts";
 
 /** Settings of the Redis gateway. See docs/reference/redis.md. */
 export interface RespSettings extends GatewaySettings {
@@ -24,26 +23,19 @@ export interface RespSettings extends GatewaySettings {
    * node then reports one shard with all slots at that address, and never redirects.
    */
   readonly published?: string | undefined;
-  /** Maps Redis databases to other buckets than `db0` to `db15`, as in `["0=cache"]`. */
-  readonly databases?: readonly string[] | undefined;
 }
 
 export interface RespConfig extends GatewayConfig {
   readonly isCluster: boolean;
   readonly published: Address | undefined;
-  /** The bucket of each database. */
-  readonly databases: readonly string[];
 }
 
 /** Validates the settings and applies defaults. Throws a `SettingsError` if they are invalid. */
 export function resolveRespConfig(
-  { isCluster = false, published, databases = [], ...settings }: RespSettings,
+  { isCluster = false, published, ...settings }: RespSettings,
   options: GatewayOptions<object> = {},
 ): RespConfig {
-  const config = {
-    ...resolveGatewayConfig("redis", settings, options),
-    databases: resolveDatabases(databases, isCluster),
-  };
+  const config = resolveGatewayConfig("redis", settings, options);
   if (published === undefined) return { ...config, isCluster, published };
   const address = parseAddress(published);
   if (isCluster && "host" in address && address.port > 0) {

@@ -78,16 +78,6 @@ const REDIS = section({
     "The one address, such as a load balancer, that Redis Cluster clients use for all slots",
     { flag: "--redis-cluster-published <host:port>" },
   ),
-  databases: setting(
-    listOf(text("a database and a bucket, like 0=cache", /^[0-9]+=.+$/), "0=cache, 1=jobs"),
-    undefined,
-    "Redis databases that use another bucket",
-    {
-      flag: "--redis-databases <number=bucket,...>",
-      defaultText: "the unsharded buckets db0 to db15",
-      isClusterWide: true,
-    },
-  ),
   allowAnonymous: allowAnonymous("Redis"),
 });
 
@@ -162,7 +152,7 @@ export const SETTINGS: readonly Setting[] = [
 export const SHARED_SETTINGS: readonly Setting[] = SETTINGS.filter(
   (each) =>
     (each.section || each.field) in SHARED_ENTRIES ||
-    ["secretFile", "http.corsOrigins", "redis.databases"].includes(each.name),
+    ["secretFile", "http.corsOrigins"].includes(each.name),
 );
 
 /** Validates the value of one setting from a flag, a variable or a file. */
@@ -188,7 +178,6 @@ export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
     "http.corsOrigins": http.listen === undefined && http.corsOrigins,
     "http.shutdownDelayMs": http.listen === undefined && http.shutdownDelayMs,
     "grpc.allowAnonymous": grpc.listen === undefined && grpc.allowAnonymous,
-    "redis.databases": (redis.listen ?? redis.cluster) === undefined && redis.databases,
     "redis.allowAnonymous": (redis.listen ?? redis.cluster) === undefined && redis.allowAnonymous,
   };
   for (const [name, value] of Object.entries(orphans)) {

@@ -271,6 +271,10 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     counted("info", `${self} received`, "partition", "from other replicas"),
   "stale-partition-erased": (_, { self }) =>
     counted("info", `${self} erased`, "partition", "that it no longer owns"),
+  "log-reset": (_, { self }) => {
+    const loss = "that most replicas had lost, so acknowledged writes may be missing";
+    return counted("warn", `${self} reset`, "commit log", loss);
+  },
   "refill-completed": ({ rows }, { self }) =>
     info(`${self} completed its refill with ${formatCount(rows, "row")}.`),
 };

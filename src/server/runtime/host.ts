@@ -186,7 +186,7 @@ const LOCAL_READS_MS_MAX = 1;
 /** Keeps request ids in the range of small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
 
-export interface HostDeps extends Omit<NodeDeps, "rows" | "effects"> {
+export interface HostDeps extends Omit<NodeDeps, "isVolatile" | "rows" | "effects"> {
   /**
    * Creates the storage engine, which may report completions inside `write` or at any later time.
    * `job` returns the job that schedules the engine's background work.
@@ -330,7 +330,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
         if (open !== undefined) this.#reject(open, failure);
       },
     });
-    this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
+    const isVolatile = deps.identityStore === undefined;
+    this.#node = new Node({ ...deps, isVolatile, rows: this.#engine, effects: this });
     this.health = new HealthMonitor({
       self: this.id,
       layout: () => this.layout(),

@@ -187,7 +187,13 @@ export class NodeHandle {
   /** Starts a node that is down. By default it keeps all data that survived the stop. */
   restart(boot: BootMode = "default"): void {
     assert(this.isDown, "cannot restart {}: it is not down", this.id);
-    this.#deps.host.boot(boot);
+    this.#deps.host.boot(this.#deps.host.isVolatile ? "lost" : boot);
+  }
+
+  /** Starts a node that is down without a data directory. From now on, each restart loses its data. */
+  restartInMemory(): void {
+    this.#deps.host.isVolatile = true;
+    this.restart();
   }
 
   /** Restarts the node with `--trust-restored-data`, so that its refill skips damaged rows. */

@@ -134,6 +134,8 @@ const ORIGIN_MS_MAX = 1_000_000;
 export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** The flag `--trust-restored-data`, which takes effect at the next boot. */
   trustsRestoredData = false;
+  /** Whether the node runs as one without a data directory. */
+  isVolatile = false;
   readonly index: number;
   readonly id: NodeId;
   readonly storage: SimulatedStorage;
@@ -525,6 +527,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       },
       seeds: [],
       trustRestoredData: this.trustsRestoredData,
+      isVolatile: this.isVolatile,
       epochs,
       random: bootRandom.fork("node"),
       rows: this.storage,

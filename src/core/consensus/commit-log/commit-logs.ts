@@ -27,6 +27,7 @@ import type { PendingRows } from "../../protocol/pending-rows.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
+import type { LogReset } from "./events.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
 import {
@@ -51,9 +52,10 @@ const FULL_MS = 1_000;
 export interface CommitLogsDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
+  readonly isVolatile?: boolean;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
-  readonly effects: Pick<Effects<LogEnvelope>, "send" | "persist">;
+  readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;
   readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
   readonly completions: Completions;
@@ -92,6 +94,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     this.#env = {
       self,
       proposer: random.integer(PROPOSER_ID_LIMIT),
+      isVolatile: deps.isVolatile === true,
       store,
       acceptor: new LogAcceptor(store, deps.replica, (now, partition, rows) => {
         this.#onLogged(now, partition, rows);
@@ -116,6 +119,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         if (this.termOf(partition) === undefined) this.awaitTerm(now, partition, until, done);
         else done(now);
       },
+      onReset: (partition) => effects.emit({ kind: "log-reset", partition }),
       onRestored: (now, partition) => this.#watch(now, partition),
     });
   }

@@ -14,6 +14,8 @@ export interface LogEnv {
   readonly self: NodeId;
   /** This boot's part of its ballots. */
   readonly proposer: number;
+  /** Whether this node loses its logs at every restart. */
+  readonly isVolatile: boolean;
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
   readonly pending: PendingRows;

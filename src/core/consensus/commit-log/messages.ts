@@ -139,6 +139,8 @@ export interface LogStateResponse {
   readonly isIntact: boolean;
   /** Whether the sender has the log of any partition. */
   readonly hasLogs: boolean;
+  /** Whether the sender loses its logs at every restart. */
+  readonly isVolatile: boolean;
   readonly promised: Ballot;
   readonly tail: LogTail | undefined;
 }

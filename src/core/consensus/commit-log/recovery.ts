@@ -8,7 +8,8 @@
  * A leader stores its ballot and each entry in its own log before it sends them. Whatever a lost
  * disk has voted for is therefore in the log of another holder, unless that holder is no longer
  * counting the vote. This is why recovery reads all of them. Enough of them must be intact to
- * overlap every majority, or else an operator must accept the loss.
+ * overlap every majority, or else the log is reset to what they have. An operator must accept that
+ * loss, unless it has hit only nodes without a data directory, which have no disk to bring back.
  *
  * Most entries are no longer in any log, so the rows count as part of the vote. If the refill has
  * skipped a replica that was down, the partition is refilled again first.
@@ -54,6 +55,7 @@ export interface RefillResult {
 export interface RecoveryOwner {
   /** Calls `done` once this node leads the log in the partition's current epoch. */
   lead(now: Instant, partition: number, until: Instant, done: (now: Instant) => void): void;
+  onReset(partition: number): void;
   onRestored(now: Instant, partition: number): void;
 }
 
@@ -201,10 +203,10 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   stateOf({ partition, id }: LogStateRequest): LogStateResponse {
-    const { store } = this.#env;
+    const { store, isVolatile } = this.#env;
     const { promised, tail } = store.log(partition);
     const known = { isIntact: this.isIntact(partition), hasLogs: store.hasLogs, promised, tail };
-    return { kind: "log-state-response", partition, id, ...known };
+    return { kind: "log-state-response", partition, id, isVolatile, ...known };
   }
 
   onState(now: Instant, from: NodeId, { tail, ...state }: LogStateResponse): void {
@@ -298,21 +300,25 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   #finishRecovery(now: Instant, survey: Survey): void {
-    const { store, layout, acceptor } = this.#env;
+    const { store, layout, acceptor, self, isVolatile } = this.#env;
     const { states, request } = survey;
     const { partition } = request;
     if (this.#isOutdated(survey) || this.#refill.mayBeBehind(now)) return;
     if (!this.#awaited(partition).every((node) => states.has(node))) return;
     const log = store.log(partition);
     const tail = laterTail(log.tail, survey.tail);
+    const owners = layout().owners(partition);
+    const lost = owners.filter((owner) => states.get(owner)?.isIntact !== true);
+    const isReset = tail !== undefined && 2 * lost.length > owners.length;
     if (tail !== undefined) {
       if (!store.isIntact(partition) && !this.#refilled.has(partition)) {
         this.#surveys.delete(partition);
         return this.#refill.refillAgain(now, partition);
       }
-      const owners = layout().owners(partition);
-      const intact = owners.filter((owner) => states.get(owner)?.isIntact).length;
-      survey.needsForce = 2 * intact < owners.length && !this.#forced.has(partition);
+      const mayFindDisk = lost.some((owner) => {
+        return !(owner === self ? isVolatile : states.get(owner)?.isVolatile);
+      });
+      survey.needsForce = isReset && mayFindDisk && !this.#forced.has(partition);
       if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }
@@ -322,6 +328,7 @@ export class LogRecovery implements DeadlineTarget {
     if (!isEmpty && !store.restore(partition, promised, tail)) return;
     store.markIntact([partition]);
     for (const set of [this.#surveys, this.#refilled, this.#forced]) set.delete(partition);
+    if (isReset) this.#owner.onReset(partition);
     this.#owner.onRestored(now, partition);
   }
 

@@ -3,7 +3,8 @@
  *
  * The catalogue is part of the layout, so it is agreed on, stored and distributed with it, and a
  * request reads it from memory. A bucket that is not declared uses the defaults. The catalogue also
- * has the partition of each unsharded bucket (see `unsharded.ts`).
+ * has the partition of each unsharded bucket (see `unsharded.ts`), and the bucket of each Redis
+ * database.
  */
 import { assert } from "../../base/assert.ts";
 import {
@@ -60,6 +61,8 @@ export interface BucketSettings {
   readonly journal?: JournalSettings;
   /** The secondary indexes by name. A change replaces all of them, and keeps the unchanged ones. */
   readonly indexes?: IndexDefinitions;
+  /** The Redis database, from 0 to 15, that this bucket holds in place of `dbN`. It needs `mode`. */
+  readonly database?: number;
 }
 
 /** How much of a bucket's journal each member keeps. It removes the oldest entries first. */
@@ -87,6 +90,7 @@ export const SETTING_NAMES = [
   "policy",
   "journal",
   "indexes",
+  "database",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 KiB at most. */
 const DECLARED_BUCKETS_MAX = 1_024;
@@ -104,6 +108,14 @@ export const DATABASES = 16;
 const DATABASE_OF_BUCKET = new Map(
   Array.from({ length: DATABASES }, (_, at) => [databaseBucket(at), at]),
 );
+/** The sharded bucket that is database 0 of the Redis Cluster listener. */
+const CLUSTER_DATABASE_BUCKET = "db-cluster";
+/**
+ * These buckets are linearizable unless they declare another mode, because Redis clients assume one
+ * server. This depends only on the name, so that no mapping of a database changes a bucket's mode.
+ */
+const REDIS_BUCKETS = new Set([...DATABASE_OF_BUCKET.keys(), CLUSTER_DATABASE_BUCKET]);
+const REDIS_DEFAULTS: BucketSettings = { mode: "linearizable" };
 
 /** Where the keys of a bucket are, unless it is sharded and open, or holds a Redis database. */
 export interface BucketPlacement {
@@ -125,6 +137,10 @@ export class Catalogue {
   /** Sorted by the name of the bucket. */
   readonly placements: ReadonlyMap<string, BucketPlacement>;
   readonly hasIndexes: boolean;
+  /** The bucket of each Redis database. */
+  readonly databases: readonly string[];
+  /** The same for the Redis Cluster listener, which has only database 0. */
+  readonly clusterDatabases: readonly string[];
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
   readonly #uniqueIndexes: Map<string, IndexDefinitions> = new Map();
 
@@ -139,7 +155,13 @@ export class Catalogue {
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
     this.entries = entries.map(([bucket, settings]) => [bucket, changedSettings(settings, {})]);
-    this.#byBucket = new Map(this.entries);
+    this.#byBucket = new Map([
+      ...[...REDIS_BUCKETS].map((bucket) => [bucket, REDIS_DEFAULTS] as const),
+      ...this.entries.map(([bucket, each]) => [bucket, withDefaultMode(bucket, each)] as const),
+    ]);
+    const mapped = new Map(this.entries.map(([bucket, { database }]) => [database, bucket]));
+    this.databases = [...DATABASE_OF_BUCKET].map(([bucket, at]) => mapped.get(at) ?? bucket);
+    this.clusterDatabases = [mapped.get(0) ?? CLUSTER_DATABASE_BUCKET];
     this.hasIndexes = this.entries.some(([, { indexes }]) => indexes !== undefined);
     for (const [bucket, { indexes = {} }] of this.entries) {
       const unique = Object.entries(indexes).filter(([, each]) => each.unique === true);
@@ -147,22 +169,25 @@ export class Catalogue {
     }
   }
 
-  get isEmpty(): boolean {
-    return this.entries.length === 0 && this.keyspaceEvents === "" && this.placements.size === 0;
-  }
-
   /** Whether keyspace events of this class are published. */
   notifies(eventClass: string): boolean {
     return this.keyspaceEvents.includes(eventClass) && /[KE]/.test(this.keyspaceEvents);
   }
 
+  /** Returns the settings that apply to a bucket, including the default mode of a Redis database. */
   get(bucket: string): BucketSettings | undefined {
-    return this.isEmpty ? undefined : this.#byBucket.get(bucket);
+    return this.#byBucket.get(bucket);
   }
 
-  /** Returns the settings of the key's bucket. Without declared buckets, it ignores the key. */
+  /** Like `get`, for the key's bucket. Without declared buckets, most keys need no lookup. */
   of(key: Key): BucketSettings | undefined {
-    return this.isEmpty ? undefined : this.#byBucket.get(bucketOf(key));
+    if (this.entries.length === 0 && !key.startsWith("db")) return undefined;
+    return this.#byBucket.get(bucketOf(key));
+  }
+
+  /** Returns only the settings that have been declared for a bucket. */
+  declared(bucket: string): BucketSettings | undefined {
+    return this.entries.find(([name]) => name === bucket)?.[1];
   }
 
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
@@ -187,7 +212,7 @@ export class Catalogue {
 
   /** Applies a change to one bucket. A bucket that is left without settings is not declared. */
   with(bucket: string, change: BucketSettingsChange): Catalogue | { readonly problem: string } {
-    const settings = changedSettings(this.get(bucket) ?? {}, change);
+    const settings = changedSettings(this.declared(bucket) ?? {}, change);
     const entries = this.entries.filter(([name]) => name !== bucket);
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
@@ -244,6 +269,10 @@ export function databaseOf(bucket: string): number | undefined {
   return DATABASE_OF_BUCKET.get(bucket);
 }
 
+function withDefaultMode(bucket: string, settings: BucketSettings): BucketSettings {
+  return REDIS_BUCKETS.has(bucket) ? changedSettings(REDIS_DEFAULTS, settings) : settings;
+}
+
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {
   return maxBytes !== undefined || maxKeys !== undefined;
 }
@@ -293,14 +322,18 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   }
   let previous = "";
   for (const [bucket, settings] of entries) {
+    if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
+      return "a declared bucket needs at least one setting";
+    }
     const isSharded = settings.sharded !== false && databaseOf(bucket) === undefined;
     const problem =
       checkKey(bucket, "any") ??
-      checkSettings(settings) ??
+      checkSettings(withDefaultMode(bucket, settings)) ??
+      checkDatabase(bucket, withDefaultMode(bucket, settings), entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
     if (settings.sharded === true && databaseOf(bucket) !== undefined) {
-      return `bucket ${bucket} is always unsharded: map its Redis database to another bucket`;
+      return `bucket ${bucket} is always unsharded: give another bucket the setting database`;
     }
     if (bucket <= previous) return `buckets must be unique and sorted, got ${bucket} too late`;
     previous = bucket;
@@ -308,13 +341,36 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   return undefined;
 }
 
+function checkDatabase(
+  bucket: string,
+  { database, mode }: BucketSettings,
+  entries: readonly CatalogueEntry[],
+): string | undefined {
+  if (database === undefined) return undefined;
+  if (!(Number.isInteger(database) && database >= 0 && database < DATABASES)) {
+    return `database must be an integer from 0 to ${DATABASES - 1}, got ${database}`;
+  }
+  if ((databaseOf(bucket) ?? database) !== database) {
+    return `bucket ${bucket} cannot hold Redis database ${database}: use a bucket with another name`;
+  }
+  if (mode === undefined) {
+    return (
+      `bucket ${bucket} needs a mode to hold a Redis database: set mode to linearizable, or to ` +
+      "overwrite for an available database"
+    );
+  }
+  const other = entries.find(([name, each]) => name !== bucket && each.database === database);
+  if (other === undefined) return undefined;
+  return (
+    `buckets ${bucket} and ${other[0]} cannot both hold Redis database ${database}: first unset ` +
+    "database in the one that holds it"
+  );
+}
+
 function checkSettings(settings: BucketSettings): string | undefined {
   const { mode, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
-  if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
-    return "a declared bucket needs at least one setting";
-  }
   if (mode === "linearizable" && (r ?? w ?? quorums) !== undefined) {
-    return "a linearizable bucket always uses a majority, so it cannot have r, w or quorums";
+    return "a linearizable bucket always uses a majority, so it cannot have r, w or quorums: " + "remove them, or set another mode";
   }
   return (
     checkChoice("mode", mode, DECLARED_MODES) ??

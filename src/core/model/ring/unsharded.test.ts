@@ -65,7 +65,7 @@ test("unsharded: a switch needs the word of every member about the current closi
   const proof = { closedAt: closed.epoch, members };
   assert.equal(checkSwitch(closed, "b", UNSHARDED, proof), undefined);
   const reopened = valid(withBucketSettings(closed, "b", { sharded: null }));
-  assert.ok(reopened.catalogue.isEmpty);
+  assert.ok(reopened.catalogue.equals(open.catalogue));
   for (const problem of [
     checkSwitch(open, "b", UNSHARDED, undefined),
     checkSwitch(closed, "b", UNSHARDED, { ...proof, members: members.slice(1) }),

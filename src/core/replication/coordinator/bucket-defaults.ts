@@ -5,6 +5,7 @@
 import { type BucketSettings, DECLARED_MODES } from "../../model/ring/catalogue.ts";
 import { bucketOf } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { isReplicaPoll } from "../../protocol/replica-poll.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 
 /**
@@ -12,12 +13,14 @@ import type { ClientRequest } from "../../protocol/requests.ts";
  * failure's context is one byte, the index of the declared mode.
  */
 export function checkDeclaredMode(
-  { mode, key }: ClientRequest,
+  request: ClientRequest,
   { mode: declared }: BucketSettings,
 ): Failed | undefined {
+  const { mode, key } = request;
   if (declared === undefined || declared === (mode === "merge" ? "siblings" : mode)) {
     return undefined;
   }
+  if (isReplicaPoll(request)) return undefined;
   const detail = `bucket ${bucketOf(key)} has mode ${declared}, but the request has mode ${mode}`;
   return failed("MODE_MISMATCH", detail, {
     context: Uint8Array.of(DECLARED_MODES.indexOf(declared)),

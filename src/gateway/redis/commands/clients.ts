@@ -290,7 +290,7 @@ function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boole
  * Fields that do not apply to Gramme have placeholder values.
  */
 function lineOf(session: RedisSession): string {
-  const { id, remote, name, database, transaction, lastCommand, user, protocol } = session;
+  const { id, remote, name, database = 0, transaction, lastCommand, user, protocol } = session;
   const now = performance.now();
   const secondsSince = (at: number): number => Math.floor((now - at) / 1000);
   const flags = [

@@ -10,8 +10,9 @@ import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { receiptOf } from "../../../client/request/receipt.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { redisKey } from "../session/redis-key.ts";
-import { encodeQuery } from "../../../core/model/crdt/query.ts";
+import { POLL_QUERY, replicaPoll } from "../../../core/protocol/replica-poll.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import { bitCount } from "../../../core/base/bit-count.ts";
 import { parseCount, parseInteger, textOf } from "../resp/arguments.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
@@ -23,8 +24,6 @@ import type { RecentWrite } from "../session/receipts.ts";
 import { modeIn, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type RedisCommand, keylessCommand, sessionCommand } from "./command.ts";
-import { defaultMode } from "../../../client/request/declared-settings.ts";
-import { bucketOf } from "../../../core/model/ring/key.ts";
 
 const EXCLUSIVE = { isExclusive: true } as const;
 const SEEN = { concurrencyNote: "Values that the context does not cover remain as siblings." };
@@ -95,11 +94,7 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
   for (let pauseMs = 0; ; pauseMs = Math.min(POLL_MS_MAX, 2 * pauseMs + 1)) {
     const pending = receipts.writes.filter(({ stored }) => bitCount(stored) < requested);
     const remainingMs = Math.ceil(endsAt - performance.now());
-    // A linearizable write is on a majority, and polling would not copy it to more replicas.
-    const isDone =
-      session.isClosing ||
-      session.isInputEnded ||
-      modeIn(session, session.bucket) === "linearizable";
+    const isDone = session.isClosing || session.isInputEnded;
     if (pending.length === 0 || remainingMs <= 0 || isDone) break;
     if (pauseMs > 0) await sleep(Math.min(pauseMs, remainingMs));
     const timeoutMs = Math.min(remainingMs, POLL_MS_MAX);
@@ -132,6 +127,7 @@ function selectBucket(session: RedisSession, args: CommandArgs): RespReply {
     throw new RedisError(`NOPERM token ${session.user} is bound to bucket ${session.boundBucket}`);
   }
   session.bucket = bucket;
+  session.database = undefined;
   return OK;
 }
 
@@ -181,7 +177,6 @@ function contextOf({ context }: SuccessOutcome): string {
  * had stored it at the time. A read reveals which other replicas are now up to date with those, and
  * triggers read repair for the rest.
  */
-
 async function pollReplicas(
   scope: CallScope,
   written: RecentWrite,
@@ -189,20 +184,30 @@ async function pollReplicas(
   timeoutMs: number,
 ): Promise<void> {
   const { key } = written;
-  // Unlike a get, a query succeeds for a key of any type.
-  const value = encodeQuery({ dataType: undefined, paths: [""] });
-  const mode = defaultMode(scope.backend, bucketOf(key));
   for (let r = owners; r > bitCount(written.stored); r--) {
     try {
-      const request = clientRequest({ operation: "query", key, value, mode, r, pr: r, timeoutMs });
+      const holders = written.isLogged ? await leaderOf(scope, key, timeoutMs) : written.stored;
+      const request = replicaPoll(key, r, timeoutMs);
       const { answered, stored, epoch } = (await sendRequest(scope, request, { retries: 0 }))
         .receipt;
       // Agreement among replicas proves nothing unless one of them is known to store the write.
-      if (epoch === written.epoch && (answered & written.stored) !== 0) written.stored |= stored;
+      if (epoch === written.epoch && (answered & holders) !== 0) written.stored |= stored;
       else if (r === owners) Object.assign(written, { stored, epoch });
       return;
     } catch (error) {
       if (!GrammeError.is(error)) throw error;
     }
   }
+}
+
+/**
+ * Returns the leader of the key's log as a bitmask of the replicas. After this read, its row has
+ * every acknowledged write, which the other replicas may have only in their logs.
+ */
+async function leaderOf(scope: CallScope, key: Key, timeoutMs: number): Promise<number> {
+  const read = { operation: "query", key, value: POLL_QUERY, mode: "linearizable" } as const;
+  const done = await sendRequest(scope, clientRequest({ ...read, timeoutMs }), { retries: 0 });
+  const layout = scope.backend.layout!()!;
+  const at = layout.owners(layout.partitioner.of(key)).indexOf(done.receipt.coordinator);
+  return at < 0 ? 0 : 1 << at;
 }

@@ -19,7 +19,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
   ["lcs", "its quadratic cost would stall the node; compare the values in the client"],
   [
     "replicaof slaveof replconf psync sync failover sentinel waitaof",
-    "replication is leaderless; see WAIT and GRAMME.OPTIONS",
+    "replication and failover are automatic; see WAIT",
   ],
   [
     `migrate restore-asking ${subcommands(

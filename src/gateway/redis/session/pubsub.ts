@@ -84,7 +84,7 @@ export class PubSub {
   readonly #buffer: PubSubBuffer;
   readonly #poller: PubSubPoller;
   readonly #push: Push;
-  readonly #databases: readonly string[];
+  readonly #databases: () => readonly string[];
   readonly #byKind: Record<ChannelKind, Map<string, Subscription>> = {
     "": new Map(),
     p: new Map(),
@@ -96,7 +96,7 @@ export class PubSub {
     node: { readonly host: Pick<Host, "layout">; readonly pubSubBuffer: PubSubBuffer },
     members: RowBackend,
     reports: SubscriberReports,
-    databases: readonly string[],
+    databases: () => readonly string[],
     push: Push,
   ) {
     this.#databases = databases;
@@ -168,7 +168,7 @@ export class PubSub {
     const flags = this.#host.layout().catalogue.keyspaceEvents;
     const [bucket, name] = [bucketOf(key), redisNameOf(key)];
     // Connections may know a bucket by different numbers.
-    for (const database of new Set([this.#databases.indexOf(bucket), 0, -1])) {
+    for (const database of new Set([this.#databases().indexOf(bucket), 0, -1])) {
       const label = database < 0 ? bucket : database;
       const isFor = (session: Subscriber): boolean =>
         session.databases.indexOf(bucket) === database && session.isAllowed("read", key);

@@ -6,6 +6,8 @@ import type { Key } from "../../../core/model/ring/key.ts";
 
 export interface RecentWrite {
   readonly key: Key;
+  /** Whether the write went through a commit log. */
+  readonly isLogged: boolean;
   /** A bitmask of the replicas known to store the write, relative to the layout of `epoch`. */
   stored: number;
   epoch: number;
@@ -24,7 +26,8 @@ export class Receipts {
     if (!isReadOnly(operation)) this.addWrite(receipt, key);
   }
 
-  addWrite({ needed, stored, epoch }: CoreReceipt, key: Key): void {
-    if (needed > 0) this.writes[this.#count++ % WRITES_MAX] = { key, stored, epoch };
+  addWrite({ needed, stored, epoch, sequence }: CoreReceipt, key: Key): void {
+    const isLogged = sequence !== undefined;
+    if (needed > 0) this.writes[this.#count++ % WRITES_MAX] = { key, isLogged, stored, epoch };
   }
 }

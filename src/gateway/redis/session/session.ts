@@ -115,7 +115,8 @@ export class RedisSession implements IsolatingSession {
   libraryName = "";
   libraryVersion = "";
   protocol: RespVersion = 2;
-  database = 0;
+  /** It is undefined while `GRAMME.BUCKET` has selected a bucket by name. */
+  database: number | undefined = 0;
   bucket: string;
   /** The only bucket that the connection can select, if its token is bound to one. */
   boundBucket: string | undefined = undefined;
@@ -258,10 +259,17 @@ export class RedisSession implements IsolatingSession {
    * Authenticates the session. It takes the token's name and is restricted to the token's grants.
    */
   logIn(token: Token): void {
+    const { bucket } = token;
+    if (bucket !== undefined && this.server.layout().catalogue.get(bucket)?.mode === undefined) {
+      throw new RedisError(
+        `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a Redis ` +
+          `database; run gramme bucket set ${bucket} --mode linearizable`,
+      );
+    }
     this.user = token.name;
     this.#access = new TokenAccess(this.server.tokens!, token, this);
-    if (token.bucket === this.boundBucket) return;
-    this.boundBucket = token.bucket;
+    if (bucket === this.boundBucket) return;
+    this.boundBucket = bucket;
     this.select(0);
   }
 
