@@ -123,6 +123,22 @@ test("forced recovery: unblocks a waiting membership change", () => {
   }
 });
 
+test("forced recovery: does not wait for an owner that has been declared lost", () => {
+  const sim = started(4, 3);
+  sim.node("n3").crash();
+  sim.runFor(1_000);
+  sim.node("n4").crash();
+  sim.abandonMembers(["n1", "n2", "n4"], "n1", () => {});
+  assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 5_000 }));
+  lose(sim, ["n2"]);
+  sim.node("n4").restart();
+  sim.runFor(20_000);
+  assert.ok(!sim.node("n2").hasAcceptorState);
+  sim.node("n2").logRecovery("force");
+  sim.runFor(5_000);
+  assertKeysKept(sim);
+});
+
 test("log reset: in-memory nodes continue from the survivor, and report it", () => {
   const sim = started();
   const resets = watchResets(sim);
@@ -150,12 +166,13 @@ for (const ending of ["returns", "is removed"]) {
     const others = sim.members.filter((node) => node !== down);
     if (ending === "returns") sim.node(down!).restartInMemory();
     else {
-      sim.abandonMembers(others, survivor!, () => {});
+      sim.changeMembers(others, survivor!, () => {});
       const hasMoved = (): boolean => sim.members.length === 4 && !sim.layout.change;
       assert.ok(sim.runUntil(hasMoved, { within: 120_000 }), sim.layoutBlockers);
     }
     awaitRecovery(sim);
     assertKeysKept(sim, survivor);
+    assert.ok(resets.size > 0);
   });
 }
 

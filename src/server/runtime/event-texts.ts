@@ -272,7 +272,7 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   "stale-partition-erased": (_, { self }) =>
     counted("info", `${self} erased`, "partition", "that it no longer owns"),
   "log-reset": (_, { self }) => {
-    const loss = "that most replicas had lost, so acknowledged writes may be missing";
+    const loss = "after the loss of several replicas, so acknowledged writes may be missing";
     return counted("warn", `${self} reset`, "commit log", loss);
   },
   "refill-completed": ({ rows }, { self }) =>

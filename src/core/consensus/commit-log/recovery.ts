@@ -167,9 +167,9 @@ export class LogRecovery implements DeadlineTarget {
   onRefilled(now: Instant, partitions: readonly number[], result: RefillResult): void {
     const { without, isNewCluster, hasLogs } = result;
     this.#peersHaveLogs ||= hasLogs;
-    if (without.length === 0 || isNewCluster) {
+    if (isNewCluster || without.every((node) => this.#isRemoved(node))) {
       if (!hasLogs && !this.#env.store.hasLogs) return this.#env.store.markIntact(partitions);
-      for (const partition of partitions) this.#refilled.set(partition, without);
+      for (const partition of partitions) this.#refilled.set(partition, isNewCluster ? without : []);
     }
     this.#env.defer((at) => partitions.forEach((partition) => this.#recover(at, partition)));
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
@@ -262,10 +262,19 @@ export class LogRecovery implements DeadlineTarget {
   #awaited(partition: number): readonly NodeId[] {
     const { layout, self } = this.#env;
     const skipped = this.#refilled.get(partition) ?? [];
-    const isAwaited = (node: NodeId): boolean => this.#env.isUp(node) || !skipped.includes(node);
+    const isAwaited = (node: NodeId): boolean => this.#env.isUp(node) || !(skipped.includes(node) || this.#isRemoved(node));
     return layout()
       .holders(partition)
       .all.filter((node) => node !== self && isAwaited(node));
+  }
+
+  /**
+   * Whether an operator has given up on a member. It stays an owner until its partitions have moved,
+   * which needs their logs. A disk may still return, unless the operator has declared it lost.
+   */
+  #isRemoved(node: NodeId): boolean {
+    const { change } = this.#env.layout();
+    return (this.#env.isVolatile ? change?.leaving : change?.lost)?.includes(node) === true;
   }
 
   #newSurvey(partition: number): Survey {
@@ -309,16 +318,17 @@ export class LogRecovery implements DeadlineTarget {
     const tail = laterTail(log.tail, survey.tail);
     const owners = layout().owners(partition);
     const lost = owners.filter((owner) => states.get(owner)?.isIntact !== true);
-    const isReset = tail !== undefined && 2 * lost.length > owners.length;
+    const isAbandoned = (node: NodeId): boolean => node !== self && !states.has(node) && this.#isRemoved(node);
+    const isMajorityLost = 2 * lost.length > owners.length;
     if (tail !== undefined) {
       if (!store.isIntact(partition) && !this.#refilled.has(partition)) {
         this.#surveys.delete(partition);
         return this.#refill.refillAgain(now, partition);
       }
       const mayFindDisk = lost.some((owner) => {
-        return !(owner === self ? isVolatile : states.get(owner)?.isVolatile);
+        return !(owner === self ? isVolatile : (states.get(owner)?.isVolatile ?? isAbandoned(owner)));
       });
-      survey.needsForce = isReset && mayFindDisk && !this.#forced.has(partition);
+      survey.needsForce = isMajorityLost && mayFindDisk && !this.#forced.has(partition);
       if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }
@@ -328,7 +338,8 @@ export class LogRecovery implements DeadlineTarget {
     if (!isEmpty && !store.restore(partition, promised, tail)) return;
     store.markIntact([partition]);
     for (const set of [this.#surveys, this.#refilled, this.#forced]) set.delete(partition);
-    if (isReset) this.#owner.onReset(partition);
+    const mayMissVotes = isMajorityLost || layout().holders(partition).all.some(isAbandoned);
+    if (tail !== undefined && mayMissVotes) this.#owner.onReset(partition);
     this.#owner.onRestored(now, partition);
   }
 
