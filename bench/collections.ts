@@ -191,7 +191,12 @@ class CollectionRun {
   }
 
   async #runCli(...args: readonly string[]): Promise<void> {
-    await promisify(execFile)(process.execPath, [CLI, ...args, "--node", this.#nodes.addresses[0]!]);
+    await promisify(execFile)(process.execPath, [
+      CLI,
+      ...args,
+      "--node",
+      this.#nodes.addresses[0]!,
+    ]);
   }
 
   async #connect(): Promise<void> {

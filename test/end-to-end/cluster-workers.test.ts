@@ -34,9 +34,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
     "--data-dir",
     join(root, `n${node}`),
     ...(node === 3 ? ["--join", address(0)] : ["--peers", peers, ...SMALL_RING]),
-    ...(node === 0
-      ? ["--redis", at(redis), "--http", at(base + 9)]
-      : []),
+    ...(node === 0 ? ["--redis", at(redis), "--http", at(base + 9)] : []),
   ];
   const start = (node: number, workers: number): RunningProcess => {
     started.push(RunningProcess.watch(argsOf(node, workers)));

@@ -10,7 +10,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import { grammeJson } from "../support/cli.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { grammeJson } from "../support/cli.ts";
 import type { DurableCluster } from "../support/durable-cluster.ts";
@@ -172,7 +171,7 @@ test("sequences: nothing that was removed comes back after a node was paused", a
 });
 
 async function makeAvailable(address: string): Promise<void> {
- await grammeJson(["bucket", "set", "db0", "--mode", "overwrite", "--node", address]);
+  await grammeJson(["bucket", "set", "db0", "--mode", "overwrite", "--node", address]);
 }
 
 function send(client: Redis, line: string, key: string): Promise<unknown> {

@@ -80,7 +80,10 @@ const GATEWAYS: Record<string, (node: number, isTls: boolean, key: string) => Pr
   async redis(node, isTls, key) {
     const options = { retryStrategy: null, enableReadyCheck: false, ...(isTls && { tls: { ca } }) };
     const redis = new Redis(portOf(node, "redis"), "127.0.0.1", options).on("error", () => {});
-    await redis.call("GRAMME.BUCKET", BUCKET).then(() => redis.set(key, key)).finally(() => redis.disconnect());
+    await redis
+      .call("GRAMME.BUCKET", BUCKET)
+      .then(() => redis.set(key, key))
+      .finally(() => redis.disconnect());
   },
 };
 

@@ -239,10 +239,12 @@ for (const [protocol, isSharded, isAvailable] of [
   [3, false, true],
   [2, true, false],
 ] as const) {
-  const where = isSharded ? "sharded buckets" : `RESP${protocol}${isAvailable ? " in an available database" : ""}`;
+  const where = isSharded
+    ? "sharded buckets"
+    : `RESP${protocol}${isAvailable ? " in an available database" : ""}`;
   test(`redis: replies to random commands in ${where} as Redis does`, { skip }, async (t) => {
     await using node = await redisNode();
- for (const database of isSharded ? [0, 1] : []) await shardDatabase(node.server, database);
+    for (const database of isSharded ? [0, 1] : []) await shardDatabase(node.server, database);
     if (isAvailable) await node.server.catalogue.change("db0", { mode: "overwrite" });
     await fuzz(t, node.port, { protocol, rounds: SEEDS / 20, isSharded });
   });

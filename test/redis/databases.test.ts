@@ -27,7 +27,10 @@ test("databases: both listeners are linearizable, and other clients need not say
     await eventually("no redirect is due", async () => {
       assert.match(await client.send("GET name"), new RegExp(`"${bucket}"`));
     });
-    assert.match(await client.send("GRAMME.OPTIONS mode overwrite", "DEL name", "DEL name"), /MODE_MISMATCH/);
+    assert.match(
+      await client.send("GRAMME.OPTIONS mode overwrite", "DEL name", "DEL name"),
+      /MODE_MISMATCH/,
+    );
   }
   assert.equal(db.bucket("default").mode, "overwrite");
   assert.deepEqual(db.bucket("db0").settings(), { mode: "linearizable" });

@@ -11,11 +11,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Job, Queue, Worker } from "bullmq";
 import { Redis, ReplyError } from "ioredis";
 import { Random } from "#src/core/base/random.ts";
-import { grammeJson } from "../support/cli.ts";
 import { DevConsole } from "../support/dev-console.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { eventually } from "../support/eventually.ts";
-import { at, freeBasePort } from "../support/ports.ts";
+import { freeBasePort } from "../support/ports.ts";
 
 const TRANSFERS = Number(process.env["BANK_TRANSFERS"] ?? 2_000);
 const FAULTS = Number(process.env["BANK_FAULTS"] ?? 6);

@@ -29,12 +29,16 @@ export class RedisCluster implements AsyncDisposable {
     return new RedisCluster(nodes, args, free);
   }
 
-  private constructor(nodes: RunningProcess[], args: readonly string[][], ports: readonly number[]) {
- this.nodes = nodes;
- this.#args = args;
- this.addresses = ports.slice(0, 3).map((port) => at(port));
- this.ports = ports.slice(3, 6);
- this.slotPorts = ports.slice(6);
+  private constructor(
+    nodes: RunningProcess[],
+    args: readonly string[][],
+    ports: readonly number[],
+  ) {
+    this.nodes = nodes;
+    this.#args = args;
+    this.addresses = ports.slice(0, 3).map((port) => at(port));
+    this.ports = ports.slice(3, 6);
+    this.slotPorts = ports.slice(6);
     this.clients = [this.connect(0), this.connect(1), this.connect(2)];
   }
 

@@ -147,7 +147,11 @@ function defineSet(command: Command): void {
       "limit on the journal of each member (default: 256MiB)",
       parseSize,
     )
-    .option("--database <number>", "the Redis database that this bucket holds", integerIn(0, DATABASES - 1));
+    .option(
+      "--database <number>",
+      "the Redis database that this bucket holds",
+      integerIn(0, DATABASES - 1),
+    );
   addExamples(command, [
     ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],

@@ -17,5 +17,7 @@ export function replicaPoll(key: Key, replicas: number, timeoutMs: number): Clie
 }
 
 export function isReplicaPoll({ operation, r, pr, value }: ClientRequest): boolean {
-  return operation === "query" && typeof r === "number" && pr === r && bytesEqual(value, POLL_QUERY);
+  return (
+    operation === "query" && typeof r === "number" && pr === r && bytesEqual(value, POLL_QUERY)
+  );
 }

@@ -864,7 +864,13 @@ function logMessages(): readonly LogMessage[] {
     { partition: 9, ballot },
     { partition: 9, ballot, epoch: 2 },
   ];
-  const state = { isIntact: true, hasLogs: true, isVolatile: false, promised: ballot, tail: undefined };
+  const state = {
+    isIntact: true,
+    hasLogs: true,
+    isVolatile: false,
+    promised: ballot,
+    tail: undefined,
+  };
   return [
     { kind: "log-prepare", ...request },
     { kind: "log-promised", ...vote, tail },

@@ -184,7 +184,7 @@ export class RespServer implements RespServerState {
     this.#stopFollowingLayout = this.#node.host.onEvent(({ kind }) => {
       if (kind !== "layout-adopted") return;
       // A listener must not call back into the node, as the end of a blocking command would.
- queueMicrotask(() => this.#connections.forEach((connection) => connection.followDatabase()));
+      queueMicrotask(() => this.#connections.forEach((connection) => connection.followDatabase()));
     });
     this.port = bound.port;
     this.address = formatAddress(bound);

@@ -21,7 +21,6 @@ import {
   ADDRESS,
   BOOLEAN,
   duration,
-  listOf,
   MINUTE,
   oneOf,
   ORIGINS,

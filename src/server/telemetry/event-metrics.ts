@@ -329,7 +329,10 @@ function layouts(registry: MetricRegistry): Handlers {
     "gramme_partition_cleanup_rows_total",
     "Rows erased from partitions that this node no longer owns",
   );
-  const resets = registry.counter("gramme_commit_log_resets_total", "Commit logs that this node has reset after the loss of several replicas, which may lose writes");
+  const resets = registry.counter(
+    "gramme_commit_log_resets_total",
+    "Commit logs reset after the loss of several replicas, which may lose writes",
+  );
   return {
     "log-reset": () => resets.add(1),
     "layout-adopted": () => adopted.add(1),

@@ -89,6 +89,7 @@ const EVENTS: readonly NodeEvent[] = [
     elapsedMs: 4,
   },
   { kind: "layout-adopted", epoch: 2 },
+  { kind: "log-reset", partition: 1 },
   {
     kind: "partition-received",
     partition: 1,

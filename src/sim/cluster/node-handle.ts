@@ -190,7 +190,7 @@ export class NodeHandle {
     this.#deps.host.boot(this.#deps.host.isVolatile ? "lost" : boot);
   }
 
-  /** Starts a node that is down without a data directory. From now on, each restart loses its data. */
+  /** Starts a node that is down without a data directory. Each later restart loses its data. */
   restartInMemory(): void {
     this.#deps.host.isVolatile = true;
     this.restart();

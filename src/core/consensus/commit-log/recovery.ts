@@ -169,7 +169,8 @@ export class LogRecovery implements DeadlineTarget {
     this.#peersHaveLogs ||= hasLogs;
     if (isNewCluster || without.every((node) => this.#isRemoved(node))) {
       if (!hasLogs && !this.#env.store.hasLogs) return this.#env.store.markIntact(partitions);
-      for (const partition of partitions) this.#refilled.set(partition, isNewCluster ? without : []);
+      const skipped = isNewCluster ? without : [];
+      for (const partition of partitions) this.#refilled.set(partition, skipped);
     }
     this.#env.defer((at) => partitions.forEach((partition) => this.#recover(at, partition)));
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
@@ -262,15 +263,16 @@ export class LogRecovery implements DeadlineTarget {
   #awaited(partition: number): readonly NodeId[] {
     const { layout, self } = this.#env;
     const skipped = this.#refilled.get(partition) ?? [];
-    const isAwaited = (node: NodeId): boolean => this.#env.isUp(node) || !(skipped.includes(node) || this.#isRemoved(node));
+    const isAwaited = (node: NodeId): boolean =>
+      this.#env.isUp(node) || !(skipped.includes(node) || this.#isRemoved(node));
     return layout()
       .holders(partition)
       .all.filter((node) => node !== self && isAwaited(node));
   }
 
   /**
-   * Whether an operator has given up on a member. It stays an owner until its partitions have moved,
-   * which needs their logs. A disk may still return, unless the operator has declared it lost.
+   * Whether an operator has given up on a member. It stays an owner until its partitions have
+   * moved, which needs their logs. A disk may still return, unless it has been declared lost.
    */
   #isRemoved(node: NodeId): boolean {
     const { change } = this.#env.layout();
@@ -318,7 +320,8 @@ export class LogRecovery implements DeadlineTarget {
     const tail = laterTail(log.tail, survey.tail);
     const owners = layout().owners(partition);
     const lost = owners.filter((owner) => states.get(owner)?.isIntact !== true);
-    const isAbandoned = (node: NodeId): boolean => node !== self && !states.has(node) && this.#isRemoved(node);
+    const isAbandoned = (node: NodeId): boolean =>
+      node !== self && !states.has(node) && this.#isRemoved(node);
     const isMajorityLost = 2 * lost.length > owners.length;
     if (tail !== undefined) {
       if (!store.isIntact(partition) && !this.#refilled.has(partition)) {
@@ -326,7 +329,9 @@ export class LogRecovery implements DeadlineTarget {
         return this.#refill.refillAgain(now, partition);
       }
       const mayFindDisk = lost.some((owner) => {
-        return !(owner === self ? isVolatile : (states.get(owner)?.isVolatile ?? isAbandoned(owner)));
+        return !(owner === self
+          ? isVolatile
+          : (states.get(owner)?.isVolatile ?? isAbandoned(owner)));
       });
       survey.needsForce = isMajorityLost && mayFindDisk && !this.#forced.has(partition);
       if (survey.needsForce) return;

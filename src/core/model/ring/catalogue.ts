@@ -61,7 +61,7 @@ export interface BucketSettings {
   readonly journal?: JournalSettings;
   /** The secondary indexes by name. A change replaces all of them, and keeps the unchanged ones. */
   readonly indexes?: IndexDefinitions;
-  /** The Redis database, from 0 to 15, that this bucket holds in place of `dbN`. It needs `mode`. */
+  /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. It needs `mode`. */
   readonly database?: number;
 }
 
@@ -174,7 +174,7 @@ export class Catalogue {
     return this.keyspaceEvents.includes(eventClass) && /[KE]/.test(this.keyspaceEvents);
   }
 
-  /** Returns the settings that apply to a bucket, including the default mode of a Redis database. */
+  /** Returns the settings that apply to a bucket, with the default mode of a Redis database. */
   get(bucket: string): BucketSettings | undefined {
     return this.#byBucket.get(bucket);
   }
@@ -351,7 +351,7 @@ function checkDatabase(
     return `database must be an integer from 0 to ${DATABASES - 1}, got ${database}`;
   }
   if ((databaseOf(bucket) ?? database) !== database) {
-    return `bucket ${bucket} cannot hold Redis database ${database}: use a bucket with another name`;
+    return `bucket ${bucket} cannot hold Redis database ${database}: use another bucket`;
   }
   if (mode === undefined) {
     return (
@@ -370,7 +370,10 @@ function checkDatabase(
 function checkSettings(settings: BucketSettings): string | undefined {
   const { mode, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
   if (mode === "linearizable" && (r ?? w ?? quorums) !== undefined) {
-    return "a linearizable bucket always uses a majority, so it cannot have r, w or quorums: " + "remove them, or set another mode";
+    return (
+      "a linearizable bucket always uses a majority, so it cannot have r, w or quorums: " +
+      "remove them, or set another mode"
+    );
   }
   return (
     checkChoice("mode", mode, DECLARED_MODES) ??

@@ -262,8 +262,8 @@ export class RedisSession implements IsolatingSession {
     const { bucket } = token;
     if (bucket !== undefined && this.server.layout().catalogue.get(bucket)?.mode === undefined) {
       throw new RedisError(
-        `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a Redis ` +
-          `database; run gramme bucket set ${bucket} --mode linearizable`,
+        `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a ` +
+          `Redis database; run gramme bucket set ${bucket} --mode linearizable`,
       );
     }
     this.user = token.name;
