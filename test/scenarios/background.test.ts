@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 /** Each input takes a node 0.5 ms, so it can process at most 2,000 per second. */
@@ -37,7 +38,7 @@ function restartUnderLoad(perSecond: number, seconds: number): RestartResult {
   const sendRequest = (): void => {
     if (sim.now >= end) return;
     const key = `k${random.integer(200)}`;
-    const how = { node: random.pick(sim.nodes) };
+    const how = { node: sim.replicas(keyIn("overwrite", key))[0]! };
     requested.push(random.chance(0.5) ? client.get(key, how) : client.put(key, "v", how));
     sim.after(random.exponential(1_000 / perSecond), sendRequest);
   };

@@ -1,6 +1,7 @@
 /** Gray failures: nodes that are paused, slow or silently dead. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
 
@@ -10,12 +11,12 @@ function cluster(): Simulation {
   return sim;
 }
 
-/** Runs `count` requests through n1 and returns the highest latency. */
+/** Returns the highest latency of requests through n1, in a bucket that any replica coordinates. */
 function longestMs(sim: Simulation, count: number, operation: "get" | "put"): number {
   let longest = 0;
   for (let i = 0; i < count; i++) {
     const client = sim.client("c1");
-    const options = { node: "n1" };
+    const options = { node: "n1", mode: "siblings" } as const;
     const requested =
       operation === "get" ? client.get(`k${i}`, options) : client.put(`k${i}`, `v${i}`, options);
     const { entry } = done(sim, requested);
@@ -42,6 +43,22 @@ test("pause: reads switch to another replica after a short delay, and later imme
   assert.ok(first < 50, `the first reads took up to ${first} ms`);
   const later = longestMs(sim, 20, "get");
   assert.ok(later < 10, `later reads took up to ${later} ms`);
+});
+
+test("pause: the coordinator of an overwrite bucket delays only the first read and write", () => {
+  const sim = cluster();
+  const [paused, , node] = sim.replicas(keyIn("overwrite", "k"));
+  const client = sim.client("c1", { node: node! });
+  sim.runFor(1_000);
+  sim.node(paused!).pause();
+  const tookMs = [0, 1, 2, 3].map((at) => {
+    const { entry } = done(sim, at % 2 === 0 ? client.get("k") : client.put("k", `v${at}`));
+    return entry.completedAt! - entry.invokedAt;
+  });
+  assert.ok(
+    tookMs.every((ms, at) => ms < (at < 2 ? 500 : 20)),
+    tookMs.join(),
+  );
 });
 
 test("pause: a coordinator paused past its deadline still responds exactly once", () => {

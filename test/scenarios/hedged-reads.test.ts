@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CoreEvent } from "#src/core/node/events.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 /** A typical round trip takes about 1 ms. 2% of messages are delayed by up to 100 ms. */
@@ -20,7 +21,7 @@ interface Measured {
   readonly won: number;
 }
 
-/** Runs reads, and one write per ten reads, through the two nodes that are not slow. */
+/** Runs reads, and one write per ten reads, on the two coordinators that are not slow. */
 function measure(options: {
   readonly hedgeRatio: number;
   readonly slowness?: number;
@@ -30,15 +31,18 @@ function measure(options: {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { hedgeRatio }, network });
   sim.runFor(100);
   const client = sim.client("c1");
-  for (let key = 0; key < KEYS; key++) client.put(`k${key}`, `v${key}`, { node: "n1" });
+  const keys = Array.from({ length: 3 * KEYS }, (_, at) => `k${at}`)
+    .map((key) => ({ key, node: sim.replicas(keyIn("overwrite", key))[0]! }))
+    .filter(({ node }) => node !== "n3");
+  for (const { key, node } of keys) client.put(key, key, { node });
   sim.runFor(1_000);
   sim.node("n3").slow(slowness);
   let replicaReads = 0;
   sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "read" && replicaReads++) });
   const reads = Array.from({ length: READS }, (_, index) => {
-    const node = index % 2 === 0 ? "n1" : "n2";
-    if (index % 10 === 0) client.put(`k${index % KEYS}`, `w${index}`, { node });
-    const read = client.get(`k${(index * 7) % KEYS}`, { node });
+    const [written, { key, node }] = [keys[index % KEYS]!, keys[(index * 7) % KEYS]!];
+    if (index % 10 === 0) client.put(written.key, `w${index}`, { node: written.node });
+    const read = client.get(key, { node });
     sim.runFor(2);
     return read;
   });

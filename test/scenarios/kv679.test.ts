@@ -31,6 +31,7 @@ function dataloss(): void {
 /** A node that recovers only part of its own history does not reuse the remaining dots. */
 function dataloss_fb(): void {
   const scenario = new Scenario({ rebalance });
+  scenario.useKeyOf("n1");
   scenario.connectOnly("n1", "n2");
   scenario.put("n1", "bob");
   scenario.connectOnly("n1", "n3");
@@ -48,6 +49,7 @@ function dataloss_fb(): void {
 /** The same holds if the partial history arrives while the node has only other nodes' writes. */
 function dataloss_fb2(): void {
   const scenario = new Scenario({ nodes: 4, replicas: 4, rebalance });
+  scenario.useKeyOf("n1");
   const two = { r: 2, w: 2 };
   scenario.connectOnly("n1", "n4");
   scenario.put("n1", "alice", two);
@@ -69,6 +71,7 @@ function dataloss_fb2(): void {
 /** A late delete does not remove a key that was recreated in the meantime. */
 function tombstone(): void {
   const scenario = new Scenario();
+  scenario.useKeyOf("n1");
   for (const value of ["bob", "phil", "pete"]) scenario.put("n1", value);
   scenario.sim.network.hold("n1", "n3");
   scenario.delete("n1");
@@ -86,6 +89,7 @@ function tombstone(): void {
 /** Neither does read repair from a replica that was down while the others lost the tombstone. */
 function tombstone2(): void {
   const scenario = new Scenario();
+  scenario.useKeyOf("n1");
   for (const value of ["bob", "phil", "pete"]) scenario.put("n1", value);
   scenario.delete("n1", { w: "all" });
   scenario.sim.node("n3").crash();
@@ -108,12 +112,13 @@ function uid(): void {
       if (event.kind === "dot-minted") actors.push(`${event.high}/${event.low}`);
     },
   });
-  for (const node of scenario.sim.nodes) scenario.put(node, `by ${node}`);
+  for (const node of scenario.sim.nodes) scenario.put(node, `by ${node}`, { w: 1 });
+  scenario.sim.runFor(20);
   scenario.sim.node("n1").crash();
   scenario.sim.node("n1").restart("new-identity");
   scenario.sim.runFor(20);
   const { context } = scenario.get("n1");
-  scenario.put("n1", "by n1 again", { context });
+  scenario.put("n1", "by n1 again", { context, w: 1 });
   assert.equal(new Set(actors).size, 4);
   assert.deepEqual(scenario.finish(), ["by n1 again"]);
 }

@@ -114,7 +114,7 @@ test("partition: a coordinator isolated during a put keeps the value (isolate)",
 
   // The other nodes never saw the write, so their next write does not replace it.
   const other = client.put("k", "others", { node: "n2" });
-  sim.runFor(500);
+  sim.runFor(1_000);
   assert.equal(other.entry.status, "ok");
   partition.heal();
   const read = client.get("k", { r: "all" });

@@ -62,7 +62,11 @@ test("ranges: a stale replica returns no deleted key, and is repaired", () => {
   const [node, , stale] = sim.replicas(keyIn("overwrite", nameOf(0)));
   deleteWithout(sim, stale!, node!, [0, 1, 3]);
   assert.equal(sim.converged, false);
-  assert.deepEqual(pagesOf(sim, { ...ALL, limit: 2 }, { node: stale! }).flat(), ["v2", "v4", "v5"]);
+  assert.deepEqual(pagesOf(sim, { ...ALL, limit: 2 }, { node: stale!, r: "all" }).flat(), [
+    "v2",
+    "v4",
+    "v5",
+  ]);
   sim.runFor(100);
   assert.equal(sim.converged, true);
 });

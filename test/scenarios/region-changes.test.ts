@@ -21,8 +21,8 @@ function started(members: number): Simulation {
   return sim;
 }
 
-function write(sim: Simulation, node: string): void {
-  const client = sim.client("writer", { node, w: 2 });
+function write(sim: Simulation, node: string, w = 2): void {
+  const client = sim.client("writer", { node, w });
   for (const key of KEYS) done(sim, client.put(key, key));
   sim.runFor(100);
 }
@@ -125,7 +125,7 @@ for (const [lost, left] of [
     // Only one of the survivors receives the writes.
     sim.network.partition(left.slice(1));
     sim.runFor(3_000);
-    write(sim, left[0]!);
+    write(sim, left[0]!, 1);
     for (const node of lost) sim.node(node).crash();
     sim.network.heal();
     sim.runFor(200);

@@ -43,7 +43,7 @@ for (const silent of [false, true]) {
   test(`regions: a relay that crashes${silent ? " silently" : ""} loses no write`, () => {
     const sim = cluster();
     const recipients = crossings(sim);
-    const client = sim.client("c1");
+    const client = sim.client("c1", { mode: "siblings" });
     const put = client.put("k", "v", { node: "n1", w: "each-quorum" });
     assert.ok(sim.runUntil(() => recipients.length > 0, { within: 10 }));
     const [relay, ...others] = recipients;

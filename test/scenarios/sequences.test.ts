@@ -206,7 +206,7 @@ test("sequences: a write that a pause has delayed beyond its timeout is not comm
 
 test("sequences: an overwrite is not acknowledged while its conflict is unresolved", () => {
   const { sim, client, replicas } = started();
-  const [first, second, stale] = replicas;
+  const [stale, first, second] = replicas;
   whileDown(sim, stale, () => client.run(incrBy(5), first));
   sim.node(second).stop();
   sim.runFor(20);
@@ -277,6 +277,8 @@ for (const [title, command] of [
     const { sim, client, replicas } = started();
     const [first, second, third] = replicas;
     sim.node(third).stop();
+    // A digest does not count right after a handover.
+    sim.runFor(sim.config.requestTimeoutMs);
     for (let count = 0; count < 2; count++) client.run(command, first);
     const sent: string[] = [];
     sim.observe({ onSend: (_from, _to, message) => void sent.push(JSON.stringify(message)) });

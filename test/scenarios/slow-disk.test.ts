@@ -47,7 +47,8 @@ test("slow disk: a degraded replica coordinates if the others are connected but 
     const cluster = withSlow("a", { config: { w: "one", r: "one" } });
     cluster.advance(1_000);
     const id = cluster.submit("a", { operation, timeoutMs: 1_000 });
-    for (let ms = 0; ms < 500; ms += 10) {
+    // A delete waits longer, because it must not replace a coordinator that is only slow.
+    for (let ms = 0; ms < (operation === "delete" ? 900 : 500); ms += 10) {
       cluster.drop();
       cluster.complete();
       cluster.advance(10);

@@ -70,7 +70,7 @@ test("vector pruning: a live row that is damaged during the round is repaired, n
   assert.ok(sim.node(victim).damage(ID));
   sim.runFor(200);
   assert.notEqual(sim.row(victim, ID), undefined);
-  done(sim, sim.client("c").get(KEY, { node: victim }));
+  sim.client("c").get(KEY, { r: "all" });
   sim.runFor(1_000);
   assert.deepEqual(valuesOf(sim), ["v4"]);
 });

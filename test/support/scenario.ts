@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import type { Checker } from "#src/sim/cluster/checker.ts";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
-import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { recordSettings } from "./usage.ts";
@@ -14,6 +14,7 @@ import { recordSettings } from "./usage.ts";
 export class Scenario {
   readonly sim: Simulation;
   readonly #checkers: readonly Checker[];
+  #key = "key";
 
   constructor(options: Partial<SimulationOptions> = {}) {
     recordSettings(options.config);
@@ -21,6 +22,11 @@ export class Scenario {
     this.#checkers = ALL_CHECKERS.map((factory) => factory(this.sim));
     for (const { observer } of this.#checkers) if (observer) this.sim.observe(observer);
     this.sim.runFor(50);
+  }
+
+  /** Switches to a key of the `overwrite` bucket that this node coordinates. */
+  useKeyOf(node: string): void {
+    while (this.sim.replicas(keyIn("overwrite", this.#key))[0] !== node) this.#key += "+";
   }
 
   put(node: string, value: string, options: OperationOptions = {}): Uint8Array {
@@ -31,16 +37,16 @@ export class Scenario {
 
   /** Runs a put that is allowed to fail. */
   tryPut(node: string, value: string, options: OperationOptions = {}): ClientOperation {
-    return this.#ended(this.sim.client("teller").put("key", value, { node, ...options }));
+    return this.#ended(this.sim.client("teller").put(this.#key, value, { node, ...options }));
   }
 
   delete(node: string, options: OperationOptions = {}): void {
-    this.#done(this.sim.client("teller").delete("key", { node, ...options }));
+    this.#done(this.sim.client("teller").delete(this.#key, { node, ...options }));
   }
 
   /** Runs a read and allows time for its read repairs. */
   get(node: string, options: OperationOptions = {}): ClientOperation {
-    const read = this.#done(this.sim.client("teller").get("key", { node, ...options }));
+    const read = this.#done(this.sim.client("teller").get(this.#key, { node, ...options }));
     this.sim.runFor(10);
     return read;
   }

@@ -1,4 +1,7 @@
-/** Simulates one node becoming ten times slower, and measures clients that use the other nodes. */
+/**
+ * Simulates one node becoming ten times slower, and measures clients that use a `siblings` bucket
+ * through the other nodes.
+ */
 import { Random } from "#src/core/base/random.ts";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -35,6 +38,7 @@ export function slowNodeScenario({ seed, config, perSecond }: SlowNodeOptions): 
     perSecond,
     keys: KEYS,
     valueBytes: 10,
+    hasSiblings: true,
     excludedNodes: [slow],
   });
   const before = load.during(PHASE_MS);

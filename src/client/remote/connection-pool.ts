@@ -10,12 +10,7 @@
  * a request for a key. A call for one particular node uses `reach`, which falls back to a relay.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import {
-  type ClientRequest,
-  dependsOnState,
-  isOrderedMode,
-  isReadOnly,
-} from "../../core/protocol/requests.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -80,8 +75,7 @@ export class ConnectionPool {
    * starts dialing the more preferred replicas.
    *
    * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
-   * usable. The connection `justFailed` is the last resort. A request that needs a single
-   * coordinator does not avoid a slow one, because any other node would forward it there.
+   * usable. The connection `justFailed` is the last resort.
    *
    * Another region is used only if the own one has no usable node, because the node that receives a
    * request decides which replicas are local.
@@ -92,9 +86,6 @@ export class ConnectionPool {
     now: number,
   ): Connection | undefined {
     const owners = this.#cache.ownersOf(request.key, this.#region);
-    const { mode, operation } = request;
-    const isOrdered = dependsOnState(request) || (isOrderedMode(mode) && !isReadOnly(operation));
-    const avoidsSlow = mode === "linearizable" || !isOrdered;
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
     for (const node of owners) {
@@ -102,7 +93,7 @@ export class ConnectionPool {
       if (connection?.isServing !== true || connection === justFailed) {
         this.#directTo(node)?.connect();
       } else if (connection.isIsolated) isolated ??= connection;
-      else if (avoidsSlow && this.#isAvoided(connection, owners, now)) slow ??= connection;
+      else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
     }
     const second = slow ?? isolated;

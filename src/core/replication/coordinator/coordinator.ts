@@ -66,7 +66,7 @@ import { ProgramQueues } from "./program-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
-import { ForwardOperation } from "./forward.ts";
+import { firstResponsive, ForwardOperation } from "./forward.ts";
 import { HandoverWait, hasLocalRole, roleOfRequest } from "./handover-wait.ts";
 import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
@@ -653,12 +653,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
       if (stall !== undefined) return stall;
     }
-    if (lacksRole && admitted.skipsHandover !== true) {
-      // A read that has left a slow coordinator must not take the role from it.
-      const mayClaim =
-        isLinearizable || !isReadOnly(request.operation) || this.#isFirstResponsive(admitted);
-      if (mayClaim) return new HandoverWait(this, admitted);
-    }
+    if (lacksRole && admitted.skipsHandover !== true) return new HandoverWait(this, admitted);
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
     const plan = this.#planFor(admitted);
@@ -730,11 +725,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   #isFirstResponsive(admitted: AdmittedRequest): boolean {
-    const { liveness, self } = this;
-    const replicas = coordinatorsOf(admitted);
-    const isUp = (node: NodeId): boolean =>
-      liveness.isConnected(node) && liveness.isResponsive(node);
-    return replicas.find((replica) => replica === self || isUp(replica)) === self;
+    return firstResponsive(this, admitted, coordinatorsOf(admitted)) === this.self;
   }
 
   #admit(

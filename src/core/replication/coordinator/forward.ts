@@ -28,7 +28,8 @@ import { type Failed, type FailureCode, type Outcome, failed } from "../../proto
 import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
 import { canConflict } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
-import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "./operation.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { needsCoordinator } from "./replica-set.ts";
 
@@ -218,7 +219,7 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * A read of an available bucket is correct on any replica, so it leaves a slow coordinator, once.
+   * A read of an available bucket can be sent again, so it leaves a silent coordinator, once.
    * The query of a large collection stays, because another replica would load a second index.
    */
   #responseTimeoutMs(now: Instant, target: NodeId): number {
@@ -236,8 +237,9 @@ export class ForwardOperation extends CoordinatorOperation {
   #leaveSlowCoordinator(now: Instant): void {
     const { env, admitted } = this;
     this.#hasLeftCoordinator = true;
-    if (this.#isLocalReplica()) return env.restart(now, admitted.id, { runsHere: true });
-    if (this.#nextReplica() < 0) return env.deadlines.set(this.deadline, admitted.deadlineAt);
+    env.liveness.onUnresponsive(admitted.replicas[this.#current]!);
+    if (!this.#isLocalReplica() && this.#nextReplica() < 0)
+      return env.deadlines.set(this.deadline, admitted.deadlineAt);
     this.abandonPending(now);
     this.#tryNext(now);
   }
@@ -442,19 +444,17 @@ export class ForwardOperation extends CoordinatorOperation {
    * meet on one node. Returns -1 on reaching this node. An unresponsive replica is the last resort.
    */
   #firstInOrder(): number {
-    const { liveness, self } = this.env;
-    let unresponsive = -1;
-    for (const [replica, target] of this.admitted.replicas.entries()) {
-      if (target === self && !this.admitted.passesOn) return -1;
-      if (target === self) continue;
-      if ((this.#tried & (1 << replica)) !== 0 || !liveness.isConnected(target)) continue;
-      if (liveness.isResponsive(target)) return replica;
-      // The cost of an unresponsive replica is the order of its failure, so they take turns.
-      const other = this.admitted.replicas[unresponsive];
-      if (other === undefined || liveness.cost(target) < liveness.cost(other))
-        unresponsive = replica;
-    }
-    return unresponsive;
+    const { env, admitted } = this;
+    const { liveness, self } = env;
+    const untried = admitted.replicas.filter((node, replica) => {
+      if (node === self) return admitted.passesOn !== true;
+      return (this.#tried & (1 << replica)) === 0 && liveness.isConnected(node);
+    });
+    // The cost of an unresponsive replica is the order of its failure, so they take turns.
+    const first =
+      firstResponsive(env, admitted, untried) ??
+      untried.sort((one, other) => liveness.cost(one) - liveness.cost(other))[0];
+    return first === undefined || first === self ? -1 : admitted.replicas.indexOf(first);
   }
 
   #quorumCounts(): { needed: number; got: number } {
@@ -465,4 +465,22 @@ export class ForwardOperation extends CoordinatorOperation {
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+/**
+ * Returns the node that should coordinate the request. Outside linearizable buckets, one with a
+ * degraded disk comes last. Every node knows which disks those are, so all of them choose alike.
+ */
+export function firstResponsive(
+  { self, liveness }: CoordinatorEnv,
+  { request }: AdmittedRequest,
+  nodes: readonly NodeId[],
+): NodeId | undefined {
+  let degraded: NodeId | undefined;
+  for (const node of nodes) {
+    if (node !== self && !(liveness.isConnected(node) && liveness.isResponsive(node))) continue;
+    if (request.mode === "linearizable" || !liveness.isDegraded(node)) return node;
+    degraded ??= node;
+  }
+  return degraded;
 }
