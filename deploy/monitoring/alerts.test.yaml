@@ -222,6 +222,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="clock-wrong"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="clock-wrong"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeClockWrong, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeClockWrong
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: The clock of a node differs from those of the others.
+              runbook: docs/reference/alerts.md#grammeclockwrong
+
+  - interval: 1m
+    input_series:
       - series: gramme_certificate_expiry_timestamp_seconds{job="gramme", instance="db0"}
         values: 1210170x30
       - series: gramme_certificate_expiry_timestamp_seconds{job="gramme", instance="db1"}

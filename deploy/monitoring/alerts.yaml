@@ -163,6 +163,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is slow."
           runbook: docs/reference/alerts.md#grammediskslow
 
+      - alert: GrammeClockWrong
+        expr: max by (namespace, job) (gramme_problems{code="clock-wrong"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of a node differs from those of the others."
+          runbook: docs/reference/alerts.md#grammeclockwrong
+
       - alert: GrammeCertificateExpiresSoon
         expr: (gramme_certificate_expiry_timestamp_seconds - time()) / 86400 < 14
         labels: { severity: warning }

@@ -46,6 +46,10 @@ export class SimulatedBackend implements Backend {
     return (this.#exchanges = []);
   }
 
+  wallMs(): number {
+    return this.clock.wallMs();
+  }
+
   layout(): Layout {
     return this.#sim.layout;
   }

@@ -112,6 +112,10 @@ export class FinalView implements RunView {
     return this.wallMs();
   }
 
+  clocks(): never {
+    throw new Error("a chaos run does not record the clocks of its nodes");
+  }
+
   /** Hints are not observable from outside the node. */
   hint(): RowRead {
     return undefined;

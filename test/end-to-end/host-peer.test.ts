@@ -185,7 +185,15 @@ test("peer: messages sent in one tick are written together and in order", async 
 
 test("peer: delivers hello on connect and goodbye on loss, and drops sends while disconnected", async (t) => {
   const { peer, received, far } = await wire(t, {});
-  assert.deepEqual(received, [{ kind: "hello", generation: 1, layoutEpoch: 0, gcEpoch: 0 }]);
+  assert.deepEqual(received, [
+    {
+      kind: "hello",
+      generation: 1,
+      layoutEpoch: 0,
+      gcEpoch: 0,
+      clock: { clockMs: 0, agreedMs: 0 },
+    },
+  ]);
   far.destroy();
   await until("lost", () => received.length >= 2);
   assert.equal(received[1]!.kind, "goodbye");

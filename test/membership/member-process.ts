@@ -14,6 +14,7 @@ import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts
 import type { MembershipEffects } from "#src/core/cluster/membership/membership-env.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { type EventLoop, WakeTimer } from "#src/sim/subsystems/event-loop.ts";
+import { NO_READING } from "#src/core/base/wall-time.ts";
 
 export interface MemberBootParams {
   readonly generation: number;
@@ -78,6 +79,7 @@ export class MemberProcess {
     this.#timer.cancel();
     this.#deadlines = new DeadlineWheel();
     this.#membership = new Membership({
+      clocks: { reading: () => NO_READING, onProbed: () => {} },
       ...boot,
       self: id,
       deadlines: this.#deadlines,

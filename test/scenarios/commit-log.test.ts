@@ -14,6 +14,7 @@ import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 const KEY = "{0}a";
 
@@ -275,7 +276,8 @@ test("commit log: the tombstone of a key is collected, and the key stays deleted
   check();
 });
 
-test("commit log: a script does not miss a value that returns when the clock is set back", () => {
+test("commit log: a script does not miss a value that returns when the clock is set back", (t) => {
+  trustOwnClocks(t);
   const { sim, client, first, run, get } = started();
   run(first, { kind: "put", key: KEY, value: "1", ttlMs: 60_000 });
   sim.node(first).jumpClock(120_000);
@@ -289,7 +291,8 @@ test("commit log: a script does not miss a value that returns when the clock is 
   assert.deepEqual(get(first), script!.reply!.replies![0]!.values);
 });
 
-test("commit log: an expired large collection does not return under a slower clock", () => {
+test("commit log: an expired large collection does not return under a slower clock", (t) => {
+  trustOwnClocks(t);
   const { sim, first, second, run } = started({
     collections: { rowLimits: { parts: 1, bytes: 1_024, removalRows: 2 } },
   });

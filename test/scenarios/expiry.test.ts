@@ -8,6 +8,7 @@ import type { Partition } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { answered, done } from "../support/answered.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 function read(sim: Simulation, options: OperationOptions = {}): readonly string[] {
   return done(sim, sim.client("c").get(KEY, options)).entry.returned!;
@@ -74,7 +75,7 @@ test("expiry: a node follows its clock again after a jump ahead has been correct
   done(sim, client.put(KEY, "for an hour", { ttlMs: 3_600_000 }));
   sim.node(node).jumpClock(24 * 3_600_000);
   sim.runFor(5_000);
-  assert.deepEqual(read(sim, { node }), []);
+  assert.deepEqual(read(sim, { node }), ["for an hour"]);
   sim.node(node).jumpClock(-24 * 3_600_000);
   sim.runFor(1_000);
   assert.deepEqual(read(sim, { node }), ["for an hour"]);
@@ -98,7 +99,8 @@ test("expiry: a new value lives for its TTL after all clocks have been corrected
   for (const node of sim.replicas(ID)) assert.equal(sim.row(node, ID), undefined);
 });
 
-test("expiry: a replica with a slow clock delays collection, but not expiry on other nodes", () => {
+test("expiry: a replica with a slow clock delays collection, but not expiry on other nodes", (t) => {
+  trustOwnClocks(t);
   const sim = cluster();
   const [preferred, behind] = sim.replicas(ID);
   sim.node(behind!).crash();
@@ -143,7 +145,8 @@ test("expiry: deleting an expired value succeeds and has no effect", () => {
   assert.deepEqual(read(sim), []);
 });
 
-test("expiry: a TTL counts from the current time, even after a write with a future timestamp", () => {
+test("expiry: a TTL counts from the current time, even after a write with a future timestamp", (t) => {
+  trustOwnClocks(t);
   const sim = cluster();
   const [preferred, second] = sim.replicas(ID);
   const client = sim.client("c");
@@ -156,7 +159,8 @@ test("expiry: a TTL counts from the current time, even after a write with a futu
   assert.deepEqual(read(sim, { node: second! }), []);
 });
 
-test("expiry: a clock that briefly jumps ahead does not delete values on other nodes", () => {
+test("expiry: a clock that briefly jumps ahead does not delete values on other nodes", (t) => {
+  trustOwnClocks(t);
   const sim = cluster();
   const mode = { mode: "siblings" } as const;
   const [preferred, second] = sim.replicas(keyIn("siblings", KEY));

@@ -7,6 +7,7 @@ import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { cluster, FAST_GC, ID, KEY } from "../support/gc-cluster.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 const KEYS = 600;
 
@@ -101,7 +102,8 @@ test("gc backlog: an anti-entropy round outlives several GC epochs", () => {
   assert.ok(!results.includes("late"));
 });
 
-test("gc backlog: the status shows the backlog, the reason for waiting and the rate", () => {
+test("gc backlog: the status shows the backlog, the reason for waiting and the rate", (t) => {
+  trustOwnClocks(t);
   const sim = cluster();
   const [leader, , down] = sim.replicas(ID);
   const report = (): TombstoneGcReport => sim.node(leader!).tombstoneGc!;

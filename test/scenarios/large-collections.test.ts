@@ -10,6 +10,7 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Network } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/index.ts";
 import { KEY, mutate, puts, send, sizeOf, start, SUMMARY } from "../support/large-collection.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 type Sent = Parameters<Network["send"]>;
 
@@ -79,7 +80,8 @@ test("large collections: a put that reaches another replica runs on the preferre
   assert.equal(outcome.kind === "stored" && outcome.receipt.coordinator, first);
 });
 
-test("large collections: a write through a fast clock has the same effect as on a small one", () => {
+test("large collections: a write through a fast clock has the same effect as on a small one", (t) => {
+  trustOwnClocks(t);
   for (const size of [5, 2_000]) {
     const sim = start(size);
     const [first, second] = sim.replicas(KEY);
@@ -106,7 +108,8 @@ test("large collections: an expired key is collected after a restart, but not wi
   expectRowCount(sim, 0);
 });
 
-test("large collections: a key is cleared only when it has expired by every replica's clock", () => {
+test("large collections: a key is cleared only when it has expired by every replica's clock", (t) => {
+  trustOwnClocks(t);
   const sim = start(100);
   const [first, second] = sim.replicas(KEY);
   mutate(sim, [{ kind: "expire-after", ms: 40_000 }]);

@@ -6,6 +6,7 @@ import { TTL_MS_MAX } from "#src/core/protocol/requests.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { type ClientOperation, Simulation } from "#src/sim/index.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 function started(options: Partial<SimulationOptions> = {}) {
   const sim = new Simulation({ seed: 1, nodes: 3, wire: true, ...options });
@@ -95,7 +96,8 @@ test("linearizable: a lease lasts for its TTL, and an invalid TTL is rejected", 
   assert.equal(ended(client.delete("lease", { ttlMs: 5 })).code, "INVALID_REQUEST");
 });
 
-test("linearizable: a node with a slower clock does not return a value that was seen as expired", () => {
+test("linearizable: a node with a slower clock does not return a value that was seen as expired", (t) => {
+  trustOwnClocks(t);
   const { sim, client, ended } = started();
   ended(client.put("lease", "a", { ttlMs: 60_000 }));
   const [fast, slow] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];

@@ -11,6 +11,7 @@ import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { answered, done } from "../support/answered.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 type Eviction = Parameters<Evictor["evict"]>;
 
@@ -340,7 +341,8 @@ test("size limit: two regions do not both evict the same excess", () => {
   assert.ok(count >= 0.8 * LIMIT && count <= LIMIT, `${count} keys`);
 });
 
-test("size limit: values count again when they return after a clock is set back", () => {
+test("size limit: values count again when they return after a clock is set back", (t) => {
+  trustOwnClocks(t);
   const sim = cluster({ maxKeys: 20, policy: "reject" }, { nodes: 3 });
   write(sim, names("k", 20), { ttlMs: 3_600_000 });
   for (const jumpMs of [24 * 3_600_000, -24 * 3_600_000]) {

@@ -7,6 +7,7 @@ import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
+import { trustOwnClocks } from "../support/own-clocks.ts";
 
 /** Long enough for several GC rounds. */
 const ROUNDS_MS = 30_000;
@@ -84,7 +85,8 @@ test("vector pruning: a key written through each of its replicas starts no GC ro
   assert.equal(sim.eventCount("gc-epoch-started"), 0);
 });
 
-test("vector pruning: a row with a TTL is not pruned while a replica's clock is past its expiry", () => {
+test("vector pruning: a row with a TTL is not pruned while a replica's clock is past its expiry", (t) => {
+  trustOwnClocks(t);
   for (const ahead of [0, 1, 2]) {
     const sim = cluster();
     crashAndPut(sim, 5, { ttlMs: 100_000 });

@@ -90,8 +90,12 @@ export class DurableCluster {
   }
 
   /** Resolves when the node is ready. Start the nodes that it needs for a quorum concurrently. */
-  async start(index: number, args: readonly string[] = []): Promise<void> {
-    this.#running[index] = await RunningProcess.start([...this.argsOf(index), ...args]);
+  async start(
+    index: number,
+    args: readonly string[] = [],
+    env: Readonly<Record<string, string>> = {},
+  ): Promise<void> {
+    this.#running[index] = await RunningProcess.start([...this.argsOf(index), ...args], env);
   }
 
   /** Starts a node without waiting for it. */

@@ -269,7 +269,8 @@ export class SmallCluster {
       [one, other],
       [other, one],
     ] as const) {
-      this.receive(from, to, hello(1, this.at(from).node.layout.epoch, this.at(from).node.gcEpoch));
+      const { layout, gcEpoch } = this.at(from).node;
+      this.receive(from, to, hello(1, layout.epoch, gcEpoch, { clockMs: this.now, agreedMs: 0 }));
     }
   }
 
@@ -296,6 +297,7 @@ export class SmallCluster {
   }
 
   receive(from: string, to: string, message: Message): void {
+    this.at(to).node.readClock(this.now, this.now);
     this.at(to).node.receive(this.now, nodeId(from), message);
   }
 
@@ -312,6 +314,7 @@ export class SmallCluster {
     const requests = all.map((options) =>
       clientRequest({ key: KEY, wallMs: this.now, ...options, id: ++this.#lastRequest }),
     );
+    this.at(at).node.readClock(this.now, this.now);
     this.at(at).node.request(this.now, requests);
     return requests.map(({ id }) => id);
   }

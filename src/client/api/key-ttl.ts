@@ -2,7 +2,6 @@
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
-import { clockOf } from "../request/call.ts";
 import { expiryStep, answerOf } from "./collections/collection-handle.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 
@@ -18,7 +17,7 @@ export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number 
   const expiresAtMs = await readExpiry(ref, options);
   return expiresAtMs === undefined
     ? undefined
-    : Math.max(1, expiresAtMs - clockOf(ref.scope).wallMs());
+    : Math.max(1, expiresAtMs - (ref.scope.backend.wallMs?.() ?? Date.now()));
 }
 
 export async function touchKey(

@@ -66,6 +66,7 @@ export class JournalReader {
   /** The latest layout epoch that a member has reported. */
   #epoch = 0;
   #aheadUs = 0;
+  #latestTime = 0;
   #report = { consumer: "", consumerTime: 0 };
   #problem = "";
   #roundAt = 0;
@@ -273,7 +274,11 @@ export class JournalReader {
       }
       if (!response.isKept) this.#problem = `${node} has too many journals, or an older layout`;
       this.#epoch = Math.max(this.#epoch, response.epoch);
-      this.#aheadUs = response.time - Date.now() * US_PER_MS;
+      // The time of a member that has just started can be far behind.
+      if (response.time > this.#latestTime) {
+        this.#latestTime = response.time;
+        this.#aheadUs = response.time - Date.now() * US_PER_MS;
+      }
       return response;
     } catch (error) {
       this.#fail(error as Error);

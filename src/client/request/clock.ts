@@ -3,8 +3,6 @@
 export interface ClientClock {
   /** Returns a monotonic time in milliseconds. */
   now(): number;
-  /** Returns the milliseconds since the Unix epoch. */
-  wallMs(): number;
   /** Returns a uniform random number in [0, 1). */
   random(): number;
   /** Calls `action` after `ms` milliseconds. Returns a function that cancels the call. */
@@ -13,7 +11,6 @@ export interface ClientClock {
 
 export const SYSTEM_CLOCK: ClientClock = {
   now: () => performance.now(),
-  wallMs: () => Date.now(),
   random: () => Math.random(),
   after(ms, action) {
     const timer = setTimeout(action, ms);

@@ -274,6 +274,7 @@ class Assessment {
     if (damaged.length > 0) {
       add("rows-damaged", `has ${formatCount(damaged.length, "damaged row")}`, 0);
     }
+    if (member.clockProblem !== "") add("clock-wrong", member.clockProblem);
     if (member.isDiskSlow) add("disk-slow", "has a slow disk");
     if (stalledBy.length > 0) {
       add("write-stall", `slows down writes, because its ${stalledBy[0]} backlog keeps growing`);

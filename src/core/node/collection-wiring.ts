@@ -26,7 +26,7 @@ export function createCollections(
   node: CollectionsDeps,
 ): Collections {
   const { rows, effects } = deps;
-  const { replica, mergeCopy, wallMs } = node.keepers;
+  const { replica, mergeCopy, wallMs, confirmedWallMs } = node.keepers;
   const env = {
     ...node,
     self: deps.id,
@@ -34,7 +34,7 @@ export function createCollections(
     job: node.scheduler.job("scans"),
     isConnected: node.isUp,
     wallMs,
-    expiryCutoffMs: () => Math.floor(expiryCutoffMs(wallMs())),
+    expiryCutoffMs: () => Math.floor(expiryCutoffMs(confirmedWallMs())),
   };
   return new Collections(
     {

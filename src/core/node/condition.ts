@@ -46,6 +46,8 @@ export interface CoreCondition {
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
   /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
   readonly gcDelay: string;
+  /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */
+  readonly clockProblem: string;
 }
 
 export interface NodeCondition extends CoreCondition {
@@ -80,6 +82,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   hasLostLogs: false,
   hintBacklogs: [],
   gcDelay: "",
+  clockProblem: "",
   state: "running",
   waitsFor: [],
   isWaitingToStop: false,

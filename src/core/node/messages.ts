@@ -41,6 +41,11 @@ export type Message =
   | LayoutResponse
   | ConditionMessage;
 
+/** Whether the node needs a current reading of its wall clock to handle the message. */
+export function comparesClocks({ kind }: Message): boolean {
+  return kind === "hello" || kind === "membership";
+}
+
 /** Returns the messages that a batch stands for, or any other message alone. */
 export function unbatched(message: Message): readonly Message[] {
   if (message.kind === "request-batch") return message.requests;

@@ -17,6 +17,7 @@ import { unreachable } from "../base/assert.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { WallTime } from "../base/wall-time.ts";
+import { ClockAgreement } from "../cluster/clocks/clock-agreement.ts";
 import { Membership } from "../cluster/membership/membership.ts";
 import { membershipEnvelope } from "../cluster/membership/messages.ts";
 import { Reachability } from "../cluster/membership/reachability.ts";
@@ -137,6 +138,7 @@ export class Node {
   readonly #load: LoadMonitor;
   readonly #peerEvents: PeerEventDispatcher;
   readonly #wall: WallTime = new WallTime();
+  readonly #clocks: ClockAgreement;
   readonly #layouts: ClusterLayout;
   readonly #subsystems: readonly Subsystem[];
   readonly #pending: PendingRows = new PendingRows((key, added) => {
@@ -162,6 +164,7 @@ export class Node {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
     },
     wallMs: () => this.#wall.ms,
+    confirmedWallMs: () => this.#wall.confirmedMs,
   };
   readonly #settings: CoreSettings & { readonly collections: CollectionsConfig };
   #isStarted = false;
@@ -188,6 +191,7 @@ export class Node {
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = this.#createMembership(deps);
+    this.#clocks = this.#createClocks();
     this.#peers = new Reachability(this.#membership, (id) =>
       this.#load.disk.isDegraded(this.#now, id),
     );
@@ -232,6 +236,7 @@ export class Node {
     // members, journals, indexes, logs and roles that they use must have handled that change.
     this.#subsystems = [
       this.#membership,
+      this.#clocks,
       this.#journals,
       this.#indexes,
       this.#layouts,
@@ -281,6 +286,19 @@ export class Node {
   /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
   leave(now: Instant): void {
     this.#peerEvents.leave(now);
+  }
+
+  /**
+   * Takes a reading of the machine's wall clock, and returns the wall time. The host stamps that on
+   * requests. It also calls this before a message for which `comparesClocks` is true.
+   */
+  readClock(now: Instant, clockMs: number): number {
+    this.#now = now;
+    return this.#clocks.read(now, clockMs);
+  }
+
+  get wall(): Pick<WallTime, "ms" | "confirmedMs" | "timeAt" | "offsetMs" | "reading"> {
+    return this.#wall;
   }
 
   /** Starts the requests that arrived in one turn of the event loop, in order. */
@@ -373,9 +391,8 @@ export class Node {
   }
 
   /** Handles the loads that finished in one turn of the event loop. */
-  loaded(now: Instant, wallMs: number, tokens: readonly number[]): void {
-    this.#now = now;
-    this.#wall.set(wallMs);
+  loaded(now: Instant, clockMs: number, tokens: readonly number[]): void {
+    this.readClock(now, clockMs);
     this.#loader.onLoaded(now, tokens);
   }
 
@@ -451,6 +468,7 @@ export class Node {
       case "forward-response":
         return this.#coordinator.onForwardResponse(now, from, message);
       case "hello":
+        this.#clocks.onHandshake(now, from, message.clock);
         if (!this.#peerEvents.onHello(now, from, message)) this.#drop(from, "old-generation");
         return undefined;
       case "goodbye":
@@ -520,12 +538,11 @@ export class Node {
   }
 
   /**
-   * Runs the timers that are due. `wallMs` is the wall-clock time, which lets values expire on an
-   * idle node.
+   * Runs the timers that are due. `clockMs` is a reading of the wall clock, which lets values
+   * expire on an idle node.
    */
-  advance(now: Instant, wallMs: number): void {
-    this.#now = now;
-    this.#wall.set(wallMs);
+  advance(now: Instant, clockMs: number): void {
+    this.readClock(now, clockMs);
     if (this.#isStarted) this.#load.onEventLoopLag(now, this.#deadlines.lateMs(now));
     this.#membership.detectStall(now);
     this.#deadlines.advance(now);
@@ -557,6 +574,7 @@ export class Node {
       recoveringLogs: recovery.lost(),
       hasLostLogs: recovery.needsForce,
       hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
+      clockProblem: this.#clocks.problem,
       gcDelay: describeGcDelay(this.#tombstoneGc.report(now)),
     };
   }
@@ -593,9 +611,8 @@ export class Node {
   }
 
   /** Reads this member's journal, or one that it has inherited. */
-  readJournal(now: Instant, wallMs: number, query: JournalQuery): JournalResult {
-    this.#now = now;
-    this.#wall.set(wallMs);
+  readJournal(now: Instant, clockMs: number, query: JournalQuery): JournalResult {
+    this.readClock(now, clockMs);
     return this.#journals.read(query);
   }
 
@@ -793,6 +810,16 @@ export class Node {
     });
   }
 
+  #createClocks(): ClockAgreement {
+    return new ClockAgreement({
+      self: this.id,
+      wall: this.#wall,
+      layout: () => this.layout,
+      probe: (now, peer) => this.#membership.probeClock(now, peer),
+      onAgreed: () => this.#journals.onTimeAgreed(),
+    });
+  }
+
   #createMembership(deps: NodeDeps): Membership {
     return new Membership({
       self: deps.id,
@@ -804,6 +831,10 @@ export class Node {
       members: this.layout.nodes,
       removed: this.layout.removed,
       seeds: deps.seeds,
+      clocks: {
+        reading: () => this.#wall.reading(this.#now),
+        onProbed: (...probed) => this.#clocks.onProbed(...probed),
+      },
       deadlines: this.#deadlines,
       effects: {
         send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
@@ -841,7 +872,7 @@ export class Node {
       completions: this.#completions,
       random: deps.random.fork("journals"),
       now: () => this.#now,
-      wallMs: () => this.#wall.ms,
+      wall: this.#wall,
     });
   }
 

@@ -24,6 +24,7 @@ export type ProblemCode =
   | "restore-check"
   | "logs-recovering"
   | "rows-damaged"
+  | "clock-wrong"
   | "disk-slow"
   | "write-stall"
   | "certificate-expired"
@@ -96,6 +97,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "restore-check": kind("warning", "NodeNotReady", "Start all other members."),
   "logs-recovering": kind("warning", "LogsRecovering", "See gramme log-recovery status."),
   "rows-damaged": kind("warning", "RowsDamaged", "Run gramme repair, and check the disk."),
+  "clock-wrong": kind("warning", "ClockWrong", "Check the time synchronization of the machine."),
   "disk-slow": kind("warning", "DiskSlow", "Check the disk and its I/O limits."),
   "write-stall": kind("warning", "WriteStall", "Write less, or add nodes."),
   "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),

@@ -269,7 +269,7 @@ export class RowLoader implements KeyLoader {
     if (inputs.length > 0) this.#deps.run(now, inputs);
   }
 
-  /** The node takes its clock from requests, so their readings must not be stale. */
+  /** A plan sees values as of the time in its request, so that time must not be stale. */
   #afterWaiting(input: HeldInput, waitedMs: number): HeldInput {
     if (input.kind === "message" || waitedMs === 0) return input;
     const later = (request: ClientRequest): ClientRequest => ({

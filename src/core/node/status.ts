@@ -124,6 +124,8 @@ export interface NodeStatus {
   readonly formatVersion: number;
   /** The highest format version that the node supports. */
   readonly formatMax: number;
+  /** How far the node's wall clock is ahead of the agreed time. It is negative if it is behind. */
+  readonly clockOffsetMs: number;
   /** The ID of the node's process. */
   readonly pid: number;
   /** The lifecycle stage. A node serves requests while it is `running`. */

@@ -157,6 +157,8 @@ export interface RowAccess extends KeyLoader {
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** Returns the wall-clock time. */
   readonly wallMs: () => number;
+  /** See `WallTime.confirmedMs`. */
+  readonly confirmedWallMs: () => number;
 }
 
 function antiEntropyStore({ rows }: NodeDeps, access: RowAccess): AntiEntropyStore {
@@ -182,8 +184,8 @@ export function expiryCutoffMs(wallMs: number): number {
 function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const { rows } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
-  const { replica, hasHint, wallMs } = access;
-  const cutoffMs = (): number => expiryCutoffMs(wallMs());
+  const { replica, hasHint, confirmedWallMs } = access;
+  const cutoffMs = (): number => expiryCutoffMs(confirmedWallMs());
   const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
     row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
   return {

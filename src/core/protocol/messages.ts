@@ -43,6 +43,7 @@ import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
 import type { ClientRequest } from "./requests.ts";
+import { type ClockReading, NO_READING } from "../base/wall-time.ts";
 
 export interface Hello {
   readonly kind: "hello";
@@ -53,6 +54,7 @@ export interface Hello {
   readonly generation: number;
   readonly layoutEpoch: number;
   readonly gcEpoch: number;
+  readonly clock: ClockReading;
 }
 
 export interface Goodbye {
@@ -308,8 +310,13 @@ export type ReplicationMessage =
   | ForwardResponse
   | DiskHealthMessage;
 
-export function hello(generation: number, layoutEpoch: number, gcEpoch: number): Hello {
-  return { kind: "hello", generation, layoutEpoch, gcEpoch };
+export function hello(
+  generation: number,
+  layoutEpoch: number,
+  gcEpoch: number,
+  clock: ClockReading = NO_READING,
+): Hello {
+  return { kind: "hello", generation, layoutEpoch, gcEpoch, clock };
 }
 
 export const GOODBYE: Goodbye = { kind: "goodbye" };

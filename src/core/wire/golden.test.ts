@@ -606,6 +606,7 @@ const NODE_HANDSHAKE: HandshakeMessage = {
   gcEpoch: 300,
   formatVersion: 1,
   formatMax: 300,
+  clock: { clockMs: 300, agreedMs: 5 },
 };
 const CLIENT_HANDSHAKE: HandshakeMessage = {
   protocolMin: 1,
@@ -620,6 +621,7 @@ const CLIENT_HANDSHAKE: HandshakeMessage = {
   gcEpoch: 0,
   formatVersion: 0,
   formatMax: 0,
+  clock: { clockMs: 0, agreedMs: 0 },
 };
 const REJECTION: ConnectionRejection = {
   code: "WRONG_CLUSTER",

@@ -28,6 +28,7 @@ const N1: HandshakeMessage = {
   gcEpoch: 0,
   formatVersion: 1,
   formatMax: 1,
+  clock: { clockMs: 300, agreedMs: 5 },
 };
 const N2: HandshakeMessage = { ...N1, nodeId: nodeId("n2"), generation: 9, address: "b:2" };
 const CLIENT: HandshakeMessage = {
@@ -43,6 +44,7 @@ const CLIENT: HandshakeMessage = {
   gcEpoch: 0,
   formatVersion: 0,
   formatMax: 0,
+  clock: { clockMs: 0, agreedMs: 0 },
 };
 
 function bodyOf(encode: (writer: ByteWriter) => void): Uint8Array {

@@ -8,8 +8,8 @@
  *                                   │ layoutEpoch │ layoutFingerprint │ address │ gcEpoch │
  *                                     varint        name                text      varint
  *
- *                                   │ formatVersion │ formatMax │ …
- *                                     varint          varint
+ *                                   │ formatVersion │ formatMax │ clockMs │ agreedMs │ …
+ *                                     varint          varint      varint    varint
  *
  * Neither side sends anything else until it has read the other's handshake and `checkHandshake` has
  * accepted it, because a node that joined the wrong cluster would mix two data sets permanently. A
@@ -26,7 +26,17 @@ import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { FORMAT_INITIAL, FORMAT_MAX } from "./format-version.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import type { ConnectionRejection } from "./rejection.ts";
-import { nameOrEmpty, nodeNameOrEmpty, oneOf, struct, utf8Text, u16, varint } from "./schema.ts";
+import {
+  clockReading,
+  nameOrEmpty,
+  nodeNameOrEmpty,
+  oneOf,
+  struct,
+  utf8Text,
+  u16,
+  varint,
+} from "./schema.ts";
+import { type ClockReading, NO_READING } from "../base/wall-time.ts";
 
 /** The range of protocol versions that this code supports. */
 export const PROTOCOL_MIN = 1;
@@ -66,6 +76,8 @@ export interface HandshakeMessage {
   readonly formatVersion: number;
   /** The highest format version that the node supports. Unused for a client. */
   readonly formatMax: number;
+  /** Lets a node check its wall clock before it exchanges any data. Unused for a client. */
+  readonly clock: ClockReading;
 }
 
 /** Returns the handshake of a client that has no layout. */
@@ -83,6 +95,7 @@ export function clientHandshake(clusterId: string): HandshakeMessage {
     gcEpoch: 0,
     formatVersion: FORMAT_INITIAL,
     formatMax: FORMAT_MAX,
+    clock: NO_READING,
   };
 }
 
@@ -117,6 +130,7 @@ const FIELDS = struct<HandshakeMessage>({
   gcEpoch: varint,
   formatVersion: varint,
   formatMax: varint,
+  clock: clockReading,
 });
 
 export function encodeHandshake(writer: ByteWriter, handshake: HandshakeMessage): void {

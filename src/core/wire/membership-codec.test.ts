@@ -63,7 +63,7 @@ const UPDATES_BY_STATE: readonly GossipUpdate[] = MEMBER_STATES.map((state) => (
 
 const MESSAGES: readonly (readonly [name: string, message: MembershipMessage])[] = [
   ["probe", probe(SENDER, 0xdead_beef, UPDATES)],
-  ["probe-ack", probeAck(SENDER, 7, [])],
+  ["probe-ack", probeAck(SENDER, 7, { clockMs: 300, agreedMs: 5 }, [])],
   ["probe-for", indirectProbeRequest(SENDER, 8, N2, [UPDATES[0]!])],
   ["probe-nack", probeNack(SENDER, 8)],
   ["gossip", gossip(SENDER, UPDATES_BY_STATE)],

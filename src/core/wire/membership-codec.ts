@@ -19,6 +19,7 @@ import {
   MessageTable,
   binary,
   bool,
+  clockReading,
   inRange,
   list,
   nodeName,
@@ -56,7 +57,7 @@ const updates = list(inRange(varint, 0, UPDATES_MAX), update, UPDATE_BYTES_MIN);
 
 const MESSAGES = new MessageTable<MembershipMessage>({
   probe: { code: 0, fields: { sender, sequence: u32, updates } },
-  "probe-ack": { code: 1, fields: { sender, sequence: u32, updates } },
+  "probe-ack": { code: 1, fields: { sender, sequence: u32, clock: clockReading, updates } },
   "indirect-probe": { code: 2, fields: { sender, sequence: u32, target: nodeName, updates } },
   "probe-nack": { code: 3, fields: { sender, sequence: u32 } },
   gossip: { code: 4, fields: { sender, updates } },

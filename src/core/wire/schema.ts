@@ -27,6 +27,7 @@ import {
   writeText,
 } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
+import type { ClockReading } from "../base/wall-time.ts";
 
 /**
  * The encoding of one value. `parent` is the object that holds the value. During a read it has only
@@ -217,6 +218,8 @@ export const keyRecord: WireField<{ readonly key: Key; readonly record: Uint8Arr
   key,
   record: blob,
 });
+
+export const clockReading: WireField<ClockReading> = struct({ clockMs: varint, agreedMs: varint });
 
 /** Every decoded object gets its properties in the same order, so all of them share one shape. */
 function objectField<T>(fields: object, kind: string | undefined): WireField<T> {

@@ -37,6 +37,10 @@ export class AuthorizedBackend implements RequestBackend {
     return REJECTED_ID;
   }
 
+  wallMs(): number | undefined {
+    return this.#backend.wallMs?.();
+  }
+
   layout(): Layout | undefined {
     return this.#backend.layout?.();
   }

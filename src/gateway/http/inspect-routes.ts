@@ -88,7 +88,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
       if (access !== undefined) assertReadable(access, key);
       const replicas = (await compareCopies(rows, key)).map(({ record, ...copy }): CopyDocument => {
         if (record === undefined) return copy;
-        return { ...copy, contents: recordContents(record, Date.now(), PREVIEW_BYTES) };
+        return { ...copy, contents: recordContents(record, ctx.node.host.wallMs(), PREVIEW_BYTES) };
       });
       return jsonResponse({ replicas });
     },
@@ -131,12 +131,16 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   if (shape === "text") {
     const record = storedRecordOf(read);
     const version = formatVersion(valueVersionOf(record, NO_EXPIRY_CHECK));
-    return { ...recordContents(record, NO_EXPIRY_CHECK, Infinity), context, version };
+    return {
+      ...recordContents(record, ctx.node.host.wallMs(), Infinity, NO_EXPIRY_CHECK),
+      context,
+      version,
+    };
   }
   const selector = { limit: MEMBERS_MAX, cursor: cursor as string | undefined };
   const page = await requestHandle(ref, shape).page(selector, checked);
   return {
-    ...pageContents(page),
+    ...pageContents(page, ctx.node.host.wallMs()),
     context,
     ...(page.cursor !== undefined && { next: page.cursor }),
   };

@@ -29,18 +29,23 @@ const NO_CONTENTS: KeyContents = {
   ttlMs: null,
 };
 
-/** Expiry is checked at `wallMs`. Plain values are truncated to `bytesMax`. */
+/** Expiry is checked at `checkedMs`. Plain values are truncated to `bytesMax`. */
 export function recordContents(
   record: CausalRecord,
   wallMs: number,
   bytesMax: number,
+  checkedMs: number = wallMs,
 ): KeyContents {
-  const dataType = dataTypeOf(record, wallMs);
+  const dataType = dataTypeOf(record, checkedMs);
   if (dataType === undefined) return NO_CONTENTS;
-  const type = keyTypeOf(record, wallMs)!;
-  const contents = { ...NO_CONTENTS, type, ttlMs: ttlUntil(effectiveExpiryOf(record, wallMs)) };
+  const type = keyTypeOf(record, checkedMs)!;
+  const contents = {
+    ...NO_CONTENTS,
+    type,
+    ttlMs: ttlUntil(effectiveExpiryOf(record, checkedMs), wallMs),
+  };
   if (dataType !== "text") return { ...contents, ...membersOf(record, dataType) };
-  const siblings = siblingsOf(record, wallMs).map(({ value, writtenMs }): SiblingDocument => {
+  const siblings = siblingsOf(record, checkedMs).map(({ value, writtenMs }): SiblingDocument => {
     if (type === "counter") return valueDocument(value, bytesMax);
     const dot = record.dots.find((each) => {
       if (each.kind === KEY_TTL || each.path !== "") return false;
@@ -66,7 +71,7 @@ function membersOf(
 }
 
 /** Describes a collection by one page of its members. */
-export function pageContents({ parts, summary }: PartsPage): KeyContents {
+export function pageContents({ parts, summary }: PartsPage, wallMs: number): KeyContents {
   const { dataType, size, expiresAtMs } = summary;
   if (dataType === undefined) return NO_CONTENTS;
   return {
@@ -74,7 +79,7 @@ export function pageContents({ parts, summary }: PartsPage): KeyContents {
     type: TYPE_NAMES[dataType],
     members: partDocuments(dataType, parts),
     memberCount: size,
-    ttlMs: ttlUntil(expiresAtMs),
+    ttlMs: ttlUntil(expiresAtMs, wallMs),
   };
 }
 
@@ -96,6 +101,6 @@ function firstBytes(value: Uint8Array, bytesMax: number): ValueDocument {
   return { ...textOrBase64(value.subarray(0, end)), bytes: value.length };
 }
 
-function ttlUntil(expiresAtMs: number): number | null {
-  return expiresAtMs === Infinity ? null : Math.max(1, expiresAtMs - Date.now());
+function ttlUntil(expiresAtMs: number, wallMs: number): number | null {
+  return expiresAtMs === Infinity ? null : Math.max(1, expiresAtMs - wallMs);
 }

@@ -196,7 +196,7 @@ const NODES: Fields = {
     storage: nullable(DIAGNOSTICS),
     clusterId: STRING,
     state: oneOf("waiting", "running", "stopping", "stopped"),
-    ...all(INTEGER, "formatVersion", "formatMax", "generation", "layoutEpoch"),
+    ...all(INTEGER, "formatVersion", "formatMax", "clockOffsetMs", "generation", "layoutEpoch"),
     ...all(INTEGER, "keys", "hints", "clients", "residentBytes"),
     cpuMs: NUMBER,
     ...all(nullable(STRING), "restoreCheck", "certificateExpiresAt"),

@@ -46,6 +46,10 @@ export class RespServingBackend implements Backend {
     this.#backend.cancel(id);
   }
 
+  wallMs(): number | undefined {
+    return this.#backend.wallMs?.();
+  }
+
   layout(): Layout {
     return this.#backend.layout();
   }

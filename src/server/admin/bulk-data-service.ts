@@ -283,7 +283,7 @@ export class BulkDataService {
     const page = readRowPage(rows, {
       boot: this.#host.generation,
       cursor,
-      ...scanOf(request, rows),
+      ...scanOf(request, rows, this.#host.wallMs()),
     });
     if (page === "unknown-cursor") return this.#reject(request, requester, "unknown-position");
     if (page === "gap") return this.#reject(request, requester, "damaged");
@@ -400,6 +400,7 @@ const KEYS_MS_MAX = 1;
 function scanOf(
   request: BulkRowsRequest | BulkKeysRequest,
   rows: EngineReader,
+  wallMs: number,
 ): Pick<PageRequest, "partition" | "filter" | "limits"> {
   if (request.kind === "rows-request") {
     const { partition, bucket, bytesMax } = request;
@@ -413,7 +414,7 @@ function scanOf(
   const partition = isHinted ? HINT_PARTITIONS + request.partition : request.partition;
   const filter = {
     ...selectKeys(request, rows.sortsAllKeys === true, () => [...rows.keyspaces(partition).keys()]),
-    recordOf: isHinted ? hintMetadata : rowMetadata,
+    recordOf: (row: Uint8Array) => (isHinted ? hintMetadata : rowMetadata)(row, wallMs),
     endsKeyspace: isFirstOnly ? hasValue : undefined,
   };
   return { partition, filter, limits: limitsOf(PAGE_BYTES_MAX, KEYS_MS_MAX) };
@@ -455,11 +456,11 @@ function selectKeys(
   return { keyspaces: listedKeyspaces(prefix).filter(isWanted), seekers, matches };
 }
 
-function rowMetadata(row: Uint8Array): Uint8Array {
-  return recordMetadataAt(recordBytesOf(row), Date.now());
+function rowMetadata(row: Uint8Array, wallMs: number): Uint8Array {
+  return recordMetadataAt(recordBytesOf(row), wallMs);
 }
 
-function hintMetadata(row: Uint8Array): Uint8Array | undefined {
+function hintMetadata(row: Uint8Array, wallMs: number): Uint8Array | undefined {
   const hint = decodeHintRow(row);
-  return hint === undefined ? undefined : recordMetadataAt(hint.record, Date.now());
+  return hint === undefined ? undefined : recordMetadataAt(hint.record, wallMs);
 }

@@ -34,6 +34,7 @@ import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
+import { NO_READING } from "../../core/base/wall-time.ts";
 
 /** The rejection code that peers receive during either check. */
 const UNSETTLED = "UNSETTLED";
@@ -97,6 +98,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
       gcEpoch: 0,
       formatVersion: FORMAT_INITIAL,
       formatMax: FORMAT_MAX,
+      clock: NO_READING,
     };
   }
 

@@ -80,6 +80,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   hasLostLogs: v.boolean(),
   hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
   gcDelay: v.string(),
+  clockProblem: v.string(),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   waitsFor: NAMES,
   isWaitingToStop: v.boolean(),

@@ -23,7 +23,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
-import type { Message } from "../../core/node/messages.ts";
+import { comparesClocks, type Message } from "../../core/node/messages.ts";
 import type { CoreSettings, NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
@@ -93,6 +93,7 @@ import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
 import { decodeAtomicBatch, writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
+import type { ClockReading } from "../../core/base/wall-time.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -163,6 +164,7 @@ export type NodeQueries = Pick<
   | "layoutReport"
   | "load"
   | "openRequests"
+  | "wall"
   | "refillReport"
   | "regionLag"
   | "tombstones"
@@ -409,6 +411,17 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node;
   }
 
+  /** Returns the node's wall time. Use it in place of `Date.now()` for anything that is stored. */
+  wallMs(): number {
+    if (this.#stopped !== undefined) return this.#node.wall.ms;
+    return this.#node.readClock(performance.now(), Date.now());
+  }
+
+  clockReading(): ClockReading {
+    this.wallMs();
+    return this.#node.wall.reading(performance.now());
+  }
+
   layout(): Layout {
     return this.#node.layout;
   }
@@ -554,6 +567,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
     if (message.kind === "condition") return this.health.receive(from, message);
+    if (comparesClocks(message)) this.wallMs();
     try {
       this.#node.receive(this.#startInput(), from, message);
     } catch (error) {
@@ -840,6 +854,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (batch.length === 0) return;
     this.#forwarded = [];
     if (this.#stopped !== undefined) return;
+    const wallMs = this.wallMs();
+    for (const { request } of batch) (request as UnstampedRequest).wallMs = wallMs;
     try {
       this.#node.receiveForwarded(this.#startInput(), batch);
     } catch (error) {
@@ -855,7 +871,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#arrival = undefined;
     if (this.#stopped !== undefined) return;
     // A timestamp from before a request arrived could order it before a write that preceded it.
-    const wallMs = Date.now();
+    const wallMs = this.wallMs();
     for (const request of batch) request.wallMs = wallMs;
     // Requests that complete at once make room for those that wait at the gate.
     if (!this.#gate.isEmpty) this.#tick.schedule();
@@ -890,7 +906,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.hotKeys.onRequest(this.#inputAt, request);
       const bytes = isReadOnly(request.operation) ? 0 : request.value.length;
       writes.onWrite(run, key, (writtenBytes += bytes));
-      const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
+      const envelope = { id: 0, timeoutMs: 0, wallMs: this.wallMs(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (
         this.#checkSpace(request) ??
@@ -905,6 +921,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       step,
       hold,
       whenRoom,
+      wallMs: () => this.wallMs(),
       valueBytesMax: this.#valueBytesMax,
       subscribers,
       catalogue,

@@ -25,6 +25,7 @@ test("key survey: under load, it reads for a short burst and then waits for its 
     rows: rows as EngineReader | undefined,
     node: { background: { job: () => ({ isThrottled: () => true }) } },
     layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+    wallMs: Date.now,
   };
   const surveys = new KeySurveys(node);
   // The timers of a survey do not keep the process alive.
@@ -62,6 +63,7 @@ test("key survey: a count is exact until the rows differ from those of the surve
     rows,
     node: { background: { job: () => ({ isThrottled: () => false }) } },
     layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+    wallMs: Date.now,
   });
   const one = { keyspace: "b/", keys: 1, expiring: 0, ttlMs: 0 };
   assert.deepEqual(await surveys.count(undefined, [0]), [{ ...one, isExact: true }]);

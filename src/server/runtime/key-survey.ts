@@ -44,6 +44,7 @@ export interface SurveyedHost {
     readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
   };
   layout(): Layout;
+  wallMs(): number;
 }
 
 /** What a survey has found in one keyspace of one partition. */
@@ -126,7 +127,8 @@ export class KeySurveys {
       counts.set(keyspace, {
         keyspace,
         keys: sum.keys + Math.round(tally.live * scale),
-        isExact: sum.isExact && found !== undefined && isCurrent(found, totals),
+        isExact:
+          sum.isExact && found !== undefined && isCurrent(found, totals, this.#host.wallMs()),
         expiring: sum.expiring + Math.round(tally.expiring * scale),
         ttlMs: sum.ttlMs + tally.ttlMs * scale,
       });
@@ -141,7 +143,9 @@ export class KeySurveys {
     this.#wantedUntil = now + UNWANTED_MS;
     if (rows === undefined) return undefined;
     if (this.#open === undefined && this.#allWork.waitMs(now) === 0) {
-      this.#open = new Survey(rows, ownedPartitions(this.#host.layout(), id));
+      this.#open = new Survey(rows, ownedPartitions(this.#host.layout(), id), () =>
+        this.#host.wallMs(),
+      );
     }
     const open = this.#open;
     if (open === undefined) return this.#complete;
@@ -180,6 +184,7 @@ class Survey {
   /** The sizes of the largest keys so far. A scan may return a row twice if it is written. */
   largest: Map<Key, number> = new Map();
   readonly #rows: EngineReader;
+  readonly #wallMs: () => number;
   /** The keyspaces that remain, with the current one last. */
   readonly #spaces: { partition: number; name: string; meanBytes: number }[] = [];
   #position: ScanPosition | undefined = undefined;
@@ -190,7 +195,8 @@ class Survey {
   /** The collection whose chunks are being read. Its chunks are adjacent. */
   #collection: { readonly key: Key; bytes: number } | undefined = undefined;
 
-  constructor(rows: EngineReader, partitions: readonly number[]) {
+  constructor(rows: EngineReader, partitions: readonly number[], wallMs: () => number) {
+    this.#wallMs = wallMs;
     this.#rows = rows;
     for (const partition of partitions) {
       for (const [name, { keys, bytes }] of rows.keyspaces(partition)) {
@@ -223,7 +229,7 @@ class Survey {
 
   #onKeys(name: string, entries: readonly RowEntry[]): void {
     const tally = this.tallies.get(name)!;
-    const wallMs = Date.now();
+    const wallMs = this.#wallMs();
     for (const { key, row } of entries) {
       const ttlMs = rowDeadFromMs(row) - wallMs;
       tally.rows++;
@@ -254,7 +260,7 @@ class Survey {
     this.#collection = undefined;
     const header = this.#rows.get(partition, key);
     if (typeof header !== "object" || !isMarkedRow(header)) return;
-    if (!isDeadRow(header, Date.now())) this.#offer(key, bytes + header.length);
+    if (!isDeadRow(header, this.#wallMs())) this.#offer(key, bytes + header.length);
   }
 
   #offer(key: Key, bytes: number): void {
@@ -267,9 +273,13 @@ class Survey {
 }
 
 /** Whether all rows were read, and no key has been added, deleted or has expired since. */
-function isCurrent({ rows, totals, firstExpiryMs }: Tally, { keys, bytes }: EngineStats): boolean {
+function isCurrent(
+  { rows, totals, firstExpiryMs }: Tally,
+  { keys, bytes }: EngineStats,
+  wallMs: number,
+): boolean {
   const isUnchanged = totals.keys === keys && totals.bytes === bytes;
-  return rows === keys && isUnchanged && Date.now() < firstExpiryMs;
+  return rows === keys && isUnchanged && wallMs < firstExpiryMs;
 }
 
 function hasUserKeys(keyspace: string): boolean {

@@ -48,6 +48,7 @@ export function buildNodeStatus(
     version: VERSION,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
+    clockOffsetMs: Math.round(host.node.wall.offsetMs) || 0,
     pid: process.pid,
     state: condition.state,
     restoreCheck,

@@ -13,6 +13,8 @@ export interface ProgramStore {
   readonly valueBytesMax: number;
   readonly subscribers: SubscriberCounts;
   readonly catalogue: Catalogue;
+  /** See `Host.wallMs`. */
+  wallMs(): number;
   step(request: ClientRequest): Outcome;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
   hold(bytes: number): Failed | undefined;

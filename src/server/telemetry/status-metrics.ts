@@ -258,7 +258,12 @@ function load(registry: MetricRegistry): readonly Collector[] {
     "gramme_disk_degraded",
     "1 while the disk is so slow that the node forwards coordination to other replicas",
   );
+  const clockOffset = registry.gauge(
+    "gramme_clock_offset_seconds",
+    "How far the wall clock is ahead of the agreed time, or behind it if negative",
+  );
   return [
+    single(clockOffset, ({ clockOffsetMs }) => clockOffsetMs / 1_000),
     single(open, ({ openRequests }) => openRequests),
     single(inFlight, (status) => status.load.inFlight),
     single(limit, (status) => status.load.inFlightLimit),

@@ -17,8 +17,7 @@ import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerState, LaneName } from "../../core/node/status.ts";
-import { forwardRequest, GOODBYE, hello, type WriteMessage } from "../../core/protocol/messages.ts";
-import { withEnvelope } from "../../core/protocol/requests.ts";
+import { GOODBYE, hello, type WriteMessage } from "../../core/protocol/messages.ts";
 import {
   decodeFormatVersion,
   encodeFormatVersion,
@@ -376,7 +375,10 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#sentTime = 0;
     this.#sendTime(frames);
     this.#delegate.onPeerConnected(this, remote);
-    this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
+    this.#delegate.receive(
+      this.id,
+      hello(remote.generation, remote.layoutEpoch, remote.gcEpoch, remote.clock),
+    );
   }
 
   onFailed(_frames: FrameSocket, failure: HandshakeFailure): void {
@@ -391,14 +393,7 @@ export class Peer implements FrameHandler, DialDelegate {
     const message = decodeMessage(kind, bytes, start, end);
     if (message === undefined) return this.#onTransportFrame(kind, bytes, start, end);
     this.#delegate.traffic.onReceived(message.kind, FRAME_HEADER_BYTES + end - start);
-    if (message.kind === "forward-request") {
-      const { request, digest } = message;
-      const { id, timeoutMs, forwarded } = request;
-      const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded };
-      this.#delegate.receive(this.id, forwardRequest(withEnvelope(request, envelope), digest));
-    } else {
-      this.#delegate.receive(this.id, message);
-    }
+    this.#delegate.receive(this.id, message);
     return true;
   }
 

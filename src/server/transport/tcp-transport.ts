@@ -552,5 +552,6 @@ export function nodeHandshake(host: Host, address: string): HandshakeMessage {
     gcEpoch: host.node.gcEpoch,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
+    clock: host.clockReading(),
   };
 }

@@ -143,6 +143,10 @@ class ScriptedRun implements RunView {
     return 0;
   }
 
+  clocks(): ReturnType<RunView["clocks"]> {
+    return { confirmedMs: 0, highestMs: 0 };
+  }
+
   latestWallMs(): number {
     return 0;
   }

@@ -5,6 +5,9 @@
  * coordinator accepted the put, by that node's clock. If the clock of a read's coordinator reached
  * the expiry time before the read started, the read must not return the value.
  *
+ * Values do not expire early either: no node removes them by a time that only the clocks of a
+ * minority have reached.
+ *
  * Applies in every bucket mode. A read is not checked if the wall time of its coordinator can have
  * gone back during the read, because of a restart or a jump of its clock.
  */
@@ -16,6 +19,10 @@ import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
+import { CLOCK_TOLERANCE_MS } from "../../core/base/wall-time.ts";
+
+/** A reading is rounded each time that a node passes it on. */
+const ROUNDING_MS = 10;
 
 export function expiry(run: RunView): Checker {
   return new ExpiryChecker(run);
@@ -23,12 +30,14 @@ export function expiry(run: RunView): Checker {
 
 class ExpiryChecker extends BaseChecker {
   readonly id = "expiry";
-  readonly rule = "a read does not return a value that had already expired on its coordinator";
+  readonly rule = "a read returns no expired value, and the clocks of a minority expire nothing";
   /** The requested TTL of each value. `#expiries` holds the expiry times. */
   readonly #ttls: Map<string, number> = new Map();
   readonly #expiries: Map<string, number> = new Map();
   /** For each pending read, the wall time of each node when the read started. */
   readonly #wallTimes: Map<HistoryEntry, ReadonlyMap<NodeId, number>> = new Map();
+  /** The smallest majority that the cluster has had. */
+  #majority = Infinity;
 
   constructor(run: RunView) {
     super(run);
@@ -47,12 +56,25 @@ class ExpiryChecker extends BaseChecker {
         if (entry.operation !== "get" || this.#expiries.size === 0) return;
         this.#wallTimes.set(entry, new Map(run.nodes.map((node) => [node, run.wallMs(node)])));
       },
+      onEvent: (node) => this.#checkTime(node),
       onReply: (entry) => this.#onReply(entry),
       onRestart: (node) => this.#excuse(node),
       onFault: (kind, node) => {
         if (kind === "clock-jump") this.#excuse(node!);
       },
     });
+  }
+
+  #checkTime(node: NodeId): void {
+    const { run } = this;
+    this.#majority = Math.min(this.#majority, Math.floor(run.layout.workers.size / 2) + 1);
+    const ms = run.clocks(node).confirmedMs - CLOCK_TOLERANCE_MS - ROUNDING_MS;
+    const reached = run.nodes.filter((each) => run.clocks(each).highestMs >= ms);
+    if (reached.length >= this.#majority || this.violations.length > 0) return;
+    this.violations.push(
+      `${node} expires values by a time that only ${reached.length} of the clocks have reached ` +
+        `(at ${run.now} ms)`,
+    );
   }
 
   #excuse(node: NodeId): void {

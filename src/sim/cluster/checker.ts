@@ -23,6 +23,7 @@ import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { JournalHistory } from "./journal-history.ts";
 import type { Observer } from "./observer.ts";
+import type { NodeClocks } from "./wall-clock.ts";
 
 /** The phases of a run, in order. `runner/run.ts` describes them. */
 export type Phase = "safety" | "subset" | "liveness" | "done";
@@ -69,6 +70,8 @@ export interface RunView {
   wallMs(node: NodeId): number;
   /** Returns the latest wall time that the node has seen since it booted. */
   latestWallMs(node: NodeId): number;
+  /** Returns the node's confirmed time, and a bound on its machine's clock. */
+  clocks(node: NodeId): NodeClocks;
   /** Returns the replicas of the key in preference order. */
   replicas(key: Key): readonly NodeId[];
   /**

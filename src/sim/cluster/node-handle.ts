@@ -30,6 +30,7 @@ import type { Recorder } from "./recorder.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
 import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
 import type { CoreCondition } from "../../core/node/condition.ts";
+import type { NodeClocks } from "./wall-clock.ts";
 
 export interface NodeHandleDeps {
   readonly host: SimulatedHost;
@@ -130,7 +131,11 @@ export class NodeHandle {
     return this.#deps.host.latestWallMs;
   }
 
-  /** The current time on the node's wall clock, which may have jumped back. */
+  get clocks(): NodeClocks {
+    return this.#deps.host.clocks;
+  }
+
+  /** The wall time that a request to the node would get now. It may have jumped back. */
   get clockMs(): number {
     return this.#deps.host.clockMs;
   }

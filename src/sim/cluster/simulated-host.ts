@@ -31,7 +31,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
-import type { Message } from "../../core/node/messages.ts";
+import { comparesClocks, type Message } from "../../core/node/messages.ts";
 import { Node } from "../../core/node/node.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
@@ -73,9 +73,10 @@ import {
   WAKE,
 } from "./scheduler.ts";
 import { runScript, type ScriptRun } from "./script.ts";
-import type { WallClock } from "./wall-clock.ts";
+import type { NodeClocks, WallClock } from "./wall-clock.ts";
 import { frameOf, messageOf, roundTripOutcome, roundTrip } from "./wire.ts";
 import type { CoreCondition } from "../../core/node/condition.ts";
+import { WallTime } from "../../core/base/wall-time.ts";
 
 interface SimulatedHostDeps {
   readonly index: number;
@@ -155,7 +156,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** Incremented when the process ends, so that events from an earlier boot are ignored. */
   #bootId = 0;
   #originMs = 0;
-  #wallMs = 0;
+  /** The wall time of the current or last boot. */
+  #wall: Node["wall"] = new WallTime();
   #latestWallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
@@ -239,11 +241,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
-    return this.#wallMs;
+    return this.#wall.ms;
   }
 
   get latestWallMs(): number {
-    return Math.max(this.#latestWallMs, this.#wallMs);
+    return Math.max(this.#latestWallMs, this.wallMs);
   }
 
   /** True if the node has all of its acceptor state, for both commit logs and layouts. */
@@ -306,7 +308,19 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     });
   }
 
+  /** The wall time that a request would get now. */
   get clockMs(): number {
+    return this.#wall.timeAt(this.#scheduler.now + this.#originMs, this.#ownClockMs);
+  }
+
+  get clocks(): NodeClocks {
+    return {
+      confirmedMs: this.#wall.confirmedMs,
+      highestMs: this.wall.highest(this.#scheduler.now),
+    };
+  }
+
+  get #ownClockMs(): number {
     return this.wall.read(this.#scheduler.now);
   }
 
@@ -321,7 +335,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get hello(): Hello {
     const { generation } = this.storage;
     const layout = this.#node?.layout ?? this.#deps.layout;
-    return this.#timed(hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0));
+    const clock = {
+      ...this.#wall.reading(this.#scheduler.now + this.#originMs),
+      clockMs: this.#ownClockMs,
+    };
+    return this.#timed(hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0, clock));
   }
 
   #timed<Sent extends Message>(message: Sent): Sent {
@@ -511,7 +529,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const shared = { config, tombstoneGc, rebalance, layout, secret };
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
-    this.#wallMs = this.#latestWallMs = 0;
+    this.#latestWallMs = 0;
     this.#rowTokens.clear();
     this.#node = new Node({
       id: this.id,
@@ -533,6 +551,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       rows: this.storage,
       effects: this,
     });
+    this.#wall = this.#node.wall;
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
     this.#delegate.onUp();
     this.#node.start(this.#scheduler.now + this.#originMs);
@@ -694,6 +713,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
         : received;
     const time = this.#deps.sentTimes.get(message);
     if (time !== undefined) node.receive(now, from, { kind: "clock", time });
+    if (comparesClocks(message)) this.#readClock();
     node.receive(now, from, stamped);
     // Bytes in a message are views of its frame. Overwriting it exposes code that fails to copy
     // them.
@@ -702,14 +722,17 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   #stamped(request: ClientRequest): ClientRequest {
     const { id, timeoutMs, forwarded } = request;
-    const wallMs = this.clockMs;
-    this.#wallMs = Math.max(this.#wallMs, wallMs);
+    const wallMs = this.#readClock();
     return withEnvelope(request, { id, timeoutMs, wallMs, forwarded });
+  }
+
+  #readClock(): number {
+    return this.#node!.readClock(this.#scheduler.now + this.#originMs, this.#readWall());
   }
 
   #readWall(): number {
     this.#latestWallMs = this.latestWallMs;
-    return (this.#wallMs = this.clockMs);
+    return this.#ownClockMs;
   }
 
   #scheduleWake(node: Node): void {

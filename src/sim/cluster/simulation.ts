@@ -61,7 +61,7 @@ import {
   resolveSettings,
 } from "./settings.ts";
 import { SimulatedHost } from "./simulated-host.ts";
-import { WallClock } from "./wall-clock.ts";
+import { type NodeClocks, WallClock } from "./wall-clock.ts";
 
 /** An exception thrown by a node, which is down afterwards. */
 export interface NodeException {
@@ -423,6 +423,11 @@ export class Simulation implements RunView {
   /** Returns the latest wall time that the node has seen since it booted. */
   latestWallMs(node: NodeId): number {
     return this.node(node).latestWallMs;
+  }
+
+  /** Returns the node's confirmed time, and a bound on its machine's clock. */
+  clocks(node: NodeId): NodeClocks {
+    return this.node(node).clocks;
   }
 
   /** The rows that garbage collection has yet to remove. */

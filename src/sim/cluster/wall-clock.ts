@@ -15,14 +15,23 @@ export interface WallClockOptions {
   readonly driftPpm: number;
 }
 
+/** The times of a node that a checker compares. */
+export interface NodeClocks {
+  /** The time by which the node removes expired data, or 0 if it removes none. */
+  readonly confirmedMs: number;
+  /** What the machine's clock would read if it had never gone back or run slow. */
+  readonly highestMs: number;
+}
+
 const EXACT_WALL_CLOCK: WallClockOptions = { offsetMs: 0, driftPpm: 0 };
 
 export class WallClock {
   #offsetMs: number;
+  #offsetMsMax: number;
   readonly #driftPpm: number;
 
   constructor(options: WallClockOptions = EXACT_WALL_CLOCK) {
-    this.#offsetMs = options.offsetMs;
+    this.#offsetMsMax = this.#offsetMs = options.offsetMs;
     this.#driftPpm = options.driftPpm;
   }
 
@@ -32,8 +41,14 @@ export class WallClock {
     return EPOCH_WALL_MS + Math.floor(drifted) + this.#offsetMs;
   }
 
+  /** Returns a bound on every reading so far, when it is carried forward to `now`. */
+  highest(now: Instant): number {
+    return EPOCH_WALL_MS + now * (1 + Math.max(0, this.#driftPpm) / 1_000_000) + this.#offsetMsMax;
+  }
+
   /** Moves the clock forward or backward. */
   jump(ms: number): void {
     this.#offsetMs += ms;
+    this.#offsetMsMax = Math.max(this.#offsetMsMax, this.#offsetMs);
   }
 }

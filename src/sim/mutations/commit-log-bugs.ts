@@ -11,6 +11,7 @@ import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
 import { frequentRebalances } from "./rebalance-bugs.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
+import { withOwnClocks } from "./own-clocks.ts";
 
 function staleBallotAccepted(): Undo {
   return patchMethod(LogAcceptor.prototype, "isPreempted", () => () => false);
@@ -57,7 +58,7 @@ function planIgnoresPendingCommits(): Undo {
 }
 
 function expiryNotAgreed(): Undo {
-  return patchMethod(LinearizableOperation.prototype, "expiredKeys", () => () => []);
+  return withOwnClocks(patchMethod(LinearizableOperation.prototype, "expiredKeys", () => () => []));
 }
 
 function logNotMoved(): Undo {

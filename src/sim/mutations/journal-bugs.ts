@@ -11,6 +11,7 @@ import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchGetter, patchMethod, type Undo } from "./patch.ts";
+import { withOwnClocks } from "./own-clocks.ts";
 
 export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -66,7 +67,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     {
       description: "the time of a journal entry comes from the local clock alone",
       checker: "restored-states",
-      apply: () => patchMethod(ClusterClock.prototype, "observe", () => () => {}),
+      apply: () => withOwnClocks(patchMethod(ClusterClock.prototype, "observe", () => () => {})),
       provoke: (base) => {
         const simulation = { ...base.simulation, wall: { offsetMsMax: 3_000 } };
         return withIsolation(withOrderedKeys({ ...base, simulation }));

@@ -19,6 +19,8 @@ import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
 import { isolatedReplicas } from "./handoff-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
+import { useOwnClocks } from "./own-clocks.ts";
+import { SimulatedHost } from "../cluster/simulated-host.ts";
 
 /** Delayed messages from an old GC epoch are accepted. */
 function staleGcEpochAccepted(): Undo {
@@ -109,7 +111,15 @@ function restoresAfterDeletes(base: RunOptions): RunOptions {
 
 /** Values never expire. */
 function expiryIgnored(): Undo {
-  return patchGetter(WallTime.prototype, "ms", () => 0);
+  const undoTime = patchGetter(WallTime.prototype, "ms", () => 0);
+  // The checker must still see the time that the node should have used.
+  const undoView = patchGetter(SimulatedHost.prototype, "wallMs", function (this: SimulatedHost) {
+    return this.clockMs;
+  });
+  return () => {
+    undoView();
+    undoTime();
+  };
 }
 
 /** A TTL in milliseconds is interpreted as seconds. */
@@ -219,6 +229,18 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "expiry",
       apply: expiryIgnored,
       provoke: shortTtls,
+    },
+  ],
+  [
+    "wrong-clock-trusted",
+    {
+      description: "a node uses its own clock, however far that is from the others",
+      checker: "expiry",
+      apply: useOwnClocks,
+      provoke: (base) => {
+        const wallJumps = { intervalMsMean: 1_000, durationMsMax: 0, jumpMsMax: 3_600_000 };
+        return shortTtls({ ...base, nemesis: { ...base.nemesis, wallJumps } });
+      },
     },
   ],
   [

@@ -51,10 +51,10 @@ export class IndirectProbes {
     const indirectProbe = this.#open.get(sequence);
     if (indirectProbe === undefined || indirectProbe.origin.target !== from) return;
     indirectProbe.end();
-    const { effects, self } = this.#env;
+    const { effects, self, clocks } = this.#env;
     const { requester, requesterSequence } = indirectProbe.origin;
     const updates = this.#gossiper.piggyback(undefined);
-    effects.send(requester, probeAck(self.sender, requesterSequence, updates));
+    effects.send(requester, probeAck(self.sender, requesterSequence, clocks.reading(), updates));
   }
 
   discard(): void {

@@ -8,6 +8,8 @@ import type { Awareness } from "./awareness.ts";
 import type { Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";
 import type { LocalMember } from "./local-member.ts";
+import type { ClockReading } from "../../base/wall-time.ts";
+import type { Instant } from "../../base/instant.ts";
 
 /** The detector's outputs. They only record the call, return nothing and never call back in. */
 export interface MembershipEffects {
@@ -21,7 +23,15 @@ export interface MembershipEffects {
   emit(event: MembershipEvent): void;
 }
 
+/** Probes also measure wall clocks. The failure detector itself does not use them. */
+export interface ProbedClocks {
+  /** Returns this node's reading, for an ack. */
+  reading(): ClockReading;
+  onProbed(now: Instant, peer: NodeId, reading: ClockReading, askedAt: Instant): void;
+}
+
 export interface MembershipEnv {
+  readonly clocks: ProbedClocks;
   readonly config: MembershipConfig;
   readonly random: Random;
   readonly effects: MembershipEffects;

@@ -10,6 +10,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { LAN_MEMBERSHIP } from "./membership-config.ts";
 import { Membership } from "./membership.ts";
+import { NO_READING } from "../../base/wall-time.ts";
 
 const SELF = nodeId("me");
 const PEERS = ["a", "b", "c", "d"].map(nodeId);
@@ -28,6 +29,7 @@ class Harness {
     overrides: { seeds?: readonly string[]; hasNoAddress?: boolean } = {},
   ) {
     this.membership = new Membership({
+      clocks: { reading: () => NO_READING, onProbed: () => {} },
       self: SELF,
       clusterId: "c",
       generation: 5,
@@ -85,7 +87,7 @@ class Harness {
       this.advance(this.now);
       for (const { to, message } of this.sent.slice(from)) {
         if (message.kind !== "probe" || unresponsive.includes(to)) continue;
-        const ack = messages.probeAck(this.sender(), message.sequence, []);
+        const ack = messages.probeAck(this.sender(), message.sequence, NO_READING, []);
         this.membership.receive(this.now, to, ack);
       }
     }
@@ -216,7 +218,7 @@ test("a helper forwards the ack, or sends a nack if there is none", () => {
   harness.membership.receive(harness.now, B, request);
   const probe = harness.last("probe");
   assert.ok(probe?.kind === "probe");
-  const ack = messages.probeAck(harness.sender(), probe.sequence, []);
+  const ack = messages.probeAck(harness.sender(), probe.sequence, NO_READING, []);
   harness.membership.receive(harness.now, C, ack);
   assert.equal(harness.last("probe-ack"), undefined);
   harness.membership.receive(harness.now, A, ack);
@@ -502,6 +504,7 @@ test("the member table is bounded, and each ignored member is reported once", ()
   const events: MembershipEvent[] = [];
   const config = { ...LAN_MEMBERSHIP, membersMax: 2 };
   const membership = new Membership({
+    clocks: { reading: () => NO_READING, onProbed: () => {} },
     self: SELF,
     clusterId: "c",
     generation: 1,

@@ -28,7 +28,7 @@ import { type LocalMemberIdentity, LocalMember } from "./local-member.ts";
 import { MemberStates, updateAddress } from "./member-states.ts";
 import { type MemberAddress, accusationOf, isUp, Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";
-import type { MembershipEffects, MembershipEnv } from "./membership-env.ts";
+import type { MembershipEffects, MembershipEnv, ProbedClocks } from "./membership-env.ts";
 import {
   type MemberState,
   type MembershipMessage,
@@ -59,6 +59,7 @@ export interface MembershipDeps extends LocalMemberIdentity {
   readonly seeds: readonly string[];
   readonly effects: MembershipEffects;
   readonly deadlines: DeadlineWheel;
+  readonly clocks: ProbedClocks;
 }
 
 /** The current members of a layout, and the IDs that it has permanently removed. */
@@ -92,12 +93,13 @@ export class Membership implements Subsystem {
   #runningSince: Instant = Number.POSITIVE_INFINITY;
 
   constructor(deps: MembershipDeps) {
-    const { config, random, effects, deadlines } = deps;
+    const { config, random, effects, deadlines, clocks } = deps;
     const awareness = new Awareness(config.awarenessMax, (score) =>
       effects.emit({ kind: "awareness-changed", score }),
     );
     const self = new LocalMember(deps, random.next());
-    const env = { config, random, effects, deadlines, self, members: new Members(), awareness };
+    const members = new Members();
+    const env = { config, random, effects, deadlines, clocks, self, members, awareness };
     const gossiper = new Gossiper(env);
     const peerFilter = new PeerFilter(env, new Set(deps.removed));
     const memberStates = new MemberStates(env, gossiper, peerFilter, (now, id) =>
@@ -138,7 +140,7 @@ export class Membership implements Subsystem {
         return this.#sendAck(from, message.sequence);
       case "probe-ack":
         this.#applyAll(now, from, message.updates);
-        this.#prober.onAck(message.sequence);
+        this.#prober.onAck(now, from, message);
         return this.#indirectProbes.onAck(from, message.sequence);
       case "indirect-probe":
         this.#applyAll(now, from, message.updates);
@@ -196,6 +198,12 @@ export class Membership implements Subsystem {
   /** Called when a connection closes. The member is probed soon, but is not marked dead. */
   onLost(id: NodeId): void {
     this.#prober.probeSoon(id);
+  }
+
+  /** Measures a member's wall clock now, and not only in its turn. */
+  probeClock(now: Instant, id: NodeId): void {
+    const member = this.#env.members.get(id);
+    if (member !== undefined) this.#prober.probeClock(now, member);
   }
 
   hasRemoved(id: NodeId): boolean {
@@ -263,10 +271,11 @@ export class Membership implements Subsystem {
   }
 
   #sendAck(to: NodeId, sequence: number): void {
-    const { effects, self, members } = this.#env;
+    const { effects, self, members, clocks } = this.#env;
     const requester = members.get(to);
     const accusation = requester === undefined ? undefined : accusationOf(requester);
-    effects.send(to, probeAck(self.sender, sequence, this.#gossiper.piggyback(accusation)));
+    const updates = this.#gossiper.piggyback(accusation);
+    effects.send(to, probeAck(self.sender, sequence, clocks.reading(), updates));
   }
 
   #applyAll(now: Instant, from: NodeId, updates: readonly GossipUpdate[]): void {

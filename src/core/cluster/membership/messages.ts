@@ -19,6 +19,7 @@
  */
 import { varintBytes } from "../../base/bytes.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { ClockReading } from "../../base/wall-time.ts";
 
 /** The index is both the wire encoding and the precedence within an incarnation: later wins. */
 export const MEMBER_STATES = ["alive", "suspect", "dead", "left"] as const;
@@ -68,6 +69,7 @@ export interface ProbeAck {
   readonly kind: "probe-ack";
   readonly sender: SenderInfo;
   readonly sequence: number;
+  readonly clock: ClockReading;
   readonly updates: readonly GossipUpdate[];
 }
 
@@ -137,9 +139,10 @@ export function probe(
 export function probeAck(
   sender: SenderInfo,
   sequence: number,
+  clock: ClockReading,
   updates: readonly GossipUpdate[],
 ): ProbeAck {
-  return { kind: "probe-ack", sender, sequence, updates };
+  return { kind: "probe-ack", sender, sequence, clock, updates };
 }
 
 export function indirectProbeRequest(
@@ -188,6 +191,9 @@ export function membershipMessageBytes(message: MembershipMessage): number {
   const sender = 2 * U32_BYTES + varintBytes(generation) + varintBytes(incarnation);
   let bytes = FRAME_BYTES + sender;
   if ("sequence" in message || message.kind === "member-rejection") bytes += U32_BYTES;
+  if (message.kind === "probe-ack") {
+    bytes += varintBytes(message.clock.clockMs) + varintBytes(message.clock.agreedMs);
+  }
   if (message.kind === "indirect-probe") bytes += textBytes(message.target);
   if (message.kind === "sync" || message.kind === "member-rejection") bytes++;
   if ("updates" in message) {

@@ -19,7 +19,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Gossiper } from "./gossiper.ts";
 import { type ClusterMember, accusationOf, isUp } from "./members.ts";
-import { probe, indirectProbeRequest } from "./messages.ts";
+import { type ProbeAck, probe, indirectProbeRequest } from "./messages.ts";
 import type { MemberStates } from "./member-states.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
@@ -51,6 +51,8 @@ export class Prober implements DeadlineTarget {
   readonly #memberStates: MemberStates;
   readonly #deadline: Deadline = new Deadline(this);
   readonly #urgent: Set<NodeId> = new Set();
+  /** The latest probe of each member. Its round trip bounds the age of the ack's clock reading. */
+  readonly #sent: Map<NodeId, { readonly sequence: number; readonly at: Instant }> = new Map();
   #round: ClusterMember[] = [];
   #roundIndex = 0;
   #open: PendingProbe | undefined = undefined;
@@ -90,7 +92,17 @@ export class Prober implements DeadlineTarget {
     this.#env.deadlines.cancel(this.#deadline);
   }
 
-  onAck(sequence: number): void {
+  /** Sends an extra probe, whose failure accuses nobody. */
+  probeClock(now: Instant, member: ClusterMember): void {
+    if (this.#deadline.isSet) this.#send(now, member, this.#env.random.next());
+  }
+
+  onAck(now: Instant, from: NodeId, { sequence, clock }: ProbeAck): void {
+    const sent = this.#sent.get(from);
+    if (sent?.sequence === sequence) {
+      this.#sent.delete(from);
+      this.#env.clocks.onProbed(now, from, clock, sent.at);
+    }
     const open = this.#open;
     if (open === undefined || open.sequence !== sequence || open.isAcked) return;
     open.isAcked = true;
@@ -119,7 +131,7 @@ export class Prober implements DeadlineTarget {
   }
 
   #startProbe(now: Instant): void {
-    const { config, random, deadlines, awareness, effects, self } = this.#env;
+    const { config, random, deadlines, awareness } = this.#env;
     const endsAt = now + awareness.scaled(config.probeIntervalMs);
     const member = this.#nextMember();
     if (member === undefined) {
@@ -141,8 +153,14 @@ export class Prober implements DeadlineTarget {
       pendingHelpers: new Set(),
     };
     deadlines.set(this.#deadline, now + awareness.scaled(config.probeTimeoutMs));
+    this.#send(now, member, this.#open.sequence);
+  }
+
+  #send(now: Instant, member: ClusterMember, sequence: number): void {
+    const { effects, self } = this.#env;
+    this.#sent.set(member.id, { sequence, at: now });
     const updates = this.#gossiper.piggyback(accusationOf(member));
-    effects.send(member.id, probe(self.sender, this.#open.sequence, updates));
+    effects.send(member.id, probe(self.sender, sequence, updates));
   }
 
   #sendIndirectProbes(open: PendingProbe): void {

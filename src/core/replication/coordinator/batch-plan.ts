@@ -47,7 +47,14 @@ import type { CoordinatorEnv } from "./env.ts";
 import { damagedRow } from "./local-rows.ts";
 import { expiredMeanwhile } from "./mutation-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
-import { type Commit, onceVisible, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
+import {
+  type Commit,
+  onceVisible,
+  type Plan,
+  type PlannedWrite,
+  planTimeOf,
+  writeTimeOf,
+} from "./plan.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
 import { queryOutcome } from "./read-outcomes.ts";
@@ -221,11 +228,11 @@ export class BatchPlan implements Plan {
   }
 
   /** With one time for all values, concurrent batches are in the same order in every key. */
-  #commitTime({ admitted, keys }: PlannedWrite): HybridTime {
+  #commitTime({ env, admitted, keys }: PlannedWrite): HybridTime {
     let time = TIME_ZERO;
     for (const key of this.#writes) {
       const row = keys.row(key);
-      if (row !== DAMAGED) time = laterTime(time, nextTime(row.record, admitted.request.wallMs));
+      if (row !== DAMAGED) time = laterTime(time, nextTime(row.record, writeTimeOf(env, admitted)));
     }
     return time;
   }

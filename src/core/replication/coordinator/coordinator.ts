@@ -739,7 +739,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const mismatch = settings && checkDeclaredMode(received, settings);
     if (mismatch !== undefined) return mismatch;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
-    this.wall.observe(request.wallMs);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + request.value.length + request.context.length;
     const timeoutMs = timeoutMsOf(request, this.config);

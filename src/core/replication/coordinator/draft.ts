@@ -21,7 +21,7 @@ import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
 import { damagedRow, cannotStore, loadRow, nextDotOf } from "./local-rows.ts";
-import type { PlannedWrite } from "./plan.ts";
+import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
 
 /** Every replica merges the rows of a commit in one step. */
@@ -103,6 +103,8 @@ export class Draft {
 
   /** Returns the deltas of these rows of a key. */
   changes(opened: DraftKey, rows: readonly RowSteps[]): RowChange[] | Failed {
+    const doubt = checkExpiryConfirmed(this.#write.env, opened.view.stored.header, this.#wallMs);
+    if (doubt !== undefined && rows.length > 0) return doubt;
     const changes: RowChange[] = [];
     for (const { row, steps } of rows) {
       const change = this.#changeOf(opened, row, steps);

@@ -334,7 +334,6 @@ export class CoordinatorFastPath {
     const bytes = key.length + request.value.length;
     const id = this.#open.admit(batch.startedAt, request, bytes, timeoutMs);
     if (id === undefined) return false;
-    env.wall.observe(request.wallMs);
     const fast = new FastRequest(id, request, route, batch, timeoutMs);
     fast.forwarder = forwarder;
     const remainingMs = Math.ceil(timeoutMs);

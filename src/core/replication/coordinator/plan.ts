@@ -9,12 +9,14 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import type { PreparedKeys, Reads } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
+import { isDead, isExpired } from "../../model/causality/register.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 
 /** A plan declares what it reads and writes before it runs, and uses no other rows. */
 export interface Plan {
@@ -74,8 +76,32 @@ export interface Acknowledgments {
  * The time as of which a plan sees values as expired. It is the earlier of two readings, because a
  * clock that has just run ahead would make the plan replace live values.
  */
-export function planTimeOf({ wall }: CoordinatorEnv, { request }: AdmittedRequest): number {
-  return Math.min(wall.ms, request.wallMs);
+export function planTimeOf(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+  return Math.min(env.wall.ms, writeTimeOf(env, admitted));
+}
+
+/** The time from which the timestamp and the TTL of a put are computed. */
+export function writeTimeOf({ wall }: CoordinatorEnv, admitted: AdmittedRequest): number {
+  return wall.revise(admitted.startedAt, admitted.request.wallMs);
+}
+
+/** Fails a write that would remove data which has expired only by an unconfirmed clock. */
+export function checkExpiryConfirmed(
+  { wall, self }: CoordinatorEnv,
+  record: CausalRecord,
+  wallMs: number,
+): Failed | undefined {
+  const { confirmedMs } = wall;
+  if (wallMs <= confirmedMs) return undefined;
+  const isInDoubt =
+    isDead(record, wallMs) !== isDead(record, confirmedMs) ||
+    record.dots.some((dot) => isExpired(dot, wallMs) && !isExpired(dot, confirmedMs));
+  if (!isInDoubt) return undefined;
+  return failed(
+    "UNAVAILABLE",
+    `the key has expired by the clock of node ${self}, which the other nodes have not confirmed; ` +
+      "retry, or see gramme status",
+  );
 }
 
 /** Returns an `onQuorum` that responds only once the next plan of this node must see the commit. */

@@ -111,11 +111,8 @@ export class ProgramPlan implements Plan {
   step(now: Instant, request: ClientRequest): Outcome {
     const run = this.#run!;
     if (run.failure !== undefined) return run.failure;
-    const { env, keys } = this.#write!;
-    if (run.draft === undefined) {
-      env.wall.observe(request.wallMs);
-      run.draft = new Draft(this.#write!, request.wallMs);
-    }
+    const { keys } = this.#write!;
+    run.draft ??= new Draft(this.#write!, request.wallMs);
     const opened = run.opened.get(request.key) ?? this.#open(now, run, request.key);
     const outcome =
       "kind" in opened

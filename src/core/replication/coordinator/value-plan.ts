@@ -49,7 +49,14 @@ import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
 import { MutationPlan } from "./mutation-plan.ts";
 import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
-import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
+import {
+  type PlannedWrite,
+  checkExpiryConfirmed,
+  planTimeOf,
+  writeTimeOf,
+  type Commit,
+  type Plan,
+} from "./plan.ts";
 import { readsNewest } from "../../protocol/requests.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 
@@ -116,7 +123,7 @@ export class ValuePlan implements Plan {
       return undefined;
     }
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
-    const delta = putDeltaOf(write, item, row, nextTime(record, admitted.request.wallMs));
+    const delta = putDeltaOf(write, item, row, nextTime(record, writeTimeOf(env, admitted)));
     if ("kind" in delta) return delta;
     if (this.#conflict !== undefined) {
       // The event must not carry the value.
@@ -261,9 +268,14 @@ export function putDeltaOf(
   { stored, record }: PreparedRow,
   time: HybridTime,
 ): CausalRecord | Failed {
-  const { mode, wallMs } = admitted.request;
-  const covered = coveredBy(mode, record, put.context, planTimeOf(env, admitted));
+  const { mode } = admitted.request;
+  const wallMs = writeTimeOf(env, admitted);
+  const planMs = planTimeOf(env, admitted);
+  const covered = coveredBy(mode, record, put.context, Math.min(planMs, env.wall.confirmedMs));
+  // A new value can stand beside expired siblings, but the expired TTL of its key would hide it.
+  const needsExpiry = !isOverwrite(mode, put) && keyExpiryOf(record) <= planMs;
   const next =
+    (needsExpiry ? checkExpiryConfirmed(env, record, planMs) : undefined) ??
     checkSiblingLimits(env, put, record, covered) ??
     // A full disk can leave siblings in the stored row that this node knows to be replaced.
     (record === stored.record ? undefined : checkSiblingLimits(env, put, stored.record, covered)) ??

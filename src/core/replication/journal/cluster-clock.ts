@@ -4,10 +4,10 @@
  * whatever caused the message. The entries of all journals up to one time are therefore a state
  * that the cluster could have had.
  *
- * The clock never goes back and is never behind the wall clock, so it follows the fastest wall
- * clock in the cluster. While it is ahead of the local one, it keeps running, so that an idle
- * member stays level with the others. It then runs slightly slow, and so returns to wall-clock time
- * after a wrong clock has been corrected.
+ * The clock never goes back and is never behind the node's `WallTime`, so it follows the fastest
+ * clock that is not wrong. While it is ahead of the local one, it keeps running, so that an idle
+ * member stays level with the others. It then runs slightly slow, and so returns to the wall time
+ * after the clocks have been set back.
  */
 import type { Instant } from "../../base/instant.ts";
 

@@ -38,6 +38,7 @@ import { JournalHandover } from "./handover.ts";
 import { Journal, journalId, type JournalRows } from "./journal.ts";
 import type { JournalMessage, JournalPart } from "./messages.ts";
 import { FROM_NOW, type JournalQuery, type JournalReport, type JournalResult } from "./reads.ts";
+import type { WallTime } from "../../base/wall-time.ts";
 
 /** The stamp of a write that this member is coordinating right now. */
 export const OWN_STAMP: number = Number.POSITIVE_INFINITY;
@@ -53,9 +54,9 @@ export interface JournalsDeps {
   readonly random: Random;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  /** The time of the current input, and the latest reading of the wall clock. */
+  /** The time of the current input. */
   readonly now: () => Instant;
-  readonly wallMs: () => number;
+  readonly wall: WallTime;
 }
 
 /** What a write adds to the journals. */
@@ -141,6 +142,10 @@ export class Journals implements Subsystem, DeadlineTarget {
     // At startup, the wall clock is not known before the first timer or request.
     this.#deps.deadlines.set(this.#deadline, now);
     this.#needsSettings = true;
+  }
+
+  onTimeAgreed(): void {
+    if (this.#all.size > 0) this.#applySettings();
   }
 
   /** Whether a write of this key must go through `persist`. */
@@ -275,7 +280,7 @@ export class Journals implements Subsystem, DeadlineTarget {
         if (upTo < time - CONSUMER_FORGET_MS * US_PER_MS) consumers.delete(name);
       }
       if (this.#trim(journal, time)) isBusy = true;
-      else if (!journal.isOn && consumers.size === 0) {
+      else if (!journal.isOn && consumers.size === 0 && this.#deps.wall.isAgreed) {
         this.#write(journal.removal());
         this.#all.delete(id);
       }
@@ -300,7 +305,7 @@ export class Journals implements Subsystem, DeadlineTarget {
 
   #time(): number {
     const now = this.#deps.now();
-    this.clock.onWall(now, this.#deps.wallMs());
+    this.clock.onWall(now, this.#deps.wall.confirmedMs);
     return this.clock.next(now);
   }
 
@@ -336,6 +341,8 @@ export class Journals implements Subsystem, DeadlineTarget {
       if (head.leasedUntil < time) head.retentionMs = 0;
       return;
     }
+    // The hole before a new journal must reach up to the present, which is not known yet.
+    if (!isOn && !this.#deps.wall.isAgreed) return;
     const setting = this.#deps.layout().catalogue.get(name)?.journal;
     if (head.leasedUntil < time) head.leaseMs = 0;
     const retentionMs = Math.max(setting?.retentionMs ?? 0, head.leaseMs);

@@ -67,13 +67,13 @@ export const KEY_COMMANDS: readonly DataCommand[] = [
     "ttl",
     2,
     "Returns the TTL in seconds, -1 if there is none, or -2 if the key does not exist.",
-    ttlCommand((expiresAtMs) => Math.round((expiresAtMs - Date.now()) / 1000)),
+    ttlCommand((expiresAtMs, wallMs) => Math.round((expiresAtMs - wallMs) / 1000)),
   ),
   readCommand(
     "pttl",
     2,
     "Like TTL, in milliseconds.",
-    ttlCommand((expiresAtMs) => expiresAtMs - Date.now()),
+    ttlCommand((expiresAtMs, wallMs) => expiresAtMs - wallMs),
   ),
   readCommand(
     "expiretime",
@@ -125,11 +125,11 @@ function queryKey(
   );
 }
 
-function ttlCommand(format: (expiresAtMs: number) => number): DataRunner {
+function ttlCommand(format: (expiresAtMs: number, wallMs: number) => number): DataRunner {
   return (session, args) =>
     queryKey(session, args, ({ dataType, expiresAtMs }) => {
       if (dataType === undefined) return -2;
-      return expiresAtMs === Infinity ? -1 : Math.max(0, format(expiresAtMs));
+      return expiresAtMs === Infinity ? -1 : Math.max(0, format(expiresAtMs, session.wallMs()));
     });
 }
 
@@ -139,14 +139,16 @@ function expire(option: ExpiryOption): DataRunner {
     const unknown = conditions.findIndex((each) => !EXPIRE_CONDITIONS.includes(each));
     if (unknown >= 0) throw new RedisError(`ERR Unsupported option ${textOf(args[unknown + 3]!)}`);
     assertCompatible(conditions);
-    const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase());
-    if (conditions.length === 0) return setExpiry(session, args[1]!, expiresAtMs);
+    const wallMs = session.wallMs();
+    const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase(), wallMs);
+    const step = expiryStep(expiresAtMs, wallMs);
+    if (conditions.length === 0) return setExpiry(session, args[1]!, step);
     const key = redisKey(session.bucket, args[1]!);
     return session.isolate(args, (transaction) => {
       const before = new KeySnapshot(transaction.step(summaryRequest(key)));
       const isAllowed = conditions.every((each) => allows(each, before.expiresAtMs, expiresAtMs));
       if (before.dataType === undefined || !isAllowed) return 0;
-      transaction.step(mutationRequest(key, undefined, [expiryStep(expiresAtMs)]));
+      transaction.step(mutationRequest(key, undefined, [step]));
       return 1;
     });
   };
@@ -169,8 +171,7 @@ function allows(condition: string, nowMs: number, expiresAtMs: number): boolean 
 }
 
 /** Sets the expiry unconditionally. The reply is 1 if the key exists, and 0 otherwise. */
-function setExpiry({ bucket }: DataSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
-  const step = expiryStep(expiresAtMs);
+function setExpiry({ bucket }: DataSession, arg: Uint8Array, step: MutationStep): StoreCall {
   return new StoreCall(mutationRequest(redisKey(bucket, arg), undefined, [step]), (done) => {
     return new KeySnapshot(done).dataType === undefined ? 0 : 1;
   });

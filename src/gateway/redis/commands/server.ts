@@ -8,6 +8,7 @@ import type { RedisSession } from "../session/session.ts";
 import { textOf } from "../resp/arguments.ts";
 import { configGet, configSet } from "./config.ts";
 import { info } from "./info.ts";
+import type { DataSession } from "../session/data-session.ts";
 
 export const SERVER_COMMANDS: readonly RedisCommand[] = [
   {
@@ -24,10 +25,10 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Returns this node's clock in seconds and microseconds.",
+    summary: "Returns this node's wall time in seconds and microseconds.",
     isData: true,
-    run: () => {
-      const ms = Date.now();
+    run: (session: DataSession) => {
+      const ms = session.wallMs();
       return [String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)];
     },
   },

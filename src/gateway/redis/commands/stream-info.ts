@@ -132,7 +132,7 @@ function describeGroups(session: TransactionSession, args: CommandArgs): RespRep
 function describeConsumers(session: TransactionSession, args: CommandArgs): RespReply {
   open(session, args);
   const { group = noSuchGroup(args) } = ConsumerGroup.find(session, args[2]!, args[3]!);
-  const since = (ms: number): number => (ms < 0 ? ms : Math.max(0, Date.now() - ms));
+  const since = (ms: number): number => (ms < 0 ? ms : Math.max(0, session.wallMs() - ms));
   return mapsOf(group.consumers(), ({ name, seenMs, activeMs }) => ({
     name: binaryToBytes(name),
     pending: group.pendingCount(name),

@@ -92,15 +92,20 @@ function list(session: TransactionSession, args: CommandArgs): RespReply {
     ? group.pending(from, to, limit)
     : group.pendingOf(bytesToBinary(consumer), from, to, limit)) {
     if (rows.length === count) return rows;
-    if (idleMsOf(each) < idleMsMin) continue;
-    rows.push([idReply(each.entry), binaryToBytes(each.consumer), idleMsOf(each), each.deliveries]);
+    if (idleMsOf(group, each) < idleMsMin) continue;
+    rows.push([
+      idReply(each.entry),
+      binaryToBytes(each.consumer),
+      idleMsOf(group, each),
+      each.deliveries,
+    ]);
   }
   return rows;
 }
 
 /** The delivery time may come from the clock of another node. */
-function idleMsOf({ deliveredMs }: Pending): number {
-  return Math.max(0, Date.now() - deliveredMs);
+function idleMsOf({ stream }: ConsumerGroup, { deliveredMs }: Pending): number {
+  return Math.max(0, stream.wallMs() - deliveredMs);
 }
 
 function summarize(group: ConsumerGroup): RespReply {
@@ -120,13 +125,14 @@ class Claim {
   readonly claimed: RespReply[] = [];
   readonly deleted: RespReply[] = [];
   isIdOnly = false;
-  deliveredMs: number = Date.now();
+  deliveredMs: number;
   /** A negative value counts the claim as one more delivery. */
   deliveries = -1;
   readonly #consumer: string;
   readonly #idleMsMin: number;
 
-  constructor(args: CommandArgs) {
+  constructor(args: CommandArgs, wallMs: number) {
+    this.deliveredMs = wallMs;
     this.#consumer = bytesToBinary(args[3]!);
     this.#idleMsMin = parseInteger(
       args[4],
@@ -141,7 +147,8 @@ class Claim {
     holders: readonly Pending[],
     value: Uint8Array | undefined,
   ): void {
-    if (value !== undefined && holders.some((each) => idleMsOf(each) < this.#idleMsMin)) return;
+    if (value !== undefined && holders.some((each) => idleMsOf(group, each) < this.#idleMsMin))
+      return;
     for (const each of holders) group.removePending(each);
     if (value === undefined) {
       const { maxDeletedId, trimmedId } = group.head;
@@ -169,7 +176,7 @@ class Claim {
 
 function claimIds(session: TransactionSession, args: CommandArgs): RespReply {
   const group = ConsumerGroup.open(session, args[1]!, args[2]!);
-  const claim = new Claim(args);
+  const claim = new Claim(args, session.wallMs());
   const now = claim.deliveredMs;
   const ids: bigint[] = [];
   let [isForced, lastId] = [false, 0n];
@@ -205,7 +212,7 @@ function claimIds(session: TransactionSession, args: CommandArgs): RespReply {
 }
 
 function claimIdle(session: TransactionSession, args: CommandArgs): RespReply {
-  const claim = new Claim(args);
+  const claim = new Claim(args, session.wallMs());
   let [cursor] = parseInterval(args[5]!);
   let count = 100;
   for (let at = 6; at < args.length; at++) {

@@ -242,7 +242,11 @@ function readHistory(
     entries.push(part ? entryReply(part) : [idReply(pending.entry), new NullArray()]);
     if (part === undefined) continue;
     bytes += part[1].length;
-    group.putPending({ ...pending, deliveredMs: Date.now(), deliveries: pending.deliveries + 1 });
+    group.putPending({
+      ...pending,
+      deliveredMs: group.stream.wallMs(),
+      deliveries: pending.deliveries + 1,
+    });
   }
   return entries;
 }

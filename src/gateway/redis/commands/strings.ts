@@ -120,10 +120,10 @@ function getRequest({ bucket }: DataSession, key: Uint8Array): StoreCall["reques
 }
 
 /** Builds the write for an unconditional `SET`. An expiry in the past deletes the key instead. */
-function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity): StoreCall {
+function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity, wallMs = 0): StoreCall {
   let ttlMs = 0;
   if (expiresAtMs !== Infinity) {
-    ttlMs = expiresAtMs - Date.now();
+    ttlMs = expiresAtMs - wallMs;
     if (ttlMs <= 0) return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
     if (ttlMs > TTL_MS_MAX) {
       return new StoreCall(mutationRequest(key, undefined, textSteps(value, expiresAtMs)), okReply);
@@ -148,10 +148,12 @@ function set(session: DataSession, args: CommandArgs): CommandResult {
   const key = redisKey(session.bucket, args[1]!);
   const value = args[2]!;
   if (args.length === 3) return putCall(key, value);
-  const options = parseSetOptions(args);
+  const wallMs = session.wallMs();
+  const options = parseSetOptions(args, wallMs);
   const { when, returnsOld, keepsTtl, expiresAtMs } = options;
-  if (when === "always" && !returnsOld && !keepsTtl) return putCall(key, value, expiresAtMs);
-  return conditionalSet(key, value, options);
+  if (when === "always" && !returnsOld && !keepsTtl)
+    return putCall(key, value, expiresAtMs, wallMs);
+  return conditionalSet(key, value, options, wallMs);
 }
 
 /** Parses the options of `SET` and `GETEX`. At most one of them, which may repeat, sets the TTL. */
@@ -175,9 +177,9 @@ function parseOptions(
   return { provided, expiry };
 }
 
-function parseSetOptions(args: CommandArgs): SetOptions {
+function parseSetOptions(args: CommandArgs, wallMs: number): SetOptions {
   const { provided, expiry } = parseOptions(args, 3, ["NX", "XX", "GET", "KEEPTTL"]);
-  const expiresAtMs = expiry ? parseFutureExpiry(...expiry, "set") : Infinity;
+  const expiresAtMs = expiry ? parseFutureExpiry(...expiry, "set", wallMs) : Infinity;
   return {
     when: provided.has("NX") ? "if-absent" : provided.has("XX") ? "if-present" : "always",
     returnsOld: provided.has("GET"),
@@ -187,11 +189,17 @@ function parseSetOptions(args: CommandArgs): SetOptions {
 }
 
 /** Sends a single mutation, whose condition the key's coordinator evaluates. */
-function conditionalSet(key: Key, value: Uint8Array, options: SetOptions): StoreCall {
+function conditionalSet(
+  key: Key,
+  value: Uint8Array,
+  options: SetOptions,
+  wallMs: number,
+): StoreCall {
   const { when, returnsOld, keepsTtl, expiresAtMs } = options;
   const steps: MutationStep[] = [{ kind: "require", when }];
   if (keepsTtl) steps.push({ kind: "replace", value, ttlMs: undefined });
-  else steps.push(...textSteps(value, expiresAtMs));
+  else steps.push(...textSteps(value));
+  if (expiresAtMs !== Infinity) steps.push(expiryStep(expiresAtMs, wallMs));
   const request = mutationRequest(key, returnsOld ? "text" : undefined, steps);
   return new StoreCall(request, (done) => setReply(options, new KeySnapshot(done)));
 }
@@ -207,8 +215,9 @@ function isAllowed(when: SetOptions["when"], { dataType }: KeySnapshot): boolean
 
 function setWithTtl(option: "EX" | "PX"): DataRunner {
   const name = option === "EX" ? "setex" : "psetex";
-  return ({ bucket }, args) => {
-    return putCall(redisKey(bucket, args[1]!), args[3]!, parseFutureExpiry(option, args[2], name));
+  return (session, args) => {
+    const [key, wallMs] = [redisKey(session.bucket, args[1]!), session.wallMs()];
+    return putCall(key, args[3]!, parseFutureExpiry(option, args[2], name, wallMs), wallMs);
   };
 }
 
@@ -233,7 +242,9 @@ function getAndExpire(session: DataSession, args: CommandArgs): CommandResult {
   const { expiry } = parseOptions(args, 2, ["PERSIST"]);
   if (expiry === undefined) return mutateReturningOld(key, [{ kind: "expire-at", untilMs: 0 }]);
   return texts.lookupFirst(session, args, null, () => {
-    return mutateReturningOld(key, [expiryStep(parseFutureExpiry(...expiry, "getex"))]);
+    const wallMs = session.wallMs();
+    const expiresAtMs = parseFutureExpiry(...expiry, "getex", wallMs);
+    return mutateReturningOld(key, [expiryStep(expiresAtMs, wallMs)]);
   });
 }
 

@@ -20,6 +20,8 @@ export interface DataSession {
   /** A script reads the replies, so they must not be encoded. */
   readonly isInScript?: boolean;
   readonly valueBytesMax: number;
+  /** See `Host.wallMs`. */
+  wallMs(): number;
   /** Throws if the session cannot use this database. */
   bucketOf(database: number): string;
   /** Whether one transaction can use both keys. */

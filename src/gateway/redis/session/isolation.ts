@@ -154,7 +154,8 @@ async function runHere(
   const { subscribers } = server.host;
   const { catalogue } = server.host.layout();
   const free = (): undefined => undefined;
-  const store = { step, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
+  const wallMs = (): number => session.wallMs();
+  const store = { step, wallMs, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
   const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch));
   if (ended.status === "done") return ended.results[0]!;

@@ -35,7 +35,7 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export type GatewayHost = Pick<
   Host,
-  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log"
+  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log" | "wallMs"
 >;
 
 /** The part of a session that a keyspace uses. */

@@ -177,6 +177,10 @@ class ProgramSession implements TransactionSession, Keyspace {
     this.#lua = lua;
   }
 
+  wallMs(): number {
+    return this.#store.wallMs();
+  }
+
   async run(calls: readonly Call[]): Promise<ProgramResult> {
     const { watched, protocol } = this.#program;
     if (watched.length > 0) {

@@ -161,6 +161,10 @@ export class RedisSession implements IsolatingSession {
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
   }
 
+  wallMs(): number {
+    return this.server.host.wallMs();
+  }
+
   get valueBytesMax(): number {
     return this.server.valueBytesMax;
   }

@@ -168,7 +168,7 @@ export class ConsumerGroup {
         } else {
           this.stream.remove(this.#prefix("u") + entry);
           if (consumer !== undefined) {
-            const delivered = { entry, consumer, deliveredMs: Date.now(), deliveries: 1 };
+            const delivered = { entry, consumer, deliveredMs: this.stream.wallMs(), deliveries: 1 };
             for (const each of sameId) if (each.entry === entry) this.removePending(each);
             this.putPending(delivered);
             pending.set(idKey(id), [delivered]);
@@ -277,7 +277,7 @@ export class ConsumerGroup {
 
   /** Creates the consumer, or updates its times. */
   touch(name: string, isActive: boolean): void {
-    const now = Date.now();
+    const now = this.stream.wallMs();
     const before = isActive ? undefined : this.consumer(name);
     if (before !== undefined && now - before.seenMs < SEEN_PRECISION_MS) return;
     this.stream.putWords(this.#prefix("c") + name, now, isActive ? now : (before?.activeMs ?? -1));

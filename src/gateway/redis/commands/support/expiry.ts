@@ -22,9 +22,10 @@ export function parseExpiry(
   option: ExpiryOption,
   arg: Uint8Array | undefined,
   name: string,
+  wallMs: number,
 ): number {
   const provided = parseInteger(arg) * UNITS_MS[option];
-  const startMs = option === "EX" || option === "PX" ? Date.now() : 0;
+  const startMs = option === "EX" || option === "PX" ? wallMs : 0;
   if (Math.abs(provided) < EXPIRY_MS_MAX) return startMs + provided;
   const ms = parseLong(arg) * BigInt(UNITS_MS[option]);
   const isValid = [ms, ms + BigInt(startMs)].every((each) => each === BigInt.asIntN(64, each));
@@ -37,14 +38,17 @@ export function parseFutureExpiry(
   option: ExpiryOption,
   arg: Uint8Array | undefined,
   name: string,
+  wallMs: number,
 ): number {
-  if (parseInteger(arg) > 0) return parseExpiry(option, arg, name);
+  if (parseInteger(arg) > 0) return parseExpiry(option, arg, name, wallMs);
   throw new RedisError(`ERR invalid expire time in '${name}' command`);
 }
 
 /** Returns the step that sets the key's expiry, or deletes the key if that time has passed. */
-export function expiryStep(expiresAtMs: number): MutationStep {
-  return expiresAtMs <= Date.now()
-    ? { kind: "clear" }
-    : { kind: "expire-at", untilMs: Math.min(expiresAtMs, EXPIRY_MS_MAX) };
+export function expiryStep(expiresAtMs: number, wallMs: number): MutationStep {
+  return expiresAtMs <= wallMs ? { kind: "clear" } : expireAtStep(expiresAtMs);
+}
+
+export function expireAtStep(expiresAtMs: number): MutationStep {
+  return { kind: "expire-at", untilMs: Math.min(expiresAtMs, EXPIRY_MS_MAX) };
 }

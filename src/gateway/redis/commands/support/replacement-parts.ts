@@ -11,7 +11,7 @@ import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { type KeySnapshot, mutationRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
-import { expiryStep } from "./expiry.ts";
+import { expireAtStep } from "./expiry.ts";
 import { inPages, type Pages, PartPages, loaded } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
 
@@ -101,6 +101,6 @@ export class ReplacementParts {
     const steps = parts.map(([name, value]): MutationStep => {
       return { kind: "put", path: partPath(this.#dataType, name), value, when: "always" };
     });
-    return this.#expiresAtMs === Infinity ? steps : [...steps, expiryStep(this.#expiresAtMs)];
+    return this.#expiresAtMs === Infinity ? steps : [...steps, expireAtStep(this.#expiresAtMs)];
   }
 }

@@ -4,7 +4,7 @@
  */
 import { redisKey } from "../../session/redis-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { expiryStep } from "./expiry.ts";
+import { expireAtStep } from "./expiry.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
 import { KeySnapshot, queryRequest, mutationRequest } from "../../session/key-snapshot.ts";
@@ -20,7 +20,7 @@ export function textSteps(
     { kind: "clear" },
     { kind: "put", path: "", value, when: "always" },
   ];
-  return expiresAtMs === Infinity ? steps : [...steps, expiryStep(expiresAtMs)];
+  return expiresAtMs === Infinity ? steps : [...steps, expireAtStep(expiresAtMs)];
 }
 
 export function* readText(

@@ -140,6 +140,10 @@ export class StreamEditor {
     this.#pages = new StreamPages(transaction, key);
   }
 
+  wallMs(): number {
+    return this.#transaction.wallMs();
+  }
+
   query(names: readonly string[], range?: PartRange): KeySnapshot {
     return new KeySnapshot(this.#transaction.step(streamQuery(this.#key, names, range)));
   }

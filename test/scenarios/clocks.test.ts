@@ -1,0 +1,155 @@
+/** Wrong clocks on a minority of the nodes destroy nothing, and a majority is followed. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { decodeEntries } from "#src/core/replication/journal/entry.ts";
+import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import type { Simulation } from "#src/sim/cluster/simulation.ts";
+import { EPOCH_WALL_MS } from "#src/sim/cluster/wall-clock.ts";
+import { answered, done } from "../support/answered.ts";
+import { cluster } from "../support/gc-cluster.ts";
+
+const HOUR_MS = 3_600_000;
+const DAYS_MS = 48 * HOUR_MS;
+const KEYS = Array.from({ length: 12 }, (_, index) => `k${index}`);
+const MODES = ["overwrite", "linearizable"] as const;
+
+function started(nodes: number): Simulation {
+  const buckets = { overwrite: { journal: { retentionMs: HOUR_MS } } };
+  const sim = cluster({ nodes, replicas: Math.min(3, nodes), buckets });
+  sim.runFor(2_000);
+  return sim;
+}
+
+function write(sim: Simulation, node: NodeId): void {
+  for (const mode of MODES) {
+    const options = { mode, node, ttlMs: HOUR_MS };
+    for (const key of KEYS) done(sim, sim.client("c").put(key, "v", options));
+  }
+}
+
+function expectKeys(sim: Simulation, node: NodeId): void {
+  for (const mode of MODES) {
+    for (const key of KEYS) assert.deepEqual(read(sim, key, { mode, node }), ["v"], key);
+  }
+}
+
+function read(sim: Simulation, key: string, options: OperationOptions): readonly string[] {
+  return done(sim, sim.client("c").get(key, options)).entry.returned!;
+}
+
+function journalLengths(sim: Simulation): readonly number[] {
+  const query = { journal: "overwrite", author: "", after: 1, bytesMax: 1e6, prefix: "" } as const;
+  const lengthAt = (node: NodeId): number => {
+    const result = sim
+      .node(node)
+      .readJournal({ ...query, leaseMs: 0, consumer: "", consumerTime: 0 });
+    return decodeEntries(result!.entries)!.length;
+  };
+  // The first read reserves the time up to which the second one reads.
+  for (const node of sim.nodes) lengthAt(node);
+  sim.runFor(100);
+  return sim.nodes.map(lengthAt);
+}
+
+function reported(sim: Simulation): readonly NodeId[] {
+  return sim.nodes.filter((node) => (sim.node(node).condition?.clockProblem ?? "") !== "");
+}
+
+function expectTime(sim: Simulation, offsetMs: number): void {
+  for (const node of sim.nodes.filter((each) => sim.isUp(each))) {
+    const errorMs = sim.node(node).clockMs - (EPOCH_WALL_MS + sim.now + offsetMs);
+    assert.ok(Math.abs(errorMs) < 50, `the time of ${node} is wrong by ${errorMs} ms`);
+  }
+}
+
+for (const [side, jumpMs] of [
+  ["ahead", DAYS_MS],
+  ["behind", -DAYS_MS],
+] as const) {
+  for (const [nodes, restarts] of [
+    [3, false],
+    [3, true],
+    [5, false],
+    [5, true],
+  ] as const) {
+    const fault = `${restarts ? "starts" : "jumps"} ${side}`;
+    test(`clocks: a minority of ${nodes} nodes that ${fault} loses no key and no journal`, () => {
+      const sim = started(nodes);
+      const wrong = sim.nodes.slice(0, nodes >> 1);
+      write(sim, wrong[0]!);
+      const before = journalLengths(sim);
+      assert.ok(before.every((length) => length > 0));
+      for (const node of wrong) sim.node(node).jumpClock(jumpMs);
+      if (restarts) {
+        for (const node of wrong) sim.node(node).crash();
+        sim.network.partition(wrong);
+        for (const node of wrong) sim.node(node).restart();
+        sim.runFor(3_000);
+        sim.network.heal();
+        sim.runFor(3_000);
+      }
+      expectKeys(sim, wrong[0]!);
+      sim.runFor(4_000);
+      assert.deepEqual(journalLengths(sim), before);
+      write(sim, wrong[0]!);
+      assert.deepEqual(reported(sim), wrong);
+      expectTime(sim, 0);
+      for (const node of wrong) sim.node(node).jumpClock(-jumpMs);
+      sim.runFor(4_000);
+      assert.deepEqual(reported(sim), []);
+      expectKeys(sim, sim.nodes.at(-1)!);
+    });
+  }
+
+  test(`clocks: a majority or a single node that jumps ${side} is followed`, () => {
+    for (const nodes of [1, 2, 3, 5]) {
+      const sim = started(nodes);
+      const majority = (nodes >> 1) + 1;
+      for (const node of sim.nodes.slice(0, majority)) sim.node(node).jumpClock(jumpMs);
+      sim.runFor(10_000);
+      expectTime(sim, jumpMs);
+      assert.deepEqual(reported(sim), sim.nodes.slice(majority));
+    }
+  });
+
+  test(`clocks: a node that starts ${side} takes the agreed time from its only peer`, () => {
+    const sim = started(3);
+    for (const node of ["n1", "n2"]) sim.node(node).crash();
+    sim.node("n1").jumpClock(jumpMs);
+    sim.node("n1").restart();
+    sim.runFor(100);
+    expectTime(sim, 0);
+  });
+}
+
+test("clocks: nodes that are wrong one after the other are no majority", () => {
+  const sim = started(3);
+  for (const node of [...sim.nodes, ...sim.nodes]) {
+    sim.node(node).jumpClock(DAYS_MS);
+    sim.runFor(4_000);
+    sim.node(node).jumpClock(-DAYS_MS);
+  }
+  for (const node of sim.nodes) assert.ok(sim.latestWallMs(node) < EPOCH_WALL_MS + HOUR_MS);
+});
+
+test("clocks: two starting nodes that disagree remove nothing, until the third one decides", () => {
+  const sim = started(3);
+  const [node, second, third] = sim.nodes as [NodeId, NodeId, NodeId];
+  write(sim, node);
+  for (const each of sim.nodes) sim.node(each).crash();
+  sim.node(node).jumpClock(DAYS_MS);
+  for (const each of [node, second]) sim.node(each).restart();
+  sim.runFor(5_000);
+  assert.deepEqual(reported(sim), [node, second]);
+  const results = KEYS.map((key) => {
+    const get = sim.client(key).get(key, { mode: "linearizable", node, retries: 0 });
+    const { code, returned } = answered(sim, get).entry;
+    return code ?? returned!.join();
+  });
+  assert.deepEqual(new Set(results), new Set(["UNAVAILABLE", "v"]));
+  sim.node(third).restart();
+  sim.runFor(5_000);
+  assert.deepEqual(reported(sim), [node]);
+  expectKeys(sim, node);
+});
