@@ -118,8 +118,8 @@ test("settings: every setting rejects an invalid value and is named in the error
     }
     return { memory: true, [section]: fields };
   };
-  // `open` starts no gateway, so it has no Redis or HTTP settings.
-  const known = SHARED_SETTINGS.filter(({ section }) => !["", "redis", "http"].includes(section));
+  // `open` starts no gateway, so it has no HTTP settings.
+  const known = SHARED_SETTINGS.filter(({ section }) => !["", "http"].includes(section));
   const unknown = ["", "request", "hints", "tombstones", "background", "limits", "storage"].map(
     (section) => ({
       section,

@@ -28,10 +28,11 @@ after(async () => {
 /** Writes a plain key, two tuple keys, a large set and a linearizable key. */
 async function fill(name: string): Promise<void> {
   const bucket = db.bucket(name, text);
-  for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1", { w: "all" });
+  const options = bucket.mode === "linearizable" ? {} : ({ w: "all" } as const);
+  for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1", options);
   await bucket.memberSet("set").add(
     Array.from({ length: 200 }, (_, i) => `member ${i}`),
-    { w: "all" },
+    options,
   );
   await dev.json(["put", "-b", name, "-m", "linearizable", "lock", "1"]);
 }

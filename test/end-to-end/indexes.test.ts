@@ -322,6 +322,7 @@ test("indexes: gRPC", async () => {
 
 test("indexes: the CLI adds, lists, queries and removes them", async () => {
   const cli = (...args: string[]) => dev.run(["index", ...args, "--bucket", "db1"]);
+  await db.bucket("db1").configure({ mode: "overwrite" });
   await putAll(db.bucket("db1"), 5, (n) => ({ n }));
   assert.match((await cli("add", "byN", "n", "--unique")).stdout, /byN +n +yes +ready/);
   assert.match((await cli("list", "--json")).stdout, /"isReady": ?true/);

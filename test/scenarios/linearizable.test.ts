@@ -161,3 +161,12 @@ test("linearizable: a size limit counts the writes that are still in the log", (
   ended(client.delete(stored[0]!));
   assert.equal(ended(client.put("{0}last", "v")).status, "ok");
 });
+
+test("linearizable: a cache counts the evictions that are still in the log", () => {
+  const linearizable = { mode: "linearizable", maxKeys: 20, policy: "lru" } as const;
+  const { sim, client, ended } = started({ buckets: { linearizable }, disk: { syncMs: 60 } });
+  const keys = Array.from({ length: 21 }, (_, at) => `{0}k${at}`);
+  for (const key of keys) assert.equal(ended(client.put(key, "v")).status, "ok");
+  sim.runFor(2_000);
+  assert.equal(keys.filter((key) => ended(client.get(key)).returned!.length > 0).length, 20);
+});

@@ -63,7 +63,8 @@ export class Evictor {
     excessKeys: () => number,
   ) {
     this.#deps = deps;
-    this.#excessKeys = excessKeys;
+    // A delete that goes through a commit log reaches the rows only after a round trip.
+    this.#excessKeys = () => Math.max(0, excessKeys() - this.#unchanged.size);
     this.#usage = usage;
     this.#coordinators = coordinators;
   }

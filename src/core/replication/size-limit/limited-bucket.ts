@@ -156,7 +156,7 @@ export class LimitedBucket {
   }
 
   reserve(request: ClientRequest, partition: number): Failed | (() => void) | undefined {
-    if (this.#isLru || !addsData(request)) return undefined;
+    if (!addsData(request)) return undefined;
     const reserved = this.#reserved;
     const excess = this.check(request, partition, reserved.keys, reserved.bytes);
     if (excess !== undefined) return excess;
@@ -230,7 +230,10 @@ export class LimitedBucket {
   }
 
   get #isFarOver(): boolean {
-    return this.#isLru && this.#canEvict && this.#fill > STALL_RATIO;
+    if (!this.#isLru || !this.#canEvict) return false;
+    const keys = this.usage.keys + this.#reserved.keys;
+    const bytes = this.usage.bytes + this.#reserved.bytes;
+    return Math.max(keys / this.#maxKeys, bytes / this.#maxBytes) > STALL_RATIO;
   }
 
   /** Estimates the number of keys to evict, assuming that they have the average size. */
