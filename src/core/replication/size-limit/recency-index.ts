@@ -141,6 +141,8 @@ export class RecencyIndex {
   demote(now: Instant, partition: number, key: Key): void {
     const id = this.#table.find(partition, key);
     const list = this.#lists[partition]!;
+    // An age that started again would be below those in old reports, and all nodes would wait.
+    if ((Math.floor(now) - this.#get(id, USED_AT)) >>> 0 >= DEMOTED_AGE_MS) return;
     this.#set(id, USED_AT, Math.floor(now) - DEMOTED_AGE_MS);
     if (list.oldest === id) return;
     this.#unlink(list, id);
