@@ -98,7 +98,7 @@ test("handoff: hints survive a restart of their holder and are then delivered", 
 });
 
 test("handoff: a fallback whose responses are lost is replaced by the next", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2, config: { sloppyQuorums: true } });
   sim.runFor(200);
   const [preferred, down] = sim.replicas(ID);
   sim.node(down!).crash();

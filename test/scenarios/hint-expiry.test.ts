@@ -13,7 +13,7 @@ import { cluster, ID, KEY } from "../support/gc-cluster.ts";
 import { recordSettings } from "../support/usage.ts";
 
 const EXPIRY_MS = 5_000;
-const config = { hintExpiryMs: EXPIRY_MS };
+const config = { hintExpiryMs: EXPIRY_MS, sloppyQuorums: true };
 
 function crash(sim: Simulation, ...nodes: readonly NodeId[]): void {
   for (const node of nodes) sim.node(node).crash();
@@ -63,7 +63,7 @@ test("hint expiry: an expired delete does not resurrect the key, and is collecte
 
 test("hint expiry: a write to all replicas cannot count a hint that may expire", () => {
   const outcomes = [0, EXPIRY_MS].map((hintExpiryMs) => {
-    const sim = cluster({ config: recordSettings({ hintExpiryMs }) });
+    const sim = cluster({ config: recordSettings({ ...config, hintExpiryMs }) });
     const [first, second] = sim.replicas(ID) as [NodeId, NodeId];
     crash(sim, second);
     return answered(sim, sim.client("c").put(KEY, "v", { node: first, w: "all" })).entry;
