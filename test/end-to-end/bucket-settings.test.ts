@@ -7,7 +7,11 @@ import { after, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { Mode } from "#src/gateway/grpc/generated/gramme/v1/call_pb.ts";
-import { Catalogue, QuorumKind } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
+import {
+  Catalogue,
+  LimitPolicy,
+  QuorumKind,
+} from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { connect, json, open, resolver, text } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
@@ -196,9 +200,15 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   await catalogue.setBucketSettings({ bucket: "carts", settings });
   assert.deepEqual(await (await http("buckets/carts/settings")).json(), { mode: "siblings", w: 3 });
   assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.LINEARIZABLE);
-  const strict = { bucket: "carts", settings: { quorums: QuorumKind.STRICT } };
+  const strict = {
+    bucket: "carts",
+    settings: { quorums: QuorumKind.STRICT, policy: LimitPolicy.LRU },
+  };
   assert.equal((await catalogue.setBucketSettings(strict)).settings?.quorums, QuorumKind.STRICT);
-  assert.deepEqual(await (await http("buckets/carts/settings")).json(), { quorums: "strict" });
+  assert.deepEqual(await (await http("buckets/carts/settings")).json(), {
+    quorums: "strict",
+    policy: "lru",
+  });
   const journaled = { bucket: "carts", settings: { journal: { retentionMs: 60_000n } } };
   const { settings: set } = await catalogue.setBucketSettings(journaled);
   assert.deepEqual([set?.journal?.retentionMs, set?.journal?.maxBytes], [60_000n, 0n]);

@@ -130,12 +130,14 @@ function toJournal({ retentionMs, maxBytes }: JournalMessage): JournalSettings {
 
 function toQuorums(kind: QuorumKind): BucketSettings["quorums"] {
   if (kind === QuorumKind.UNSPECIFIED) return undefined;
-  if (kind in QuorumKind) return kind === QuorumKind.SLOPPY ? "sloppy" : "strict";
+  if (kind === QuorumKind.STRICT) return "strict";
+  if (kind === QuorumKind.SLOPPY) return "sloppy";
   throw new GrammeError("INVALID_ARGUMENT", `${kind} is not a value of the QuorumKind enum`);
 }
 
 function toPolicy(policy: LimitPolicy): BucketSettings["policy"] {
   if (policy === LimitPolicy.UNSPECIFIED) return undefined;
-  if (policy in LimitPolicy) return policy === LimitPolicy.LRU ? "lru" : "reject";
+  if (policy === LimitPolicy.REJECT) return "reject";
+  if (policy === LimitPolicy.LRU) return "lru";
   throw new GrammeError("INVALID_ARGUMENT", `${policy} is not a value of the LimitPolicy enum`);
 }
