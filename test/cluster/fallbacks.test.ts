@@ -118,7 +118,7 @@ test("fallbacks: a replica removed by a new layout does not count as a fallback"
   assert.equal(kindOrCode(cluster.put("b", "new", { w: 2 })), "stored");
   const get = cluster.submit("a", { operation: "get", r: 2 });
   const layout = cluster.layout(2, ["a", "b", "x", "c"], 3);
-  cluster.receive("x", "a", { kind: "layout-response", layout });
+  cluster.receive("x", "a", { kind: "layout-response", isProvisional: false, layout });
   cluster.run();
   // Only a counts: c cannot read its row, and its hint for b does not replace that row.
   assert.equal(kindOrCode(cluster.reply(get)), "QUORUM_NOT_MET");

@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { Scenario } from "../support/scenario.ts";
 
 /** A refill soon skips unreachable replicas, so that it recovers only part of the history. */
@@ -19,9 +20,11 @@ function dataloss(): void {
   const mode = { mode: "siblings" } as const;
   scenario.put("n1", "phil", mode);
   scenario.put("n1", "bob", mode);
-  // The put comes before the refill.
-  scenario.connectOnly("n1");
+  // The put comes after the node has learned the layout, but before the refill.
+  const deliver = dropMessages(scenario.sim, ({ kind }, to) => to === "n1" && kind !== "hello");
   scenario.loseData("n1");
+  scenario.connectOnly("n1");
+  deliver();
   scenario.put("n1", "jon", { ...mode, w: 1 });
   scenario.connectAll();
   scenario.sim.runFor(2_000);

@@ -65,7 +65,7 @@ test("slow disk: a node that loses the partition while forwarding a put does not
   const minted = cluster.at("a").eventsOf("dot-minted").length;
   const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), timeoutMs: 1_000 });
   const layout = cluster.layout(2, ["b", "c", "a"], 2);
-  cluster.receive("b", "a", { kind: "layout-response", layout });
+  cluster.receive("b", "a", { kind: "layout-response", isProvisional: false, layout });
   cluster.complete();
   cluster.drop();
   cluster.advance(1_000);

@@ -64,7 +64,7 @@ export interface ConnectionDelegate {
   localHandshake(): HandshakeMessage;
   onReady(connection: Connection, peerHello: HandshakeMessage): void;
   onResponse(connection: Connection, id: number, outcome: Outcome): void;
-  onLayout(layout: Layout): void;
+  onLayout(layout: Layout, isProvisional: boolean): void;
   /** Called once for each failed dial and each lost connection. */
   onLost(connection: Connection, reason: string): void;
 }
@@ -295,7 +295,7 @@ export class Connection implements FrameHandler, DialDelegate {
       this.#delegate.onResponse(this, message.id, message.outcome);
     } else if (message?.kind === "layout-response") {
       this.#isLayoutRequested = false;
-      this.#delegate.onLayout(message.layout);
+      this.#delegate.onLayout(message.layout, message.isProvisional);
     } else if (!this.#isCallResponse(kind, bytes, start, end)) {
       const rejection =
         kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;

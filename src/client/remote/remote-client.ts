@@ -57,6 +57,11 @@ const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
   readonly lookup?: LookupFunction | undefined;
 }
+/**
+ * How long a client waits for the current layout if its seeds are still starting. It then connects
+ * anyway, so that it can read their status. They refuse its requests until they have sent the layout.
+ */
+const PROVISIONAL_WAIT_MS = 1_000;
 
 export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, TickTask {
   readonly socketEnv: SocketEnv;
@@ -69,6 +74,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   readonly #reconnectTimer: Deadline = new Deadline(this);
   readonly #newlySlow: Connection[] = [];
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
+  #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
@@ -210,7 +216,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
     this.#pool.onReady(connection, peerHello);
-    if (this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
+    const isStarting = this.#onStart !== undefined;
+    if (isStarting || this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
   }
 
@@ -240,9 +247,12 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#requests.complete(pending, outcome);
   }
 
-  onLayout(layout: Layout): void {
+  onLayout(layout: Layout, isProvisional = false): void {
     if (this.#cache.adopt(layout)) this.#pool.onLayout();
-    this.#onStart?.(undefined);
+    if (!isProvisional) this.#onStart?.(undefined);
+    else if (this.#onStart !== undefined) {
+      this.#provisionalTimer ??= setTimeout(() => this.#onStart?.(undefined), PROVISIONAL_WAIT_MS);
+    }
     this.#dispatchWaiting();
   }
 
@@ -313,7 +323,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
       this.#onStart = (problem) => {
         this.#onStart = undefined;
         clearTimeout(timer);
-        if (problem === undefined) return resolve();
+        clearTimeout(this.#provisionalTimer);
+        if (problem === undefined || this.#cache.layout !== undefined) return resolve();
         this.#closing = Promise.resolve();
         for (const connection of this.#pool.values()) connection.destroy("connecting failed");
         reject(problem);

@@ -92,7 +92,9 @@ import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
 import { type RegionLag, regionLag } from "./region-lag.ts";
-import { type HeldInput, RowLoader } from "./row-loader.ts";
+import type { HeldInput } from "./held-input.ts";
+import { LayoutGate } from "./layout-gate.ts";
+import { RowLoader, unloadedFailure } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
@@ -125,6 +127,7 @@ export class Node {
   readonly #keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
   readonly #deps: Pick<NodeDeps, "config" | "rows">;
+  readonly #gate: LayoutGate;
   readonly #loader: RowLoader;
   readonly #journals: Journals;
   readonly #indexes: LocalIndexes;
@@ -198,6 +201,7 @@ export class Node {
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#deps = deps;
+    this.#gate = this.#createGate(deps);
     this.#loader = this.#createLoader(deps);
     this.#journals = this.#createJournals(deps);
     this.#indexes = this.#createIndexes(deps);
@@ -304,7 +308,8 @@ export class Node {
   /** Starts the requests that arrived in one turn of the event loop, in order. */
   request(now: Instant, requests: readonly ClientRequest[]): void {
     this.#now = now;
-    this.#startRequests(now, this.#loader.admitRequests(now, requests));
+    if (this.#gate.isOpen) this.#startRequests(now, this.#loader.admitRequests(now, requests));
+    else for (const request of requests) this.#gate.hold(now, { kind: "request", request });
   }
 
   #startRequests(now: Instant, requests: readonly ClientRequest[]): void {
@@ -323,7 +328,8 @@ export class Node {
   /** Starts requests that peers have forwarded, and that arrived together. */
   receiveForwarded(now: Instant, batch: readonly Forwarded[]): void {
     this.#now = now;
-    this.#startForwarded(now, this.#loader.admitForwarded(now, batch));
+    if (this.#gate.isOpen) this.#startForwarded(now, this.#loader.admitForwarded(now, batch));
+    else for (const each of batch) this.#gate.hold(now, { kind: "forwarded", forwarded: each });
   }
 
   #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
@@ -343,7 +349,7 @@ export class Node {
   /** See `CoordinatorFastPath.readLocal`. */
   readLocal(now: Instant, row: RowAddress, mode: BucketMode): LocalValue {
     this.#now = now;
-    if (this.#loader.isActive) return undefined;
+    if (this.#loader.isActive || !this.#gate.isOpen) return undefined;
     const value = this.#coordinator.readLocal(now, row, mode);
     if (value !== undefined) this.background.onClientOperation(now);
     return value;
@@ -388,6 +394,7 @@ export class Node {
     this.logs.flush(now);
     this.#outbox.close();
     this.#inputSource = undefined;
+    this.#gate.update(now);
   }
 
   /** Handles the loads that finished in one turn of the event loop. */
@@ -698,6 +705,12 @@ export class Node {
     return this.#layouts.report();
   }
 
+  /** Says why the node serves no requests yet, or is undefined once it knows the layout. */
+  get layoutWaitReason(): string | undefined {
+    const { freshness } = this.#layouts;
+    return freshness.isKnown ? undefined : freshness.waitReason;
+  }
+
   get isLayoutBehind(): boolean {
     return this.#layouts.isBehind;
   }
@@ -763,7 +776,7 @@ export class Node {
    */
   get openRequests(): number {
     return (
-      this.#coordinator.openCount + this.#loader.heldRequests + this.#peerEvents.leaveUnackedCount
+      this.#coordinator.openCount + this.#heldRequests + this.#peerEvents.leaveUnackedCount
     );
   }
 
@@ -844,6 +857,26 @@ export class Node {
     });
   }
 
+  get #heldRequests(): number {
+    return this.#gate.heldRequests + this.#loader.heldRequests;
+  }
+
+  #createGate({ config }: NodeDeps): LayoutGate {
+    return new LayoutGate({
+      config,
+      deadlines: this.#deadlines,
+      layouts: this.#layouts.freshness,
+      hasCapacity: (now, timeoutMs) => this.#coordinator.hasCapacity(now, timeoutMs),
+      makeRoom: (now) => this.#coordinator.makeRoom(now),
+      wallMs: () => this.#wall.ms,
+      reject: (request, from, failure) => this.#coordinator.rejectHeld(request, from, failure),
+      run: (now, input) =>
+        input.kind === "request"
+          ? this.#startRequests(now, this.#loader.admitRequests(now, [input.request]))
+          : this.#startForwarded(now, this.#loader.admitForwarded(now, [input.forwarded])),
+    });
+  }
+
   #createLoader(deps: NodeDeps): RowLoader {
     return new RowLoader({
       self: deps.id,
@@ -858,7 +891,7 @@ export class Node {
         if (input.kind === "message") return this.#drop(input.from, "expired");
         const { request, from } =
           input.kind === "request" ? { ...input, from: undefined } : input.forwarded;
-        this.#coordinator.rejectUnloaded(request, from);
+        this.#coordinator.rejectHeld(request, from, unloadedFailure(this.id));
       },
       run: (now, inputs) => this.#runLoaded(now, inputs),
     });
@@ -1066,8 +1099,9 @@ export class Node {
       scheduler: this.background,
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
       isRefilling: (partition) => this.isRefilling(partition),
-      mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
-      heldRequests: () => this.#loader.heldRequests,
+      mayBeBehind: () => this.#layouts.mayBeBehind(),
+      heldRequests: () => this.#heldRequests,
+      reconcileLayouts: (now, peer) => this.#layouts.reconcile(now, peer),
       inputSource: () => this.#inputSource,
     });
   }

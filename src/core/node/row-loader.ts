@@ -24,16 +24,13 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { batchKeysOf, decodeAtomicBatch } from "../protocol/atomic-batch.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
+import { type Failed, failed } from "../protocol/outcomes.ts";
 import { decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { RowLoads, RowRange } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
+import { afterWaiting, type HeldInput, type HeldRequest, requestOf } from "./held-input.ts";
 import { detached, type Message } from "./messages.ts";
-
-export type HeldInput =
-  | { readonly kind: "request"; readonly request: ClientRequest }
-  | { readonly kind: "forwarded"; readonly forwarded: Forwarded }
-  | { readonly kind: "message"; readonly from: NodeId; readonly message: Message };
 
 export interface RowLoaderDeps {
   readonly self: NodeId;
@@ -177,8 +174,8 @@ export class RowLoader implements KeyLoader {
     this.#release(now, ready);
   }
 
-  #holdRequest(now: Instant, input: Exclude<HeldInput, { kind: "message" }>): boolean {
-    const request = input.kind === "request" ? input.request : input.forwarded.request;
+  #holdRequest(now: Instant, input: HeldRequest): boolean {
+    const request = requestOf(input);
     const timeoutMs = this.#deps.timeoutMsOf(request);
     if (!this.#deps.hasCapacity(now, timeoutMs)) return false;
     const needs = needsOfRequest(request);
@@ -269,18 +266,19 @@ export class RowLoader implements KeyLoader {
     if (inputs.length > 0) this.#deps.run(now, inputs);
   }
 
-  /** A plan sees values as of the time in its request, so that time must not be stale. */
   #afterWaiting(input: HeldInput, waitedMs: number): HeldInput {
     if (input.kind === "message" || waitedMs === 0) return input;
-    const later = (request: ClientRequest): ClientRequest => ({
-      ...request,
-      wallMs: this.#deps.wallMs(),
-      timeoutMs: Math.max(1, this.#deps.timeoutMsOf(request) - waitedMs),
-    });
-    if (input.kind === "request") return { kind: "request", request: later(input.request) };
-    const { forwarded } = input;
-    return { kind: "forwarded", forwarded: { ...forwarded, request: later(forwarded.request) } };
+    const leftMs = Math.max(1, this.#deps.timeoutMsOf(requestOf(input)) - waitedMs);
+    return afterWaiting(input, leftMs, this.#deps.wallMs());
   }
+}
+
+/** The failure of a request whose rows the disk cannot deliver in time. */
+export function unloadedFailure(self: NodeId): Failed {
+  const detail =
+    `the disk of node ${self} has more reads to do than it can finish within the ` +
+    "timeout; nothing was written";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }
 
 /** A program chooses its keys while it runs, so only the key of its request is loaded. */

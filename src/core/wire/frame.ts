@@ -64,6 +64,7 @@ export const FRAME_KIND = {
   diskHealth: 43,
   rebalanceEnvelope: 44,
   condition: 45,
+  provisionalLayout: 46,
   sizeLimitEnvelope: 47,
 
   layoutRequest: 48,

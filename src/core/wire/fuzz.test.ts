@@ -146,6 +146,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   sizeLimitEnvelope: messageReencoder(FRAME_KIND.sizeLimitEnvelope),
   diskHealth: messageReencoder(FRAME_KIND.diskHealth),
   layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
+  provisionalLayout: messageReencoder(FRAME_KIND.provisionalLayout),
   layoutResponse: messageReencoder(FRAME_KIND.layoutResponse),
   statusRequest: (writer, _bytes, start, end) => {
     if (!decodeStatusRequest(start, end)) return false;

@@ -444,6 +444,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   ["commit-log", { kind: "commit-log", gcEpoch: 3, messages: logMessages() }],
   ["layout-ask", LAYOUT_REQUEST],
+  ["layout-provisional", layoutResponse(smallLayout(), true)],
   ["layout-told", layoutResponse(smallLayout())],
   ["layout-told-changing", layoutResponse(changingLayout())],
   ["layout-told-catalogue", layoutResponse(declaredLayout())],
@@ -849,7 +850,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 63]]);
+  const kindsByVersion = new Map([[1, 64]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

@@ -259,7 +259,8 @@ export function decodeMessage(
     case FRAME_KIND.layoutRequest:
       return reader.finished ? LAYOUT_REQUEST : undefined;
     case FRAME_KIND.layoutResponse:
-      return decodeLayoutResponse(reader);
+    case FRAME_KIND.provisionalLayout:
+      return decodeLayoutResponse(reader, kind === FRAME_KIND.provisionalLayout);
     default:
       return undefined;
   }
@@ -709,12 +710,13 @@ function decodeDiskHealth(reader: ByteReader): DiskHealthMessage | undefined {
 }
 
 function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void {
-  const frame = beginFrame(writer, FRAME_KIND.layoutResponse);
+  const kind = message.isProvisional ? FRAME_KIND.provisionalLayout : FRAME_KIND.layoutResponse;
+  const frame = beginFrame(writer, kind);
   writeLayout(writer, message.layout);
   endFrame(writer, frame);
 }
 
-function decodeLayoutResponse(reader: ByteReader): LayoutResponse | undefined {
+function decodeLayoutResponse(reader: ByteReader, isProvisional: boolean): LayoutResponse | undefined {
   const layout = readLayout(reader);
-  return layout !== undefined && reader.finished ? { kind: "layout-response", layout } : undefined;
+  return layout !== undefined && reader.finished ? { kind: "layout-response", layout, isProvisional } : undefined;
 }

@@ -104,7 +104,15 @@ export class GatewayBackend {
    * the declared one.
    */
   bucket(name: string, mode: WireMode | undefined, guard: ScopeGuard): Bucket<Uint8Array> {
-    return new Bucket(this.scope(guard), name, POOLED_BYTES_CODEC, { mode });
+    this.assertLayoutKnown();
+    const scope = { ...this.scope(guard), usesDefaultMode: () => mode === undefined };
+    return new Bucket(scope, name, POOLED_BYTES_CODEC, { mode });
+  }
+
+  /** Throws while the node's bucket settings may not be those of its cluster. */
+  assertLayoutKnown(): void {
+    const reason = this.node.host.node.layoutWaitReason;
+    if (reason !== undefined) this.#throwUnavailable(reason);
   }
 
   scope(guard: ScopeGuard): StoreScope {
@@ -123,6 +131,7 @@ export class GatewayBackend {
 
   /** Concurrent calls share one listing. It bypasses grants, so the caller must check them. */
   buckets(): Promise<BucketListing> {
+    this.assertLayoutKnown();
     const members = this.#rows ?? this.#throwUnavailable();
     this.#buckets ??= listBuckets(members, nearestReplica(this.node.host)).finally(() => {
       this.#buckets = undefined;
@@ -135,8 +144,7 @@ export class GatewayBackend {
     await Promise.all([this.#rows?.close(), this.#monitor?.close()]);
   }
 
-  #throwUnavailable(): never {
-    const problem = this.readiness.reasons.join("; ");
+  #throwUnavailable(problem: string = this.readiness.reasons.join("; ")): never {
     throw new GrammeError("UNAVAILABLE", problem, {
       retryable: true,
       hint: "Retry when the node is ready",

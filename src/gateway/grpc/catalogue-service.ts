@@ -37,6 +37,7 @@ const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
   return {
     listDeclaredBuckets: () => {
+      backend.assertLayoutKnown();
       const { entries } = backend.node.layout().catalogue;
       return {
         buckets: Object.fromEntries(entries.map(([name, each]) => [name, toMessage(each)])),

@@ -83,6 +83,8 @@ const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
   "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
 );
+/** The commands that do not depend on the settings of any bucket. */
+const STARTUP_COMMANDS = /^(?:auth|hello|ping|info|quit|client\|.*)$/;
 const NO_REPLY = new PushReply([]);
 const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
 
@@ -116,6 +118,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #isSocketWritable: () => boolean;
   /** Whether `session.afterReply` is running. */
   #isSettling = false;
+  /** Set while the next command waits for the node to learn the layout. */
+  #endLayoutWait: (() => void) | undefined = undefined;
   #isBlocked = false;
   #isAdmitted = false;
   #isServing = false;
@@ -199,6 +203,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   onClose(): void {
+    this.#endLayoutWait?.();
     this.#account.close();
     this.#session.isClosing = true;
     this.#session.server.blocked.unblock(this.#session);
@@ -297,7 +302,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.#enqueueReply(next);
       return true;
     }
-    if (!this.#canStart(next)) {
+    if (this.#waitsForLayout(next) || !this.#canStart(next)) {
       if (this.#waiting === undefined) this.#waitingBytes = bytesOfArgs(next);
       this.#waiting = next;
       return false;
@@ -340,6 +345,32 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     }
     if (session.transaction !== undefined) session.transaction.isAborted = true;
     return command;
+  }
+
+  /**
+   * A command that waits too long also ends its connection. The commands after a refused `SELECT`
+   * or `MULTI` would otherwise run in the wrong database, or outside of their transaction.
+   */
+  #waitsForLayout({ command }: Invocation<RedisCommand>): boolean {
+    const { host } = this.#session.server;
+    const reason = host.node.layoutWaitReason;
+    if (reason === undefined || this.#session.user === undefined) return false;
+    if (STARTUP_COMMANDS.test(command.name)) return false;
+    if (this.#endLayoutWait !== undefined) return true;
+    const timer = setTimeout(() => {
+      this.#enqueueReply(new ErrorReply(`LOADING ${reason}; connect again, or use another node`));
+      this.drain();
+    }, host.requestTimeoutMs);
+    const stopListening = host.onEvent(({ kind }) => {
+      if (kind !== "layout-known") return;
+      this.#endLayoutWait?.();
+      this.#deps.socketEnv.tick.addInput(this.#onInput);
+    });
+    this.#endLayoutWait = () => {
+      clearTimeout(timer);
+      stopListening();
+    };
+    return true;
   }
 
   #canStart(invocation: Invocation<RedisCommand>): boolean {

@@ -108,6 +108,7 @@ export class RespServer implements RespServerState {
         close: () => node.host.close(),
       },
       waitsForCapacity: true,
+      usesDefaultMode: () => true,
       retryBudget: retryBudget(),
       isClosed: false,
     };

@@ -150,6 +150,9 @@ export class BulkDataService {
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
+    if (request.kind !== "pubsub-request" && this.#host.node.layoutWaitReason !== undefined) {
+      return this.#reject(request, requester, "busy");
+    }
     if (request.kind === "versions-request") {
       return requester.respond(this.#journals.versions(request));
     }

@@ -21,6 +21,7 @@ class Fixture {
   readonly id = SETTINGS.id;
   readonly state = "running";
   readonly logs = { recovery: { hasAllVotes: true } };
+  readonly layoutWaitReason = undefined;
   hasVote = true;
   connected: readonly string[] = [];
   refill = REFILLED;

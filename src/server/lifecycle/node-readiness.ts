@@ -6,8 +6,8 @@
  *     otherwise                                          30 s after the start
  *
  * With regions, a quorum of the own region is enough. These waits are bounded and happen once, so
- * that a cluster can start and an outage does not cascade. The wait for a refill has no bound,
- * because the node lacks its data until then.
+ * that a cluster can start and an outage does not cascade. The waits for the layout and for a
+ * refill have no bound, because the node lacks its settings or its data until then.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
@@ -19,7 +19,7 @@ import type { Host, NodeQueries } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
   readonly host: Pick<Host, "id" | "state" | "layout"> & {
-    readonly node: Pick<NodeQueries, "refillReport"> & {
+    readonly node: Pick<NodeQueries, "refillReport" | "layoutWaitReason"> & {
       readonly logs: Pick<NodeQueries["logs"], "recovery">;
       layoutReport(): { readonly hasVote: boolean };
     };
@@ -60,7 +60,9 @@ export class NodeReadiness {
     this.#hasWaited = waitReason === undefined;
     const refill = this.#deps.host.node.refillReport(performance.now());
     const reasons = waitReason === undefined ? [] : [waitReason];
-    return refill.remaining === 0 ? reasons : [...reasons, formatRefill(refill)];
+    if (refill.remaining > 0) return [...reasons, formatRefill(refill)];
+    const { layoutWaitReason } = this.#deps.host.node;
+    return reasons.length > 0 || layoutWaitReason === undefined ? reasons : [layoutWaitReason];
   }
 
   /**

@@ -53,6 +53,7 @@ export interface StartupPhase {
 }
 
 export class StartupListener implements ListenerDelegate, ClientConnectionDelegate {
+  readonly isLayoutProvisional = true;
   readonly limits: ServerLimits;
   readonly requestTimeoutMs: number;
   readonly #context: StartupContext;

@@ -162,6 +162,7 @@ export type NodeQueries = Pick<
   | "isRefilling"
   | "isStaleDataHandedOver"
   | "layoutReport"
+  | "layoutWaitReason"
   | "load"
   | "openRequests"
   | "wall"

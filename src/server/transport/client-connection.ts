@@ -79,6 +79,8 @@ export interface ClientConnectionDelegate {
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void;
   handleBulkRequest(handleRequest: BulkRequest, requester: BulkRequester): void;
   layout(): Layout;
+  /** See `LayoutResponse.isProvisional`. */
+  readonly isLayoutProvisional: boolean;
   /** Returns the node's status as JSON. Only an admin gets the names of keys. */
   status(isAdmin: boolean): string;
   /** Returns the target for a relay to a member, or a rejection. The close frees the permit. */
@@ -209,7 +211,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       return this.frames.end(invalid.detail);
     }
     this.#layoutSentInWrite = this.frames.writeCount;
-    encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout()));
+    encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout(), this.#delegate.isLayoutProvisional));
   }
 
   /**

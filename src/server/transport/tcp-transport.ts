@@ -142,6 +142,11 @@ export class TcpTransport
   /** Starts accepting connections and dials the members. Startup has found nodes at `endpoints`. */
   start(endpoints: readonly string[], stored: readonly StoredEndpoint[]): void {
     this.#deps.listener.serve(this);
+    this.#host.onEvent(({ kind }) => {
+      if (kind !== "layout-known") return;
+      this.#layoutWithAddresses = undefined;
+      for (const client of this.#clients) client.sendLayout();
+    });
     this.updateLayout(this.#host.layout());
     for (const endpoint of endpoints) this.#discovery.guess(endpoint);
     void pollMembers(stored, this.#pollOptions(this.#closing.signal), (endpoint) => {
@@ -390,6 +395,10 @@ export class TcpTransport
       id === this.id ? formatAddress(this.#deps.advertise) : (this.#peers.get(id)?.address ?? "");
     this.#layoutWithAddresses ??= this.#host.layout().withAddresses(addressOf);
     return this.#layoutWithAddresses;
+  }
+
+  get isLayoutProvisional(): boolean {
+    return this.#host.node.layoutWaitReason !== undefined;
   }
 
   status(isAdmin: boolean): string {

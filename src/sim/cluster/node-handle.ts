@@ -127,6 +127,11 @@ export class NodeHandle {
     return this.#deps.host.wallMs;
   }
 
+  /** True if the node runs, but serves no requests until it knows the layout. */
+  get awaitsLayout(): boolean {
+    return this.#deps.host.awaitsLayout;
+  }
+
   get latestWallMs(): number {
     return this.#deps.host.latestWallMs;
   }

@@ -254,6 +254,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return node?.logs.recovery.hasAllVotes === true && node.layoutReport().hasVote;
   }
 
+  get awaitsLayout(): boolean {
+    return this.#node?.layoutWaitReason !== undefined;
+  }
+
   get hasLayoutVote(): boolean {
     return this.#node?.layoutReport().hasVote === true;
   }

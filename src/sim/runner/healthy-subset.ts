@@ -63,9 +63,15 @@ export class HealthySubset {
     }
   }
 
-  /** Removes nodes with a pending restore check, which may need the excluded nodes to finish. */
+  /**
+   * Removes nodes with a pending restore check, which may need the excluded nodes to finish. A new
+   * disk needs them too, to learn the layout, unless half of the nodes are left.
+   */
   excludeRestoring(): void {
     this.members = this.members.filter((id) => !this.#sim.isCheckingRestore(id));
+    const { length } = this.members;
+    if (length > 1 && 2 * length >= this.#sim.layout.nodes.length) return;
+    this.members = this.members.filter((id) => !this.#sim.node(id).awaitsLayout);
   }
 
   get areUp(): boolean {

@@ -58,7 +58,7 @@ export interface ClusterLayoutDeps {
   readonly actor: ActorId;
   /** The layout from the configuration. */
   readonly layout: Layout;
-  /** The operator accepts the stored data as current. See `LayoutFreshness.trust`. */
+  /** The operator accepts the stored data as current. */
   readonly trustRestoredData?: boolean;
   readonly config: LayoutConfig;
   /** See `NodeConfig.transferPageRows`. */
@@ -142,7 +142,7 @@ export class ClusterLayout implements Subsystem {
     const layout = (): Layout => this.current;
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, systemRows: this.#systemRows, effects, send, isUp };
-    this.#freshness = new LayoutFreshness(self, this.#systemRows, layout);
+    this.#freshness = this.#createFreshness();
     const firstId = random.integer(ID_START_MAX);
     const isRefilling = (partition: number): boolean => this.isRefilling(partition);
     this.#sender = new TransferSender({ ...shared, boot: firstId, layout, gcEpoch, isRefilling });
@@ -209,9 +209,20 @@ export class ClusterLayout implements Subsystem {
     return this.#persisted.current;
   }
 
-  /** Whether a later layout may exist: a peer reported one, or no peer has been seen yet. */
-  mayBeBehind(now: Instant): boolean {
-    return this.#freshness.mayBeBehind(now);
+  get freshness(): Pick<LayoutFreshness, "isKnown" | "mayServe" | "waitReason"> {
+    return this.#freshness;
+  }
+
+  /** Whether a later layout may exist: a peer reported one, or too few have been seen yet. */
+  mayBeBehind(): boolean {
+    return !this.#freshness.isKnown || this.#freshness.isBehind;
+  }
+
+  /** Exchanges layouts with a peer that has other bucket settings. Either one may be behind. */
+  reconcile(now: Instant, peer: NodeId): void {
+    if (!this.#persisted.shouldRequest(now, this.current.epoch + 1)) return;
+    this.#deps.effects.send(peer, layoutResponse(this.current));
+    this.#deps.effects.send(peer, LAYOUT_REQUEST);
   }
 
   /** Whether this node's rows of the partition must not count toward a read quorum yet. */
@@ -242,7 +253,6 @@ export class ClusterLayout implements Subsystem {
   start(now: Instant): void {
     this.#refill.start(now);
     this.#freshness.start(now);
-    if (this.#deps.trustRestoredData === true) this.#freshness.trust(now);
     this.#register.start(now);
     this.#cleanup.start(now);
     this.#receiver.onLayout(now, this.current);
@@ -271,7 +281,7 @@ export class ClusterLayout implements Subsystem {
   onPeerEpoch(now: Instant, peer: NodeId, epoch: number): void {
     // A voter also sends progress reports to itself.
     if (peer === this.#deps.self) return;
-    if (this.#freshness.observeEpoch(now, peer, epoch)) this.#progressReporter.scheduleNow(now);
+    if (this.#freshness.observeEpoch(peer, epoch)) this.#progressReporter.scheduleNow(now);
     if (this.#persisted.shouldRequest(now, epoch)) this.#deps.effects.send(peer, LAYOUT_REQUEST);
     this.#timer.update(now);
   }
@@ -283,6 +293,7 @@ export class ClusterLayout implements Subsystem {
    */
   onConnected(now: Instant, peer: NodeId, { layoutEpoch: epoch }: Hello): void {
     this.onPeerEpoch(now, peer, epoch);
+    this.#freshness.onConnected(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
     this.#refill.onConnected(now, peer);
     this.#endInput(now);
@@ -293,6 +304,7 @@ export class ClusterLayout implements Subsystem {
 
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#downtime.onLost(now, peer);
+    this.#freshness.onPeerLost(now, peer);
     this.#refill.onPeerLost(now, peer);
     this.#receiver.onPeerLost(peer);
     this.#cleanup.onPeerLost(peer);
@@ -359,6 +371,17 @@ export class ClusterLayout implements Subsystem {
   #createTimer(): WorkTimer {
     const work = { dueAt: () => this.#dueAt(), run: (now: Instant) => this.#run(now) };
     return new WorkTimer(this.#deps.deadlines, work);
+  }
+
+  #createFreshness(): LayoutFreshness {
+    const { self, effects, trustRestoredData } = this.#deps;
+    return new LayoutFreshness({
+      self,
+      systemRows: this.#systemRows,
+      layout: () => this.current,
+      isTrusted: trustRestoredData === true,
+      onKnown: () => effects.emit({ kind: "layout-known", epoch: this.current.epoch }),
+    });
   }
 
   #createSystemRows(): SystemRows {
@@ -490,6 +513,7 @@ export class ClusterLayout implements Subsystem {
     const layout = this.current;
     this.#adoptedAt = now;
     this.#deps.effects.emit({ kind: "layout-adopted", epoch: layout.epoch });
+    this.#freshness.advance(now);
     this.#register.onLayout(now);
     const fences = this.#earlyFences;
     this.#earlyFences = [];

@@ -14,9 +14,11 @@ test("layout freshness: on a new disk, only another node confirms the layout, no
   const spec = { epoch: 1, clusterId: "test", replicas: 1, partitionCount: 16, nodes };
   const layout = planLayout(balancedPlacement, spec) as Layout;
   const rows = { getStamped: () => undefined, putStamped: () => {} } as unknown as SystemRows;
-  const freshness = new LayoutFreshness(nodeId("a"), rows, () => layout);
-  freshness.observeEpoch(0, nodeId("a~w1"), 1);
-  assert.equal(freshness.mayBeBehind(1_000), true);
-  freshness.observeEpoch(0, nodeId("b~w1"), 1);
-  assert.equal(freshness.mayBeBehind(1_000), false);
+  const deps = { systemRows: rows, layout: () => layout, isTrusted: false, onKnown: () => {} };
+  const freshness = new LayoutFreshness({ self: nodeId("a"), ...deps });
+  freshness.onConnected(0, nodeId("a~w1"), 1);
+  freshness.advance(1_000);
+  assert.equal(freshness.isKnown, false);
+  freshness.onConnected(1_000, nodeId("b~w1"), 1);
+  assert.equal(freshness.isKnown, true);
 });

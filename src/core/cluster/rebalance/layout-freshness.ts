@@ -1,25 +1,28 @@
 /**
- * Tracks the layout epochs that peers report, to decide whether this node's layout may be outdated.
+ * Decides whether this node knows the cluster's layout, which includes the bucket settings. Until
+ * then it serves no request. It must have adopted the latest epoch that a peer announced when it
+ * connected, and have heard from enough nodes. The counts include this node.
  *
- *     a peer has been seen                  outdated if any peer reported a later epoch
- *     no peer since this boot               assumed current after a short grace period
- *     no peer ever with this disk           unknown, so assumed outdated
+ *                            at once          after a short grace period
+ *     new or restored disk   all nodes        half of the nodes, and at least two
+ *     its own disk           a majority       none
  *
- * A new or restored disk may replace one whose partitions have moved to other nodes. On its own,
- * such a node would return "not found" for every key written since.
+ * A node with its own disk is like one that is cut off, and serves with the settings that it has.
+ * A new or restored disk has no such settings. The first peer to connect may be empty too, so the
+ * others get time to connect. If half of the nodes know no later layout, the cluster is new.
  *
- * Contact with a peer is remembered in rows that are stamped with the node's actor ID (see
- * `system-rows.ts`). A node takes a new actor when its disk was restored or copied, so the rows
- * from before then no longer count.
+ * A disk counts as the node's own once it has taken part in the cluster. That is remembered in rows
+ * that are stamped with the node's actor ID (see `system-rows.ts`). A node takes a new actor when
+ * its disk was restored or copied, so the rows from before then no longer count.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import type { SystemRows, StampedRowName } from "./system-rows.ts";
 
-/** An empty stamped row that records that this actor has seen another member. */
+/** An empty stamped row that records that this actor has known the cluster's layout. */
 const PEER_SEEN_ROW = "met";
 const PEER_CONTACT_GRACE_MS = 500;
 /**
@@ -27,72 +30,135 @@ const PEER_CONTACT_GRACE_MS = 500;
  * unnecessary, but it stores no vote while another voter has never been up.
  */
 const VOTES_WITHIN_MS = 10_000;
+const REPORTED_NODES_MAX = 3;
 const NEVER = Number.POSITIVE_INFINITY;
+
+export interface LayoutFreshnessDeps {
+  readonly self: NodeId;
+  readonly systemRows: SystemRows;
+  readonly layout: () => Layout;
+  /** The operator accepts the stored data as current. */
+  readonly isTrusted: boolean;
+  /** Called once, unless the layout is known from the start. */
+  readonly onKnown: () => void;
+}
 
 export class LayoutFreshness {
   readonly #self: NodeId;
   readonly #systemRows: SystemRows;
   readonly #layout: () => Layout;
-  #hasSeenPeer: boolean;
+  readonly #onKnown: () => void;
+  readonly #isTrusted: boolean;
+  readonly #hasOwnDisk: boolean;
+  /** The nodes that have connected during this boot. The workers of a node share its disk. */
+  readonly #heard: Set<NodeId>;
+  /** The peers that connected with a later epoch than this node has adopted. */
+  readonly #ahead: Map<NodeId, number> = new Map();
+  #isKnown: boolean;
+  #graceEndsAt: Instant = NEVER;
+  #isGraceOver = false;
   #stampAt: Instant = NEVER;
-  #startedAt: Instant = Number.NEGATIVE_INFINITY;
   #latest = 0;
 
-  constructor(self: NodeId, systemRows: SystemRows, layout: () => Layout) {
+  constructor({ self, systemRows, layout, isTrusted, onKnown }: LayoutFreshnessDeps) {
     this.#self = self;
     this.#systemRows = systemRows;
     this.#layout = layout;
-    this.#hasSeenPeer = this.#hasProofOfContact;
+    this.#onKnown = onKnown;
+    this.#isTrusted = isTrusted;
+    this.#hasOwnDisk = isTrusted || this.#hasProofOfContact;
+    this.#heard = new Set([nodeOf(self)]);
+    this.#isKnown = this.#unheard.length === 0;
   }
 
+  /** Once this is true, it stays true until the node stops. */
+  get isKnown(): boolean {
+    return this.#isKnown;
+  }
+
+  /** A node that was cut off also waits for the layout that it has missed. */
+  get mayServe(): boolean {
+    return this.#isKnown && this.#ahead.size === 0;
+  }
+
+  /** Whether any message from a peer has revealed a later layout. */
   get isBehind(): boolean {
     return this.#latest > this.#layout().epoch;
   }
 
-  mayBeBehind(now: Instant): boolean {
-    if (this.#latest > 0) return this.isBehind;
-    if (this.#layout().workers.size === 1) return false;
-    return !this.#hasSeenPeer || now < this.#startedAt + PEER_CONTACT_GRACE_MS;
+  /** Explains why `mayServe` is false. */
+  get waitReason(): string {
+    const problem = `${nodeName(this.#self)} does not know the cluster's current settings yet`;
+    if (this.#isKnown || this.#ahead.size > 0) return `${problem}, and is fetching them`;
+    const names = this.#unheard.slice(0, REPORTED_NODES_MAX).map(nodeName).join(", ");
+    return `${problem}, and is waiting for other members, such as ${names}`;
   }
 
   start(now: Instant): void {
-    this.#startedAt = now;
+    if (this.#isTrusted) this.#stampAt = now;
+    this.advance(now);
   }
 
-  /** Treats the layout as current from now on, because the operator has vouched for the data. */
-  trust(now: Instant): void {
-    this.#hasSeenPeer = true;
-    this.#stampAt = now;
+  onConnected(now: Instant, peer: NodeId, epoch: number): void {
+    this.#heard.add(nodeOf(peer));
+    this.#ahead.set(peer, epoch);
+    this.advance(now);
+  }
+
+  /** A new or restored disk keeps waiting for the peer's layout. */
+  onPeerLost(now: Instant, peer: NodeId): void {
+    if (this.#isKnown || this.#hasOwnDisk) this.#ahead.delete(peer);
     this.advance(now);
   }
 
   /** Returns true if the epoch is higher than any seen before. */
-  observeEpoch(now: Instant, peer: NodeId, epoch: number): boolean {
+  observeEpoch(peer: NodeId, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
-    // Another worker of this node shares its disk, so it cannot confirm that the layout is current.
     const { epoch: own, workers } = this.#layout();
     if (workers.size > 1 && epoch <= own && nodeOf(peer) === nodeOf(this.#self)) return false;
-    if (this.#latest === 0 && !this.#hasSeenPeer) {
-      this.#stampAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
-    }
     this.#latest = epoch;
-    this.advance(now);
     return true;
   }
 
   get nextDeadline(): Instant {
-    return this.#stampAt;
+    return Math.min(this.#stampAt, this.#isKnown || this.#isGraceOver ? NEVER : this.#graceEndsAt);
   }
 
+  /** Also call this when a layout has been adopted. */
   advance(now: Instant): void {
+    const layout = this.#layout();
+    for (const [peer, epoch] of this.#ahead) if (epoch <= layout.epoch) this.#ahead.delete(peer);
+    if (!this.#isKnown) this.#checkKnown(now);
     if (now < this.#stampAt) return;
     this.#stampAt = NEVER;
     // A node that is behind or not yet a member needs no such row. It is about to receive a layout,
     // and writes the stamped "witness" row when it stores that.
-    if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#hasProofOfContact) {
-      return;
-    }
+    if (this.isBehind || layout.node(this.#self) === undefined || this.#hasProofOfContact) return;
     this.#systemRows.putStamped(PEER_SEEN_ROW, EMPTY_BYTES, () => {});
+  }
+
+  #checkKnown(now: Instant): void {
+    const count = this.#nodes.length;
+    const heard = count - this.#unheard.length;
+    const hasMinimum = this.#hasOwnDisk || (heard > 1 && 2 * heard >= count);
+    const graceEndsAt = Math.min(this.#graceEndsAt, now + PEER_CONTACT_GRACE_MS);
+    this.#graceEndsAt = hasMinimum ? graceEndsAt : NEVER;
+    this.#isGraceOver = now >= this.#graceEndsAt;
+    const needsNoGrace = this.#hasOwnDisk ? 2 * heard > count : heard === count;
+    if (this.#ahead.size > 0 || !(needsNoGrace || this.#isGraceOver)) return;
+    this.#isKnown = true;
+    if (!this.#hasOwnDisk) this.#stampAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
+    this.#onKnown();
+  }
+
+  /** The nodes of the layout, except those that an operator has declared lost. */
+  get #nodes(): readonly NodeId[] {
+    const { workers, change } = this.#layout();
+    return [...workers.keys()].filter((node) => change?.lost.includes(node) !== true);
+  }
+
+  get #unheard(): readonly NodeId[] {
+    return this.#nodes.filter((node) => !this.#heard.has(node));
   }
 
   /** Whether a row stamped with this node's actor ID shows that it has been in the cluster. */

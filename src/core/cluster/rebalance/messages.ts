@@ -152,6 +152,8 @@ export interface LayoutRequest {
 export interface LayoutResponse {
   readonly kind: "layout-response";
   readonly layout: Layout;
+  /** Tells a client that the node is starting, and that the cluster may have a later layout. */
+  readonly isProvisional: boolean;
 }
 
 export function rebalanceEnvelope(payload: LayoutMessage): RebalanceEnvelope {
@@ -160,6 +162,6 @@ export function rebalanceEnvelope(payload: LayoutMessage): RebalanceEnvelope {
 
 export const LAYOUT_REQUEST: LayoutRequest = { kind: "layout-request" };
 
-export function layoutResponse(layout: Layout): LayoutResponse {
-  return { kind: "layout-response", layout };
+export function layoutResponse(layout: Layout, isProvisional = false): LayoutResponse {
+  return { kind: "layout-response", layout, isProvisional };
 }

@@ -39,7 +39,7 @@ export interface RowRefill {
   isRefilling(partition: number): boolean;
   refillAgain(now: Instant, partition: number): void;
   /** Whether other nodes may have a later layout. */
-  mayBeBehind(now: Instant): boolean;
+  mayBeBehind(): boolean;
 }
 
 /** What a refill has learned about the other replicas of its partitions. */
@@ -314,7 +314,7 @@ export class LogRecovery implements DeadlineTarget {
     const { store, layout, acceptor, self, isVolatile } = this.#env;
     const { states, request } = survey;
     const { partition } = request;
-    if (this.#isOutdated(survey) || this.#refill.mayBeBehind(now)) return;
+    if (this.#isOutdated(survey) || this.#refill.mayBeBehind()) return;
     if (!this.#awaited(partition).every((node) => states.has(node))) return;
     const log = store.log(partition);
     const tail = laterTail(log.tail, survey.tail);

@@ -64,7 +64,7 @@ import type { Plan } from "./plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
 import { ProgramQueues } from "./program-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
-import { DeferredRead } from "./deferred-read.ts";
+import { DeferredRequest } from "./deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
 import { firstResponsive, ForwardOperation } from "./forward.ts";
 import { HandoverWait, hasLocalRole, roleOfRequest } from "./handover-wait.ts";
@@ -107,7 +107,7 @@ export interface CoordinatorDeps extends Omit<
   | "restart"
   | "awaitOverwrite"
 > {
-  /** The number of requests that wait for their rows. They count toward the in-flight limit. */
+  /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
   readonly random: Random;
   readonly scheduler: BackgroundScheduler;
@@ -139,7 +139,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly wall: WallTime;
   readonly gcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
-  readonly mayBeBehind: (now: Instant) => boolean;
+  readonly mayBeBehind: () => boolean;
+  readonly reconcileLayouts: (now: Instant, peer: NodeId) => void;
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
@@ -183,6 +184,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
+    this.reconcileLayouts = deps.reconcileLayouts;
     this.inputSource = deps.inputSource;
     this.#scheduler = deps.scheduler;
     this.#heldRequests = deps.heldRequests;
@@ -284,12 +286,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.#start(now, operation);
   }
 
-  /** Rejects a request whose rows the disk cannot deliver in time. */
-  rejectUnloaded(request: ClientRequest, forwarder: NodeId | undefined): void {
-    const detail =
-      `the disk of node ${this.self} has more reads to do than it can finish within the ` +
-      "timeout; nothing was written";
-    this.#reject(request, forwarder, failed("OVERLOADED", detail, { retryAfterMs: 50 }));
+  /** Rejects a request that has waited in vain for its rows or for the layout. */
+  rejectHeld(request: ClientRequest, forwarder: NodeId | undefined, failure: Failed): void {
+    this.#reject(request, forwarder, failure);
   }
 
   /** Runs a step of a transaction's program. It fails if the transaction has ended. */
@@ -627,6 +626,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     isNew: boolean,
   ): CoordinatorOperation | Failed {
     const { request, replicas, epoch } = admitted;
+    if (admitted.isDeferred === true) return new DeferredRequest(this, admitted);
     if (!replicas.includes(this.self)) {
       if (!request.forwarded) return new ForwardOperation(this, admitted);
       return failed(
@@ -662,7 +662,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
     const { request, rowId, readNeeded, needsIndex } = admitted;
-    if (readNeeded === 1 && this.mayBeBehind(now)) return new DeferredRead(this, admitted);
+    if (readNeeded === 1 && this.mayBeBehind()) return new DeferredRequest(this, admitted);
     if (request.operation === "range") return new RangeOperation(this, admitted);
     if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
       return new CollectionRead(this, admitted);
@@ -735,7 +735,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     forwarderDigest?: ForwarderDigest,
   ): AdmittedRequest | Failed {
     const { key } = received;
-    const settings = received.forwarded ? undefined : this.layout().catalogue.of(key);
+    const isInternal = received.forwarded && forwarder === undefined;
+    const settings = isInternal ? undefined : this.layout().catalogue.of(key);
     const mismatch = settings && checkDeclaredMode(received, settings);
     if (mismatch !== undefined) return mismatch;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);

@@ -219,6 +219,7 @@ export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
   readonly mayGoBack?: true;
+  readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;
   readonly skipsHandover?: boolean;
   readonly startedAt?: Instant;
@@ -286,7 +287,9 @@ export interface CoordinatorEnv extends TimerEnv {
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
   /** Whether other nodes may have a newer layout than this node. */
-  mayBeBehind(now: Instant): boolean;
+  mayBeBehind(): boolean;
+  /** Exchanges layouts with a peer that has other bucket settings. */
+  reconcileLayouts(now: Instant, peer: NodeId): void;
   /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */
   isRefilling(partition: number): boolean;
 }

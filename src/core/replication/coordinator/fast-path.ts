@@ -232,7 +232,7 @@ export class CoordinatorFastPath {
     }
     const settings = layout.catalogue.of(key);
     if ((settings?.mode ?? mode) !== mode || settings?.r !== undefined) return undefined;
-    if (route.readNeeded > 1 || env.mayBeBehind(now)) return undefined;
+    if (route.readNeeded > 1 || env.mayBeBehind()) return undefined;
     if (env.isRefilling(partition)) return undefined;
     const bytes = env.localReplica.recordBytes(partition, key);
     const value = typeof bytes === "object" ? onlyValueOf(bytes)?.value : undefined;
@@ -311,7 +311,7 @@ export class CoordinatorFastPath {
     if (operation !== "get" && operation !== "put") return false;
     // A forwarded get has the digest of its forwarder, which a fast request cannot use.
     if (received.forwarded && (forwarder === undefined || operation !== "put")) return false;
-    const settings = received.forwarded ? undefined : layout.catalogue.of(key);
+    const settings = layout.catalogue.of(key);
     if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     if (!isPlain(request)) return false;
@@ -343,7 +343,7 @@ export class CoordinatorFastPath {
   #tryGet(fast: FastRequest, remainingMs: number): boolean {
     const env = this.#env;
     const { id, route, batch, request } = fast;
-    if (route.readNeeded === 1 && env.mayBeBehind(batch.startedAt)) return false;
+    if (route.readNeeded === 1 && env.mayBeBehind()) return false;
     for (let missing = route.readNeeded - 1; missing > 0; missing--) {
       const replica = this.#cheapest(fast);
       if (replica < 0) return false;

@@ -106,6 +106,10 @@ export class ForwardOperation extends CoordinatorOperation {
     if (timing !== undefined) this.admitted.timer.onForwardResponse(now, timing);
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);
+    if (outcome.kind === "failed" && outcome.code === "MODE_MISMATCH" && this.#isAwaited(now)) {
+      this.env.reconcileLayouts(now, from);
+      return this.env.restart(now, this.admitted.id, { isDeferred: true });
+    }
     if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code)) {
       // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);

@@ -82,6 +82,8 @@ export interface AdmittedRequest {
   readonly skipsStall?: boolean;
   /** Set if the request has waited for a handover. */
   readonly skipsHandover?: boolean;
+  /** Set while the request waits because its coordinator has another mode for the bucket. */
+  readonly isDeferred?: boolean;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;

@@ -35,7 +35,7 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export type GatewayHost = Pick<
   Host,
-  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log" | "wallMs"
+  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log" | "wallMs" | "node" | "onEvent" | "requestTimeoutMs"
 >;
 
 /** The part of a session that a keyspace uses. */
@@ -146,7 +146,7 @@ export class SessionKeyspace implements Keyspace {
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
     const { options, server } = this.#session;
-    const { scope } = server;
+    const scope = scopeFor(server.scope, options);
     const declared = server.host.layout().catalogue.of(original.key)?.mode;
     const mode = options.mode === "default" ? (declared ?? "overwrite") : options.mode;
     const isUnchanged = options === DEFAULT_SESSION_OPTIONS && mode === original.mode;
@@ -155,6 +155,11 @@ export class SessionKeyspace implements Keyspace {
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
     new Call(scope, request, RETRY_OPTIONS, caller, this.#session.client).start();
   }
+}
+
+/** A request follows a change of its bucket's mode, unless the connection has chosen a mode. */
+export function scopeFor(scope: CallScope, { mode }: { readonly mode: string }): CallScope {
+  return mode === "default" ? scope : { ...scope, usesDefaultMode: () => false };
 }
 
 /** Sends a request unchanged, ignoring the connection's request options. */

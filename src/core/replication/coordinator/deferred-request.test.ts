@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Outcome } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { DeferredRead } from "./deferred-read.ts";
+import { DeferredRequest } from "./deferred-request.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import { RequestTimer } from "./request-timer.ts";
 
@@ -26,7 +26,7 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
     close: () => {},
   } as unknown as CoordinatorEnv;
   const request = { id: 1, operation: "get" };
-  const read = new DeferredRead(env, {
+  const read = new DeferredRequest(env, {
     ...{ id: 7, request, replicas: [], readNeeded: 1, startedAt: 100, deadlineAt: 200 },
     timer: new RequestTimer(env, 100),
   } as unknown as AdmittedRequest);
@@ -34,7 +34,7 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
   return { deadlines, outcomes, learn: () => (isBehind = false) };
 }
 
-test("deferred read: restarts as soon as the newer layout arrives", () => {
+test("deferred request: restarts as soon as the newer layout arrives", () => {
   const { deadlines, outcomes, learn } = started();
   deadlines.advance(150);
   assert.deepEqual(outcomes, []);
@@ -43,7 +43,7 @@ test("deferred read: restarts as soon as the newer layout arrives", () => {
   assert.deepEqual(outcomes, ["restarted"]);
 });
 
-test("deferred read: fails at its deadline if the layout may still be out of date", () => {
+test("deferred request: fails at its deadline if the layout may still be out of date", () => {
   const { deadlines, outcomes } = started();
   for (let now = 105; now <= 210; now += 5) deadlines.advance(now);
   assert.deepEqual(outcomes, ["QUORUM_NOT_MET"]);

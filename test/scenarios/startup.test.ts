@@ -1,0 +1,142 @@
+/** No request runs with outdated bucket settings because a node has just started. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LayoutGate } from "#src/core/node/layout-gate.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { patchGetter } from "#src/sim/mutations/patch.ts";
+import type { BootMode } from "#src/sim/storage/simulated-storage.ts";
+import { dropMessages } from "../support/drop-messages.ts";
+
+const TTL_MS = 5_000;
+
+function finish(sim: Simulation, operation: ClientOperation): ClientOperation["entry"] {
+  assert.ok(sim.runUntil(() => operation.isDone, { within: 10_000 }));
+  return operation.entry;
+}
+
+function started(nodes = 3): Simulation {
+  const sim = new Simulation({ seed: 1, nodes });
+  sim.runFor(3_000);
+  return sim;
+}
+
+function dropLayouts(sim: Simulation, node: string): () => void {
+  return dropMessages(sim, ({ kind }, to) => kind === "layout-response" && to === node);
+}
+
+function valuesAfterTtl(sim: Simulation): unknown {
+  sim.runFor(2 * TTL_MS);
+  return finish(sim, sim.client("reader").get("k", { node: "n1" })).returned;
+}
+
+/** Writes through n3 as soon as it is back. The bucket got its TTL while n3 was down. */
+function writeOnReturn(boot: BootMode): unknown {
+  const sim = started();
+  sim.node("n3").crash();
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.runFor(1_000);
+  sim.node("n3").slowDisk(50);
+  sim.node("n3").restart(boot);
+  sim.runFor(20);
+  // The preferred coordinator of this key is n3, so no other node examines the request.
+  const key = Array.from({ length: 100 }, (_, at) => `k${at}`).find((name) => {
+    return sim.replicas(sim.client("reader").get(name, { node: "n1" }).entry.key)[0] === "n3";
+  })!;
+  assert.equal(finish(sim, sim.client("c1").put(key, "v", { node: "n3" })).status, "ok");
+  sim.runFor(2 * TTL_MS);
+  return finish(sim, sim.client("reader").get(key, { node: "n1" })).returned;
+}
+
+for (const boot of ["new-identity", "unclean"] as const) {
+  test(`startup: the first write after the boot "${boot}" gets the bucket's TTL`, () => {
+    assert.deepEqual(writeOnReturn(boot), []);
+  });
+}
+
+test("startup: with the injected bug that an empty node serves at once, a key lacks its TTL", (t) => {
+  t.after(patchGetter(LayoutGate.prototype, "isOpen", () => true));
+  const sim = started();
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.runFor(1_000);
+  sim.node("n3").crash();
+  sim.network.partition(["n3"]);
+  sim.node("n3").restart("new-identity");
+  finish(sim, sim.client("c1").put("k", "v", { node: "n3", w: 1 }));
+  sim.network.heal();
+  assert.deepEqual(valuesAfterTtl(sim), ["v"]);
+});
+
+test("startup: a minority of empty nodes refuses every request, without any effect", () => {
+  const sim = started(5);
+  for (const node of ["n4", "n5"]) sim.node(node).crash();
+  sim.network.partition(["n4", "n5"]);
+  for (const node of ["n4", "n5"]) sim.node(node).restart("new-identity");
+  sim.runFor(5_000);
+  for (const key of ["a", "b", "c", "k"]) {
+    const put = sim.client("c1").put(key, "v", { node: "n4", w: 1 });
+    assert.equal(finish(sim, put).code, "QUORUM_NOT_MET");
+  }
+  sim.network.heal();
+  assert.deepEqual(valuesAfterTtl(sim), []);
+});
+
+test("startup: two empty nodes of three give the third one time to connect", () => {
+  const sim = started();
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.runFor(1_000);
+  for (const node of ["n2", "n3"]) sim.node(node).crash();
+  sim.network.partition(["n1"]);
+  for (const node of ["n2", "n3"]) sim.node(node).restart("new-identity");
+  const put = sim.client("c1").put("k", "v", { node: "n2" });
+  sim.runFor(200);
+  sim.network.heal();
+  assert.equal(finish(sim, put).status, "ok");
+  assert.deepEqual(valuesAfterTtl(sim), []);
+});
+
+test("startup: a new cluster serves with a majority of its nodes", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3 });
+  sim.node("n3").crash();
+  assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: "n1" })).status, "ok");
+});
+
+/** Returns a cluster with a node that is no replica of the key `k`. */
+function withForwarder(): { sim: Simulation; forwarder: string; replicas: readonly string[] } {
+  const sim = started(7);
+  const replicas = sim.replicas(finish(sim, sim.client("c1").get("k")).key);
+  return { sim, replicas, forwarder: sim.nodes.findLast((node) => !replicas.includes(node))! };
+}
+
+test("startup: the coordinator applies a TTL that the forwarder does not know", () => {
+  const { sim, forwarder } = withForwarder();
+  dropLayouts(sim, forwarder);
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.runFor(500);
+  assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
+  assert.deepEqual(valuesAfterTtl(sim), []);
+});
+
+test("startup: a forwarder with an old mode is refused, and fetches the layout", () => {
+  const { sim, forwarder } = withForwarder();
+  const deliver = dropLayouts(sim, forwarder);
+  sim.changeBucket("overwrite", { mode: "linearizable" }, "n1");
+  sim.runFor(500);
+  deliver();
+  const put = sim.client("c1").put("k", "v", { node: forwarder });
+  assert.equal(finish(sim, put).code, "MODE_MISMATCH");
+  assert.equal(sim.node(forwarder).layoutEpoch, sim.layout.epoch);
+});
+
+test("startup: a coordinator with an old mode gets the layout, and runs the request", () => {
+  const { sim, forwarder, replicas } = withForwarder();
+  sim.changeBucket("overwrite", { mode: "lww" }, forwarder);
+  sim.runFor(2_000);
+  const deliver = dropMessages(sim, ({ kind }, to) => {
+    return kind === "layout-response" && replicas.includes(to);
+  });
+  sim.changeBucket("overwrite", { mode: "overwrite" }, forwarder);
+  sim.runFor(500);
+  deliver();
+  assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
+});
