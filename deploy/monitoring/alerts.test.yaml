@@ -496,6 +496,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="join-missing"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="join-missing"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeJoinMissing, eval_time: 14m, exp_alerts: [] }
+      - alertname: GrammeJoinMissing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A node would start a second cluster if it lost its data.
+              runbook: docs/reference/alerts.md#grammejoinmissing
+
+  - interval: 1m
+    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="memory-full"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="memory-full"}

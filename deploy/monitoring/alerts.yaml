@@ -69,6 +69,14 @@ groups:
           summary: "A node cannot vote on the logs of linearizable buckets."
           runbook: docs/reference/alerts.md#grammelogsrecovering
 
+      - alert: GrammeJoinMissing
+        expr: max by (namespace, job) (gramme_problems{code="join-missing"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node would start a second cluster if it lost its data."
+          runbook: docs/reference/alerts.md#grammejoinmissing
+
       - alert: GrammeRefillBlocked
         expr: gramme_refill_blocking_members > 0
         for: 10m

@@ -112,6 +112,8 @@ test("workers: the first node of a grown cluster stops if it has lost its data",
   await output(start(`--id n1 --listen ${second} --join ${first}`), /--add n1=/);
   const added = await gramme(["layout", "apply", "--add", `n1=${second}`, "--node", first]);
   assert.equal(added.code, 0, added.stderr);
+  const { stdout } = await gramme(["status", "--node", first]);
+  assert.deepEqual(stdout.match(/\w+(?= would start a second cluster)/g), ["n0"]);
   assert.equal(await n0.stop(), 0);
   for (const seeds of ["", ` --seeds ${second}`]) {
     const alone = start(flags + seeds);

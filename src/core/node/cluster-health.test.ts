@@ -102,6 +102,7 @@ test("cluster health: only warnings degrade the cluster", () => {
   assert.equal(judge({ hintBacklogs: [["n1", 1]] }, {}, {}), "degraded, hints-waiting n1");
   assert.equal(judge(certificate(true), {}, {}), "degraded, certificate-expired n0");
   assert.equal(judge(certificate(false), {}, {}), "healthy, certificate-expiring n0");
+  assert.equal(judge({ startsAlone: true }, {}, {}), "healthy, join-missing n0");
   assert.equal(judge({ isMemoryLow: true }, {}, {}), "healthy, memory-low n0");
   assert.equal(judge({ isMemoryLow: true, full: "memory" }, {}, {}), "degraded, memory-full n0");
 });

@@ -283,6 +283,9 @@ class Assessment {
     else if (certificate !== null) {
       add("certificate-expiring", `has a certificate that expires at ${certificate.expiresAt}`);
     }
+    if (member.startsAlone && this.#layout.workers.size > 1) {
+      add("join-missing", "would start a second cluster if it lost its data");
+    }
     if (gcDelay !== "") add("tombstones-waiting", gcDelay);
   }
 

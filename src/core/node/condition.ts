@@ -57,6 +57,8 @@ export interface NodeCondition extends CoreCondition {
   readonly waitsFor: readonly string[];
   /** True for a terminated pod that delays its restart, because the cluster needs it. */
   readonly isWaitingToStop: boolean;
+  /** Whether the member's settings let it start a cluster by itself if its disk is empty. */
+  readonly startsAlone: boolean;
   /** The number of hints that a stop would lose, because the member has no data directory. */
   readonly volatileHints: number;
   /** Whether the rows and indexes are close to their share of the memory, or fill it. */
@@ -86,6 +88,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   state: "running",
   waitsFor: [],
   isWaitingToStop: false,
+  startsAlone: false,
   volatileHints: 0,
   isMemoryLow: false,
   certificate: null,

@@ -775,9 +775,7 @@ export class Node {
    * The number of requests and shutdown pings that still await a response. It is 0 on an idle node.
    */
   get openRequests(): number {
-    return (
-      this.#coordinator.openCount + this.#heldRequests + this.#peerEvents.leaveUnackedCount
-    );
+    return this.#coordinator.openCount + this.#heldRequests + this.#peerEvents.leaveUnackedCount;
   }
 
   /** The number of further requests that fit the coordinator's limit of requests in flight. */

@@ -30,6 +30,7 @@ export type ProblemCode =
   | "certificate-expired"
   | "hints-waiting"
   | "node-starting"
+  | "join-missing"
   | "memory-low"
   | "certificate-expiring"
   | "tombstones-waiting";
@@ -103,6 +104,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),
   "hints-waiting": kind("warning", "HintsNotDelivered", "See gramme hints."),
   "node-starting": kind("notice", "NodeNotReady", "Wait, and stop no other node meanwhile."),
+  "join-missing": kind(
+    "notice",
+    "JoinMissing",
+    "Restart it with --join and the addresses of other members. With --kademlia, use --seeds. " +
+      "With --bootstrap-expect, raise that number to 2.",
+  ),
   "memory-low": kind("notice", "MemoryNearLimit", MORE_MEMORY),
   "certificate-expiring": kind("notice", "CertificateExpiresSoon", "Renew the certificate."),
   "tombstones-waiting": kind(

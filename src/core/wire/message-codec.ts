@@ -716,7 +716,12 @@ function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void
   endFrame(writer, frame);
 }
 
-function decodeLayoutResponse(reader: ByteReader, isProvisional: boolean): LayoutResponse | undefined {
+function decodeLayoutResponse(
+  reader: ByteReader,
+  isProvisional: boolean,
+): LayoutResponse | undefined {
   const layout = readLayout(reader);
-  return layout !== undefined && reader.finished ? { kind: "layout-response", layout, isProvisional } : undefined;
+  return layout !== undefined && reader.finished
+    ? { kind: "layout-response", layout, isProvisional }
+    : undefined;
 }

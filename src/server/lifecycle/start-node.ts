@@ -346,6 +346,7 @@ async function serve(
   host.processCondition = () => ({
     waitsFor: readiness.reasons,
     isWaitingToStop: restartGate.isWaiting,
+    startsAlone: startsAlone(settings),
     certificate: certificateCondition(socketEnv.security?.expiresAt),
   });
   watchWorkerCount(host, settings);
@@ -374,6 +375,11 @@ async function serve(
     reload: (next) => reloadNode({ host, settings, socketEnv }, next),
     stop: () => host.close(),
   };
+}
+
+function startsAlone({ id, join: seeds, members, initialMembers }: ResolvedSettings): boolean {
+  if (seeds.length === 0) return members.length === 1;
+  return initialMembers.length === 1 && initialMembers[0] === id;
 }
 
 function certificateCondition(expiresAt: Date | undefined): NodeCondition["certificate"] {

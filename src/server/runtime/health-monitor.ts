@@ -84,6 +84,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   waitsFor: NAMES,
   isWaitingToStop: v.boolean(),
+  startsAlone: v.boolean(),
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
   certificate: v.nullable(v.object({ expiresAt: v.string(), hasExpired: v.boolean() })),

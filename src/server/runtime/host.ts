@@ -176,7 +176,10 @@ export type NodeQueries = Pick<
   };
 };
 
-type ProcessCondition = Pick<NodeCondition, "waitsFor" | "isWaitingToStop" | "certificate">;
+type ProcessCondition = Pick<
+  NodeCondition,
+  "waitsFor" | "isWaitingToStop" | "startsAlone" | "certificate"
+>;
 
 /** With less free space than this, the next few writes would fill the disk. */
 const DEVICE_FULL_BYTES = 64 * 1024;

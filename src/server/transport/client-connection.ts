@@ -211,7 +211,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       return this.frames.end(invalid.detail);
     }
     this.#layoutSentInWrite = this.frames.writeCount;
-    encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout(), this.#delegate.isLayoutProvisional));
+    encodeMessage(
+      this.frames.writer,
+      layoutResponse(this.#delegate.layout(), this.#delegate.isLayoutProvisional),
+    );
   }
 
   /**

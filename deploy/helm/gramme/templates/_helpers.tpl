@@ -82,7 +82,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
 {{- $config := dict
   "clusterId" .Values.cluster.name
   "replicas" (int .Values.cluster.replicas)
-  "bootstrapExpect" (int .Values.cluster.replicas)
+  "bootstrapExpect" (int (max .Values.cluster.replicas (min .Values.replicaCount 2)))
   "partitions" (int .Values.cluster.partitions)
   "statefulset" (include "gramme.name" .)
   "listen" "0.0.0.0:7400"

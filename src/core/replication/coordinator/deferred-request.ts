@@ -31,10 +31,7 @@ export class DeferredRequest extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    this.#fail(
-      now,
-      "a change of the layout has not reached all nodes yet; repeat the request",
-    );
+    this.#fail(now, "a change of the layout has not reached all nodes yet; repeat the request");
   }
 
   override abandon(now: Instant): void {

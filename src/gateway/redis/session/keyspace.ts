@@ -35,7 +35,15 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export type GatewayHost = Pick<
   Host,
-  "layout" | "subscribers" | "pipelineCapacity" | "isConnected" | "log" | "wallMs" | "node" | "onEvent" | "requestTimeoutMs"
+  | "layout"
+  | "subscribers"
+  | "pipelineCapacity"
+  | "isConnected"
+  | "log"
+  | "wallMs"
+  | "node"
+  | "onEvent"
+  | "requestTimeoutMs"
 >;
 
 /** The part of a session that a keyspace uses. */
