@@ -54,7 +54,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "model",
     "base",
   ],
-  "src/core/cluster": ["membership rebalance identity clocks"],
+  "src/core/cluster": ["membership rebalance identity clocks startup"],
   "src/core/replication": [
     "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
       "key-watch admission secondary-index",

@@ -7,8 +7,13 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { text } from "gramme/client";
 import { startDurableRedis } from "../support/durable-redis.ts";
+import { eventually } from "../support/eventually.ts";
 
 const COUNTERS = ["a", "b", "c", "d", "e", "f"];
+
+function retry<T>(request: () => Promise<T>): Promise<T> {
+  return eventually("a reply", request, 60_000);
+}
 
 /** Sends the commands as soon as the port accepts them, and returns the lines of the replies. */
 async function sendEarly(port: number, commands: readonly string[]): Promise<readonly string[]> {
@@ -28,11 +33,13 @@ async function sendEarly(port: number, commands: readonly string[]): Promise<rea
 test("durable: an empty node serves with the cluster's settings, or not at all", async (t) => {
   const { cluster, ports, connect: connectRedis } = await startDurableRedis(t);
   const store = await cluster.connect([0]);
-  await store.bucket("db0", text).configure({ mode: "linearizable", ttlMs: 3_600_000 });
+  await retry(() =>
+    store.bucket("db0", text).configure({ mode: "linearizable", ttlMs: 3_600_000 }),
+  );
   await store.close();
   const redis = connectRedis(0);
   const counts = new Map<string, number>();
-  for (const key of COUNTERS) counts.set(key, await redis.incr(key));
+  for (const key of COUNTERS) counts.set(key, await retry(() => redis.incr(key)));
   const eraseNode = async (): Promise<void> => {
     await cluster.kill(2);
     rmSync(cluster.directory(2), { recursive: true });
@@ -45,14 +52,18 @@ test("durable: an empty node serves with the cluster's settings, or not at all",
       const [set, incr] = await sendEarly(ports[2]!, [`SET ${key}${round} v`, `INCR ${key}`]);
       await started;
       // A slow machine may refuse the commands.
-      if (set === "+OK") assert.ok((await redis.pttl(`${key}${round}`)) > 0, "the key has no TTL");
+      if (set === "+OK") {
+        assert.ok((await retry(() => redis.pttl(`${key}${round}`))) > 0, "the key has no TTL");
+      }
       if (incr?.startsWith(":") !== true) return;
       assert.ok(Number(incr.slice(1)) > counts.get(key)!, `INCR ${key} repeated ${incr}`);
       counts.set(key, Number(incr.slice(1)));
     });
     await Promise.all(clients);
   }
-  for (const [key, count] of counts) assert.ok(Number(await redis.get(key)) >= count);
+  for (const [key, count] of counts) {
+    assert.ok(Number(await retry(() => redis.get(key))) >= count);
+  }
 
   await eraseNode();
   await cluster.kill(0, 1);

@@ -63,6 +63,7 @@ function dataloss_fb2(): void {
   scenario.put("n2", "dave", { w: 1 });
   scenario.connectOnly("n1", "n2");
   scenario.loseData("n1");
+  scenario.sim.runUntil(() => !scenario.sim.node("n1").awaitsLayout, { within: 1_000 });
   scenario.get("n2", two);
   scenario.connectOnly("n1", "n4");
   scenario.get("n1", two);

@@ -1,6 +1,8 @@
-/** No request runs with outdated bucket settings because a node has just started. */
+/** How a node becomes a member, and that it runs no request with outdated bucket settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MembershipCheck } from "#src/core/cluster/startup/membership-check.ts";
+import { balancedPlacement } from "#src/core/model/ring/balanced-placement.ts";
 import { LayoutGate } from "#src/core/node/layout-gate.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
@@ -139,4 +141,60 @@ test("startup: a coordinator with an old mode gets the layout, and runs the requ
   sim.runFor(500);
   deliver();
   assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
+});
+
+const AUTO_JOIN = { isJoining: true, autoJoin: true };
+
+test("startup: the initial members bootstrap only together, and the others join", () => {
+  for (let seed = 1; seed <= 3; seed++) {
+    const sim = new Simulation({ seed, nodes: 5, members: 3 });
+    const { clusterId, partitionCount } = sim.layout;
+    const shape = { clusterId, partitionCount, replicas: 3, regionReplicas: {} };
+    const bootstrap = { ...shape, initialMembers: sim.members, strategy: balancedPlacement };
+    const nodes = sim.nodes.map((id) => sim.node(id));
+    for (const node of nodes) node.crash();
+    sim.network.partition([`n${seed}`, "n4"]);
+    for (const node of nodes) {
+      node.setFlags({ ...AUTO_JOIN, bootstrap });
+      node.restart("new-identity");
+      sim.runFor(70 * seed);
+    }
+    sim.runFor(5_000);
+    assert.ok(nodes.every(({ isUp }) => !isUp));
+    sim.network.heal();
+    const hasGrown = (): boolean => sim.members.length === 5 && sim.isRebalanced;
+    assert.ok(sim.runUntil(hasGrown, { within: 120_000 }), sim.layoutBlockers);
+    assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: "n5" })).status, "ok");
+
+    // The nodes confirm each other's membership while none of them runs.
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.restart();
+    assert.ok(sim.runUntil(() => nodes.every(({ isUp }) => isUp), { within: 5_000 }));
+    assert.deepEqual(finish(sim, sim.client("c1").get("k")).returned, ["v"]);
+  }
+});
+
+/** Returns whether n4 runs again after it was removed while it was down. */
+function startsAfterRemoval(): boolean {
+  const sim = started(4);
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.runFor(1_000);
+  const removed = sim.node("n4");
+  removed.crash();
+  sim.changeMembers(["n1", "n2", "n3"], "n1", () => {});
+  assert.ok(sim.runUntil(() => sim.layout.node(removed.id) === undefined, { within: 120_000 }));
+  sim.network.partition(["n4"]);
+  removed.setFlags(AUTO_JOIN);
+  removed.restart();
+  sim.runFor(2_000);
+  sim.network.heal();
+  sim.runFor(2_000);
+  assert.equal(sim.layout.nodes.length, 3);
+  return removed.isUp;
+}
+
+test("startup: a removed member neither starts nor adds itself, unless its check is skipped", (t) => {
+  assert.equal(startsAfterRemoval(), false);
+  t.after(patchGetter(MembershipCheck.prototype, "isConfirmed", () => true));
+  assert.equal(startsAfterRemoval(), true);
 });

@@ -59,7 +59,7 @@ export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
 }
 /**
  * How long a client waits for the current layout if its seeds are still starting. It then connects
- * anyway, so that it can read their status. They refuse its requests until they have sent the layout.
+ * anyway, so that it can read their status. They refuse its requests until they know the layout.
  */
 const PROVISIONAL_WAIT_MS = 1_000;
 

@@ -83,8 +83,8 @@ const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
   "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
 );
-/** The commands that do not depend on the settings of any bucket. */
-const STARTUP_COMMANDS = /^(?:auth|hello|ping|info|quit|client\|.*)$/;
+/** The commands that do not depend on the settings of any bucket. `AUTH` can select one. */
+const STARTUP_COMMANDS = /^(?:ping|info|quit|client\|.*)$/;
 const NO_REPLY = new PushReply([]);
 const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
 
@@ -354,8 +354,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #waitsForLayout({ command }: Invocation<RedisCommand>): boolean {
     const { host } = this.#session.server;
     const reason = host.node.layoutWaitReason;
-    if (reason === undefined || this.#session.user === undefined) return false;
-    if (STARTUP_COMMANDS.test(command.name)) return false;
+    if (reason === undefined || STARTUP_COMMANDS.test(command.name)) return false;
     if (this.#endLayoutWait !== undefined) return true;
     const timer = setTimeout(() => {
       this.#enqueueReply(new ErrorReply(`LOADING ${reason}; connect again, or use another node`));

@@ -33,10 +33,9 @@ import {
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
-import { PersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
-import { SystemRows } from "../../core/cluster/rebalance/system-rows.ts";
+import { readPersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
-import { Layout } from "../../core/model/ring/layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
@@ -544,25 +543,4 @@ class LazyEngine implements EngineEvents {
     if (this.#events === undefined) this.#readProblem = problem;
     else this.#events.readFailed?.(problem);
   }
-}
-
-/** Older than any layout that a cluster has agreed on. */
-const PLACEHOLDER_LAYOUT = new Layout({
-  epoch: 1,
-  clusterId: "none",
-  strategy: "none",
-  replicas: 1,
-  partitionCount: 16,
-  nodes: [{ id: "none" as NodeId, address: "", weight: 1, zone: "" }],
-  ownerIndexes: new Uint16Array(16),
-});
-
-/**
- * Reads the layout stored among the rows, which exists once the cluster has changed its initial
- * layout. It takes precedence over the members in the settings.
- */
-function readPersistedLayout(rows: Engine): Layout | undefined {
-  const own = new SystemRows({ get: rows.get.bind(rows), persist: () => {} }, { high: 0, low: 0 });
-  const { current } = new PersistedLayout(PLACEHOLDER_LAYOUT, own, () => {});
-  return current === PLACEHOLDER_LAYOUT ? undefined : current;
 }

@@ -43,12 +43,10 @@ import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { watchHandover } from "./handover-watch.ts";
-import { isReturning, joinCluster, placeholderLayout } from "./join.ts";
-import { runMembershipCheck } from "./membership-check.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 import { reloadNode, watchAccessFiles } from "./reload-node.ts";
 import { RestartGate } from "./restart-gate.ts";
-import { runRestoreCheck } from "./restore-check.ts";
+import { StartupDriver } from "./startup-driver.ts";
 import type { StartupContext } from "./startup-context.ts";
 import { assertWorkerCount, watchWorkerCount } from "./worker-count.ts";
 
@@ -94,10 +92,7 @@ export interface StartOptions {
   readonly resolver?: NameResolver;
   /** Aborts a startup that is waiting to join, to bootstrap, or for the restore check. */
   readonly signal?: AbortSignal;
-  /**
-   * Returns the reason why the node must not add itself to the cluster now, if there is one.
-   * Without this function, a node whose data belongs to a removed member never adds itself.
-   */
+  /** See `JoinSettings.joinBlocker`. */
   readonly joinBlocker?: () => string | undefined;
   /** Without it, the node cannot coordinate the scripts and transactions of Redis clients. */
   readonly runProgram?: ProgramRunner;
@@ -121,7 +116,7 @@ const ADOPT_RETRY_MS = 1_000;
 const RENEW_BEFORE_MS = 14 * 24 * 60 * 60 * 1_000;
 
 /**
- * Starts a node. Steps 4 to 6 wait for other nodes without a time limit. Rejects with a
+ * Starts a node. Step 4 waits for other nodes without a time limit. Rejects with a
  * SettingsError, a StartupAbortedError, or the system's error if the node cannot listen.
  */
 export async function startNode(
@@ -139,16 +134,15 @@ export async function startNode(
   const listener = new NodeListener(socketEnv, settings.limits.handshakeTimeoutMs);
 
   // 2. Open the data directory, which fails if another process holds it. A joining node without
-  // one creates it in step 5, after it has found its cluster.
-  const isJoining = settings.join.length > 0;
-  const isNew = isJoining && !hasIdentityFile(settings);
-  let storage = isNew ? undefined : await openStorage(settings);
-  let node: CreatedNode | undefined;
+  // one creates it in step 4, after it has found its cluster.
+  const isNew = settings.join.length > 0 && !hasIdentityFile(settings);
+  const storage = isNew ? undefined : await openStorage(settings);
+  let driver: StartupDriver | undefined;
   const resolver: NameResolver = options.resolver ?? new DnsResolver();
   const { signal, abort, dispose } = startupSignal(options.signal);
   try {
     const persisted = storage?.persistedLayout;
-    let id = (storage?.identity.nodeId ?? settings.id) as NodeId;
+    const id = (storage?.identity.nodeId ?? settings.id) as NodeId;
     if (persisted !== undefined) checkStoredLayout(persisted, id, settings);
 
     // 3. Bind the port. Connections are dropped until a later step serves them.
@@ -172,78 +166,25 @@ export async function startNode(
       },
     };
 
-    let joined: Layout | undefined;
-    const create = (opened: NodeStorage | undefined): CreatedNode => {
-      const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
-      const own = { ...settings, id };
-      const env = { tick: socketEnv.tick, log, onEvent: options.onEvent };
-      return withCallbacks(createNode(own, env, bound.port, opened, placeholder), options);
-    };
+    // 4. Run the state machine: confirm the membership or join, and check restored data.
+    const env = { tick: socketEnv.tick, log, onEvent: options.onEvent };
+    driver = new StartupDriver(context, storage, (member, opened, layout) => {
+      const own = { ...settings, id: member };
+      return withCallbacks(createNode(own, env, bound.port, opened, layout), options);
+    });
+    const { node, joined } = await driver.run();
 
-    // 4. A node that can join without an operator confirms that it has not been removed.
-    let known = persisted;
-    if (persisted?.node(id) !== undefined && (isJoining || id !== settings.id)) joined = persisted;
-    if (joined !== undefined && settings.autoJoin) {
-      node = create(storage);
-      known = await runMembershipCheck(context, node.host, storage!);
-      if (known.node(id) === undefined) {
-        await node.host.close();
-        [node, joined] = [undefined, undefined];
-        storage = await openStorage(settings);
-      }
-    }
-
-    // 5. Join or bootstrap the cluster, unless the settings or the disk make this node a member.
-    const stored = { id, layout: known, hasDirectory: storage !== undefined };
-    if (joined === undefined && (isJoining || isReturning(stored))) {
-      joined = await joinCluster(context, stored);
-      id = joined.idForName(settings.id);
-      if (isNew || id !== stored.id) {
-        await storage?.close(true);
-        storage = await openStorage(settings, id);
-      }
-    }
-    node ??= create(storage);
-
-    // 6. Check restored data with the other members, then keep it or start with an empty directory.
-    node = await checkRestoredData(context, node, joined, create);
-
-    // 7. Start the host, connect to the peers and serve clients. The format comes first, because a
+    // 5. Start the host, connect to the peers and serve clients. The format comes first, because a
     // joining node stores the layout before it has any peer.
     node.host.raiseFormat(clusterFormat);
     return await serve(context, node, bound, joined, worker);
   } catch (error) {
     resolver.cancel?.();
-    // Once there is a host, it owns the storage.
-    await Promise.allSettled([listener.stop(), node ? node.host.close() : storage?.close(true)]);
+    await Promise.allSettled([listener.stop(), driver ? driver.close() : storage?.close(true)]);
     throw error;
   } finally {
     dispose();
   }
-}
-
-/** Returns the node to start, which is a new one if the data was quarantined. */
-async function checkRestoredData(
-  context: StartupContext,
-  node: CreatedNode,
-  joined: Layout | undefined,
-  create: (storage: NodeStorage | undefined) => CreatedNode,
-): Promise<CreatedNode> {
-  const { host, storage } = node;
-  if (storage?.isVerified !== false) return node;
-  host.suspend();
-  const { gcEpoch } = host.node;
-  const members = (joined ?? host.layout()).nodes;
-  if ((await runRestoreCheck(context, host, storage, members)) === "keep") {
-    await storage.markVerified();
-    host.emit({ kind: "restored-data-accepted", gcEpoch });
-    return node;
-  }
-  const path = storage.quarantineOnClose();
-  await host.close();
-  const empty = create(await openStorage(context.settings));
-  empty.host.emit({ kind: "restored-data-quarantined", gcEpoch, path });
-  return empty;
 }
 
 /** `onEvent` is for events that occur outside the host, which logs its own. */

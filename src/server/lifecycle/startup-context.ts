@@ -1,5 +1,4 @@
 /** State shared by the startup steps that wait for other nodes. See `start-node.ts`. */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { NodeListener } from "../transport/listener.ts";
@@ -18,9 +17,4 @@ export interface StartupContext extends PollOptions {
   readonly joinBlocker: (() => string | undefined) | undefined;
   /** Aborts `signal`, so that the waiting step rejects with this error. */
   readonly abort: (error: unknown) => void;
-}
-
-/** Rejects with the signal's reason if startup is aborted. */
-export async function waitForNextPoll({ signal }: StartupContext, ms: number): Promise<void> {
-  await sleep(ms, undefined, { signal }).catch(() => signal.throwIfAborted());
 }

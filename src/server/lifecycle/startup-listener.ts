@@ -39,7 +39,7 @@ import { NO_READING } from "../../core/base/wall-time.ts";
 /** The rejection code that peers receive during either check. */
 const UNSETTLED = "UNSETTLED";
 
-export interface StartupPhase {
+interface ServedPhase {
   /** The suspended host. There is none during bootstrap. */
   readonly host?: Host;
   /** The reason given to rejected peers and clients. */
@@ -57,12 +57,12 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
   readonly limits: ServerLimits;
   readonly requestTimeoutMs: number;
   readonly #context: StartupContext;
-  readonly #phase: StartupPhase;
+  readonly #phase: ServedPhase;
   readonly #rejectionMessage: string;
   readonly #clients: FairLimit<ClientConnection>;
   #isClosed = false;
 
-  constructor(context: StartupContext, phase: StartupPhase) {
+  constructor(context: StartupContext, phase: ServedPhase) {
     this.#context = context;
     this.#phase = phase;
     this.#rejectionMessage = phase.rejectionMessage;

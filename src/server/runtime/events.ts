@@ -41,7 +41,7 @@ export type StorageEvent = {
 /** The first exception from a read of the RocksDB, LMDB or custom engine since the node started. */
 export type StorageReadEvent = { readonly kind: "storage-read-failed"; readonly problem: string };
 
-/** The progress and result of the check of restored data. See `lifecycle/restore-check.ts`. */
+/** The progress and result of the check of restored data. See `startup/restore-check.ts`. */
 export type RestoreCheckEvent =
   /** The check is waiting. Emitted whenever the reason changes. */
   | { readonly kind: "restore-check-waiting"; readonly gcEpoch: number; readonly reason: string }

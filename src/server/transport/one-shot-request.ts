@@ -168,6 +168,8 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
       this.#finish({ problem: denial.message, code });
     }
     const response = this.#query.decode(kind, bytes, start, end);
+    // A node may send its layout to a client at any time.
+    if (response === undefined && LAYOUT_QUERY.decode(kind, bytes, start, end)) return true;
     this.#finish(
       response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response },
     );

@@ -28,6 +28,7 @@ import type {
 } from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
+import type { StartupFlags } from "./startup-driver.ts";
 import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
 import type { CoreCondition } from "../../core/node/condition.ts";
 import type { NodeClocks } from "./wall-clock.ts";
@@ -204,6 +205,11 @@ export class NodeHandle {
   restartInMemory(): void {
     this.#deps.host.isVolatile = true;
     this.restart();
+  }
+
+  /** Sets the flags of the node's later boots. */
+  setFlags(flags: StartupFlags): void {
+    this.#deps.host.flags = flags;
   }
 
   /** Restarts the node with `--trust-restored-data`, so that its refill skips damaged rows. */

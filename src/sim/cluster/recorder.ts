@@ -6,7 +6,7 @@
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
-import type { RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
+import type { RestoreVerdict } from "../../core/cluster/startup/restore-check.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";

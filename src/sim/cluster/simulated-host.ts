@@ -6,7 +6,7 @@
  *              │       │  ◀─resume── all queued inputs run at once
  *              │       ├──slow──▶ each input takes time, and later ones queue behind it
  *              │       └──crash, stop──▶ down: the node and its queue are discarded
- *              └──▶ restore check: no node runs until peers have verified the restored data
+ *              └──▶ startup: no node runs until the startup state machine says so
  *
  * Each boot has a different monotonic clock origin, which exposes code that compares the instants
  * of two nodes. Any exception from a node is a bug: it is reported and the host goes down (fail
@@ -16,7 +16,9 @@ import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts"
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
-import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
+import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
+import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
+import type { StartupSettings } from "../../core/cluster/startup/startup.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
 import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
@@ -63,7 +65,7 @@ import type {
   OpenedStorage,
 } from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
-import { SimulatedRestoreCheck } from "./restore-check.ts";
+import { type JoinRequest, SimulatedStartup, type StartupFlags } from "./startup-driver.ts";
 import {
   type Scheduler,
   COMPLETE,
@@ -113,8 +115,9 @@ interface SimulatedHostDelegate {
   onUp(): void;
   /** The node has adopted a new layout. */
   onLayout(layout: Layout): void;
-  /** Polls the other members for their GC epochs. The responses arrive shortly afterwards. */
-  pollGcEpochs(): void;
+  /** Polls the other nodes during startup. The responses arrive shortly afterwards. */
+  poll(laterThanEpoch: number, done: (result: PollResult) => void): void;
+  requestJoin(request: JoinRequest): void;
   /** The restore check is inconclusive and needs an operator. */
   onOperatorNeeded(): void;
   /** The current boot of `peer` was rejected because the newer `generation` is already known. */
@@ -133,7 +136,9 @@ const GRID_STEP_MS = 1 / 1024;
 const SCRIPT_STEP_MS_MEAN = 0.3;
 const ORIGIN_MS_MAX = 1_000_000;
 export class SimulatedHost implements Effects<Message, CoreEvent> {
-  /** The flag `--trust-restored-data`, which takes effect at the next boot. */
+  /** They take effect at the next boot. */
+  flags: StartupFlags = {};
+  /** Lets the refill skip damaged rows, as `--trust-restored-data` does, from the next boot on. */
   trustsRestoredData = false;
   /** Whether the node runs as one without a data directory. */
   isVolatile = false;
@@ -141,8 +146,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly id: NodeId;
   readonly storage: SimulatedStorage;
   readonly wall: WallClock;
-  /** The node does not start while this check is pending. */
-  readonly restoreCheck: SimulatedRestoreCheck;
+  /** Set from the opening of the disk until the node starts. */
+  #startup: SimulatedStartup | undefined = undefined;
   readonly #deps: SimulatedHostDeps;
   readonly #scheduler: Scheduler;
   readonly #recorder: Recorder;
@@ -183,16 +188,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#delegate = deps.delegate;
     this.#indexes = new Map(deps.nodes.map((id, index) => [id, index]));
     this.storage = hostStorage(deps, this.#process(), () => this.#bootId);
-    this.restoreCheck = new SimulatedRestoreCheck({
-      storage: this.storage,
-      peerCount: deps.nodes.length - 1,
-      later: (delayMs, action) => this.#scheduler.schedule(delayMs, action),
-      count: (name) => this.#recorder.count(name),
-      poll: () => this.#delegate.pollGcEpochs(),
-      startNode: (opened) => this.#startNode(opened),
-      discardData: () => this.#discardData(),
-      escalate: () => this.#delegate.onOperatorNeeded(),
-    });
+  }
+
+  get isWaitingToStart(): boolean {
+    return this.#startup !== undefined;
   }
 
   get isUp(): boolean {
@@ -201,7 +200,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   /** True if the node is neither running nor starting. */
   get isDown(): boolean {
-    return this.#node === undefined && !this.restoreCheck.isWaiting && !this.storage.isStarting;
+    return this.#node === undefined && !this.isWaitingToStart && !this.storage.isStarting;
   }
 
   /** Identifies the current boot of the process. */
@@ -209,13 +208,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#bootId;
   }
 
-  /** This host's response to the restore check of a peer. */
-  get gcEpochReport(): GcEpochReport | undefined {
+  /** This host's response to the poll of a node that is starting. */
+  get startupReport(): MemberReport | BootstrapReport | undefined {
     if (this.#isPaused) return undefined;
-    if (this.#node !== undefined) {
-      return { gcEpoch: this.#node.gcEpoch, isVerified: true };
-    }
-    return this.restoreCheck.response;
+    if (this.#node === undefined) return this.#startup?.report;
+    const { id, layout, gcEpoch } = this.#node;
+    return { id, layout, layoutEpoch: layout.epoch, gcEpoch, isVerified: true };
   }
 
   get tombstoneGc(): TombstoneGcReport | undefined {
@@ -516,9 +514,50 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #onOpened(opened: OpenedStorage): void {
     const { restart, isVerified } = opened;
     if (restart !== undefined) this.#recorder.fault(`restart-${restart}`, this.id);
-    if (isVerified) return this.#startNode(opened);
-    if (restart !== undefined) this.#recorder.restart(this.id, restart);
-    this.restoreCheck.start(opened);
+    // Observers must learn of restored rows even if the node never starts with them.
+    if (restart !== undefined && !isVerified) this.#recorder.restart(this.id, restart);
+    const inThisBoot =
+      <Args extends unknown[]>(action: (...args: Args) => void) =>
+      (...args: Args): void => {
+        if (this.#startup === startup) action(...args);
+      };
+    const startup: SimulatedStartup = new SimulatedStartup({
+      settings: this.#startupSettings(),
+      storage: this.storage,
+      isVerified,
+      later: (delayMs, action) => this.#scheduler.schedule(delayMs, inThisBoot(action)),
+      count: (name) => this.#recorder.count(name),
+      poll: (epoch, done) => this.#delegate.poll(epoch, inThisBoot(done)),
+      requestJoin: (request) => this.#delegate.requestJoin(request),
+      markVerified: (done) => this.storage.markVerified(inThisBoot(done)),
+      startNode: (joined) => {
+        this.#startup = undefined;
+        this.#startNode(isVerified ? opened : { ...opened, restart: undefined });
+        if (joined !== undefined) this.receive(this.index, layoutResponse(joined));
+      },
+      discardData: () => this.#discardData(),
+      escalate: () => this.#delegate.onOperatorNeeded(),
+    });
+    this.#startup = startup;
+    startup.start();
+  }
+
+  #startupSettings(): StartupSettings {
+    const { layout } = this.#deps;
+    return {
+      clusterId: layout.clusterId,
+      member: { id: this.id, address: `${this.id}:1`, weight: 1, zone: "" },
+      memberText: this.id,
+      configured: layout,
+      isJoining: false,
+      autoJoin: false,
+      joinBlocker: undefined,
+      bootstrap: undefined,
+      skipMembershipCheck: false,
+      trustRestoredData: false,
+      discardRestoredData: true,
+      ...this.flags,
+    };
   }
 
   /** Discards restored data and restarts the process as if its rows were lost. */
@@ -752,7 +791,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   #resetProcessState(): void {
     this.#node = undefined;
-    this.restoreCheck.cancel();
+    this.#startup = undefined;
     this.#generations.clear();
     this.#bootId++;
     this.#wakeAt = Infinity;

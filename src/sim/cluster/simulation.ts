@@ -365,7 +365,7 @@ export class Simulation implements RunView {
 
   /** Returns true if the node has a restored disk and its restore check is still pending. */
   isCheckingRestore(node: NodeId): boolean {
-    return this.#host(node).restoreCheck.isWaiting;
+    return this.#host(node).isWaitingToStart;
   }
 
   /** Returns the number of open requests on the node, or 0 if it is down. */
@@ -606,7 +606,8 @@ export class Simulation implements RunView {
         onUp: () => {
           if (this.#isBuilt) this.#connections.refresh();
         },
-        pollGcEpochs: () => this.#supervisor.pollGcEpochs(host),
+        poll: (epoch, done) => this.#supervisor.poll(host, epoch, done),
+        requestJoin: (request) => this.#supervisor.requestJoin(request),
         onOperatorNeeded: () => {
           this.countEvent("restore-check/emptied");
           this.#supervisor.onOperatorNeeded(host);

@@ -1,12 +1,14 @@
 /**
  * Simulates the process supervisor and the operator. It restarts processes that exit on their own,
- * and carries restore check polls between nodes that are not connected yet.
+ * and carries the requests of nodes that are starting, and are not connected yet.
  */
-import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
+import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
+import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import type { Network } from "./network.ts";
 import type { NodeHandle } from "./node-handle.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
+import type { JoinRequest } from "./startup-driver.ts";
 
 export interface SupervisorDeps {
   readonly scheduler: Scheduler;
@@ -40,10 +42,10 @@ export class Supervisor {
   }
 
   /** Polls peers outside the normal connections. Unreachable and paused peers do not respond. */
-  pollGcEpochs(requester: SimulatedHost): void {
+  poll(requester: SimulatedHost, laterThanEpoch: number, done: (result: PollResult) => void): void {
     const { scheduler, network, hosts } = this.#deps;
-    const { bootId } = requester;
-    const responses: GcEpochReport[] = [];
+    const members: MemberReport[] = [];
+    const waiting: BootstrapReport[] = [];
     const ifReachable = (other: SimulatedHost, action: () => void): void =>
       scheduler.schedule(POLL_LATENCY_MS, () => {
         if (network.isConnected(requester.index, other.index)) action();
@@ -51,15 +53,29 @@ export class Supervisor {
     for (const other of hosts()) {
       if (other === requester) continue;
       ifReachable(other, () => {
-        const { gcEpochReport } = other;
-        if (gcEpochReport !== undefined) {
-          ifReachable(other, () => void responses.push(gcEpochReport));
-        }
+        const report = other.startupReport;
+        if (report === undefined) return;
+        ifReachable(other, () => {
+          if ("shape" in report) waiting.push(report);
+          else if (report.layoutEpoch > laterThanEpoch) members.push(report);
+          else members.push({ ...report, layout: undefined });
+        });
       });
     }
-    scheduler.schedule(3 * POLL_LATENCY_MS, () => {
-      if (requester.bootId === bootId) requester.restoreCheck.onResponses(responses);
-    });
+    const result = { members, waiting, failures: [], problem: "" };
+    scheduler.schedule(3 * POLL_LATENCY_MS, () => done(result));
+  }
+
+  /** The joining node learns the result from its next poll. */
+  requestJoin({ through, baseEpoch, target }: JoinRequest): void {
+    const member = this.#deps.hosts().find(({ id }) => id === through)!;
+    member.change(
+      (layout) => {
+        const next = stepTowards(layout, target, []);
+        return layout.epoch !== baseEpoch || "problem" in next ? undefined : next;
+      },
+      () => {},
+    );
   }
 
   /** Acts as the operator by restarting the node with an empty disk and a new identity. */

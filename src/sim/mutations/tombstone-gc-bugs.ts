@@ -5,7 +5,7 @@
 import { WallTime } from "../../core/base/wall-time.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { Handoff } from "../../core/replication/handoff/handoff.ts";
-import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
+import { RestoreCheck } from "../../core/cluster/startup/restore-check.ts";
 import { GcEpochBarrier } from "../../core/replication/tombstone-gc/epoch-barrier.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import { GcParticipant } from "../../core/replication/tombstone-gc/participant.ts";

@@ -10,7 +10,8 @@ import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { readLayout, writeLayout } from "../../protocol/layout-codec.ts";
-import type { SystemRows } from "./system-rows.ts";
+import type { RowStore } from "./row-store.ts";
+import { SystemRows } from "./system-rows.ts";
 
 const ROW = "layout";
 /**
@@ -98,6 +99,17 @@ export class PersistedLayout {
       this.#onAdopted(now, before);
     });
   }
+}
+
+/** Reads the stored layout before there is a node. It is absent until the first change. */
+export function readPersistedLayout(store: Pick<RowStore, "get">): Layout | undefined {
+  const rows = new SystemRows(
+    { get: store.get.bind(store), persist: () => {} },
+    { high: 0, low: 0 },
+  );
+  const reader = new ByteReader(rows.get(ROW) ?? EMPTY_BYTES);
+  reader.varint();
+  return reader.failed ? undefined : layoutFromRow(reader);
 }
 
 export function encodeLayoutRow(layout: Layout): Uint8Array {

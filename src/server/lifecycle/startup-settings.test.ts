@@ -7,20 +7,21 @@ import {
   type NodeSettings,
   deriveInitialMembers,
 } from "../config/node-settings.ts";
-import { Bootstrap } from "./bootstrap.ts";
+import { Bootstrap } from "../../core/cluster/startup/bootstrap.ts";
+import { startupSettingsOf } from "./startup-settings.ts";
 
 const SHARED = { bootstrapExpect: 3, seeds: ["db"], partitions: 16 };
 
 function bootstrap(number: number, more: Partial<NodeSettings> = {}): Bootstrap {
   const address = `db-${number}:7400`;
   const settings = { id: `db-${number}`, listen: "0.0.0.0:7400", advertise: address };
-  return new Bootstrap(resolveSettings({ ...settings, ...SHARED, ...more }), address);
+  const own = startupSettingsOf(resolveSettings({ ...settings, ...SHARED, ...more }), address);
+  return new Bootstrap(own.bootstrap!, own.member);
 }
 
 function decisionOf(one: Bootstrap, others: readonly Bootstrap[]): Layout | string {
-  one.resetPeers();
-  for (const other of others) assert.ok(one.recordStatus(other.status(), "10.0.0.1:7400"));
-  return one.decide("");
+  const waiting = others.map(({ report }) => report);
+  return one.decide({ members: [], waiting, failures: [], problem: "" })!;
 }
 
 function waitReasonOf(one: Bootstrap, others: readonly Bootstrap[]): string {
@@ -62,10 +63,11 @@ test("bootstrap: members with different settings do not form a cluster", () => {
   );
 });
 
-test("bootstrap: ignores the status of a node that is not waiting", () => {
-  const one = bootstrap(0);
-  for (const status of ["", "null", "7", "{}", '{"id":"db-1"}', '{"waiting":{"id":"db-1"}}']) {
-    assert.equal(one.recordStatus(status, "10.0.0.1:7400"), false, status);
+test("bootstrap: a node that may be a member prevents a new cluster", () => {
+  const waiting = [bootstrap(1).report, bootstrap(2).report];
+  for (const code of ["BUSY", "MALFORMED"]) {
+    const failures = [{ code, problem: "" }];
+    assert.equal(bootstrap(0).decide({ members: [], waiting, failures, problem: "" }), undefined);
   }
 });
 

@@ -1,0 +1,158 @@
+/**
+ * Joins an existing cluster by polling its members until their layout includes this node.
+ *
+ *     n3 ─ layout? ─▶ n0     epoch 7 (n0 n1 n2): n3 waits and prints the command that adds it,
+ *                            or, with `autoJoin`, requests the change itself
+ *     n3 ─ layout? ─▶ n0     epoch 8 (n0 n1 n2 n3): n3 starts as an empty member
+ *
+ * Until then the node is not a peer, so it connects as a client. A node that was removed from the
+ * cluster joins in the same way, and its name gets a new member id (see `node-id.ts`).
+ */
+import { type TargetLayout, targetLayoutOf } from "../../model/ring/desired-layout.ts";
+import { Layout, type LayoutNode } from "../../model/ring/layout.ts";
+import { type NodeId, memberName, nodeOf, workerOf } from "../../model/ring/node-id.ts";
+import type { NodeSpec } from "../../model/ring/node-layout.ts";
+import { regionNames } from "../../model/ring/regions.ts";
+import { Bootstrap, type BootstrapSettings } from "./bootstrap.ts";
+import { latestOf, type PollResult } from "./poll.ts";
+
+export interface JoinSettings {
+  readonly clusterId: string;
+  /** This node or worker under its name, which may differ from its id in the layout. */
+  readonly member: NodeSpec;
+  /** The member as an operator writes it in a command. */
+  readonly memberText: string;
+  readonly autoJoin: boolean;
+  /**
+   * Returns the reason why the node must not add itself to the cluster now, if there is one.
+   * Without this function, a node whose data belongs to a removed member never adds itself.
+   */
+  readonly joinBlocker: (() => string | undefined) | undefined;
+  readonly bootstrap: BootstrapSettings | undefined;
+}
+
+export type JoinStep =
+  /** Ask a member to propose this change, and call `Startup.onJoinRequested`. */
+  | {
+      readonly kind: "request-join";
+      readonly through: NodeId;
+      readonly baseEpoch: number;
+      readonly target: TargetLayout;
+    }
+  /** Open the disk as this member, and call `Startup.onMember`. */
+  | { readonly kind: "become-member"; readonly layout: Layout; readonly member: LayoutNode }
+  /** Stop, because every seed belongs to another cluster. */
+  | { readonly kind: "wrong-cluster"; readonly problem: string };
+
+/** The member that the data directory belongs to, and the latest layout known to this node. */
+export interface StoredMember {
+  readonly id: NodeId;
+  readonly layout: Layout | undefined;
+  /** False for an empty or in-memory node, whose `id` is only its name. */
+  readonly hasDirectory: boolean;
+}
+
+/** Whether the cluster has removed a member with this name, so that the node cannot be initial. */
+export function isReturning({ id, layout }: StoredMember): boolean {
+  return id !== memberName(id) || layout?.removed.includes(id) === true;
+}
+
+export class Join {
+  readonly phase = "join";
+  readonly bootstrap: Bootstrap | undefined;
+  readonly #settings: JoinSettings;
+  readonly #stored: StoredMember;
+
+  constructor(settings: JoinSettings, stored: StoredMember) {
+    const { bootstrap, member } = settings;
+    const mayBootstrap = workerOf(member.id) === 0 && !isReturning(stored);
+    this.bootstrap = mayBootstrap && bootstrap ? new Bootstrap(bootstrap, member) : undefined;
+    this.#settings = settings;
+    this.#stored = stored;
+  }
+
+  /** Returns the next step, or else the reason for polling again. */
+  onPoll(result: PollResult): JoinStep | string {
+    const { members, waiting, failures, problem } = result;
+    const { clusterId, member: own } = this.#settings;
+    const isSilent = members.length + waiting.length === 0 && failures.length > 0;
+    if (isSilent && failures.every(({ code }) => code === "WRONG_CLUSTER")) {
+      return { kind: "wrong-cluster", problem };
+    }
+    const latest = latestOf(members);
+    const layout =
+      latest?.layout ??
+      this.bootstrap?.decide(result) ??
+      `cannot fetch the layout from any member: ${problem || "the cluster has not started yet"}`;
+    const isUsable = typeof layout !== "string" && !predates(layout, this.#stored);
+    const member = isUsable ? layout.nodeNamed(own.id) : undefined;
+    if (isUsable && member !== undefined) {
+      if (latest !== undefined) this.bootstrap?.markStarting();
+      return { kind: "become-member", layout, member };
+    }
+    // Worker 0 acts for its node. The other workers only wait for the result.
+    if (workerOf(own.id) !== 0) return "";
+    if (typeof layout === "string") return layout;
+    if (isUsable) return this.#request(layout, latest!.id);
+    return (
+      "the members that responded have an older layout than this node; if cluster " +
+      `${clusterId} was created again, empty the data directory`
+    );
+  }
+
+  #request(layout: Layout, through: NodeId): JoinStep | string {
+    const { clusterId, member, memberText, autoJoin, joinBlocker } = this.#settings;
+    const stored = this.#stored;
+    // A restart policy must not undo a removal. Only an operator or a replica count may.
+    const wasRemoved = stored.hasDirectory && layout.removed.includes(stored.id);
+    if (!autoJoin || (wasRemoved && joinBlocker === undefined)) {
+      return (
+        `${member.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
+        `--add ${memberText}`
+      );
+    }
+    const blocker = joinBlocker?.();
+    if (blocker !== undefined) return blocker;
+    const target = targetLayoutOf(layout);
+    // A new region changes every quorum, and may be a typo, so only an operator can add one.
+    if (!target.nodes.some(({ region }) => region === member.region)) {
+      const regions = regionNames(target.nodes).join(", ") || "none";
+      return (
+        `${member.id} has the region ${member.region ?? "none"}, but cluster ${clusterId} has ` +
+        `${regions}; correct --region, or add all nodes of a new region at once with: gramme ` +
+        `layout apply --add ${memberText},…`
+      );
+    }
+    const nodes = [...target.nodes, { ...member, id: layout.idForName(member.id) }];
+    if (layout.change !== undefined) {
+      return `cluster ${clusterId} has a layout change in progress; this node will join after it`;
+    }
+    // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
+    const forced = { ...target, nodes, isForced: true };
+    return { kind: "request-join", through, baseEpoch: layout.epoch, target: forced };
+  }
+}
+
+/** Such a layout may still list an earlier member with this node's name. */
+function predates(layout: Layout, stored: StoredMember): boolean {
+  if (!isReturning(stored) || layout.removed.includes(stored.id)) return false;
+  return (
+    layout.node(stored.id) === undefined || stored.layout?.removed.includes(stored.id) === true
+  );
+}
+
+/**
+ * Returns the layout with which a joining node creates its host. The node owns no partitions in it,
+ * so it adopts the real layout in the normal way, by persisting it first. A layout of epoch 1 has
+ * no predecessor and is returned unchanged.
+ */
+export function placeholderLayout(joined: Layout, self: NodeId): Layout {
+  const { clusterId, strategy, partitionCount, epoch } = joined;
+  if (epoch === 1) return joined;
+  const other = joined.nodes.find(({ id }) => id !== self && workerOf(id) === 0);
+  const nodes = [
+    other ?? { id: `not-${nodeOf(self)}`.slice(0, 64) as NodeId, address: "", weight: 1, zone: "" },
+  ];
+  const head = { epoch: 1, clusterId, strategy, replicas: 1, partitionCount, nodes };
+  return new Layout({ ...head, ownerIndexes: new Uint16Array(partitionCount) });
+}
