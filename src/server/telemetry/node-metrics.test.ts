@@ -135,6 +135,7 @@ function report(n: number): MetricsSnapshot {
     keys: n,
     bytes: n,
     openRequests: n,
+    clockOffsetMs: n,
     load,
     repair: { pairs: 3 * n, verified: n, oldestVerifiedMs: n },
     tombstones: {

@@ -1,6 +1,6 @@
 /** Lets the wall times of the nodes differ as much as their clocks do. */
 import { WallTime } from "../../core/base/wall-time.ts";
-import { patchMethod, type Undo } from "./patch.ts";
+import { patchMethod, type Undo, undoAll } from "./patch.ts";
 
 /** Makes every node use its own clock, however far that is from the agreed time. */
 export function useOwnClocks(): Undo {
@@ -9,9 +9,5 @@ export function useOwnClocks(): Undo {
 
 /** For a bug that shows only while wall times differ. Within the tolerance, that is too brief. */
 export function withOwnClocks(undoBug: Undo): Undo {
-  const undo = useOwnClocks();
-  return () => {
-    undo();
-    undoBug();
-  };
+  return undoAll([undoBug, useOwnClocks()]);
 }

@@ -116,10 +116,7 @@ function expiryIgnored(): Undo {
   const undoView = patchGetter(SimulatedHost.prototype, "wallMs", function (this: SimulatedHost) {
     return this.clockMs;
   });
-  return () => {
-    undoView();
-    undoTime();
-  };
+  return undoAll([undoTime, undoView]);
 }
 
 /** A TTL in milliseconds is interpreted as seconds. */
