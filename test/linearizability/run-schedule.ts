@@ -13,6 +13,11 @@ import { RecordedWorkload } from "./workload.ts";
 
 export interface ScheduleReport {
   readonly isClean: boolean;
+  readonly calls: readonly RecordedCall[];
+  /** The problems other than `failures`. */
+  readonly problems: readonly string[];
+  /** The unsuccessful calls, except those that lost the connection to a stopping node. */
+  readonly failures: readonly RecordedCall[];
   readonly text: string;
 }
 
@@ -44,10 +49,7 @@ export async function runSchedule(
   const unsuccessful = calls.filter(({ outcome }) => outcome !== "ok");
   const failures = unsuccessful.filter((call) => !isClosedByStop(call, steps));
   const problems = [...errors, ...verdictProblems(verdicts, steps)];
-  if (schedule.isPlanned && failures.length > 0) {
-    problems.push("a planned operation made calls fail");
-  }
-  const isClean = problems.length === 0;
+  const isClean = problems.length === 0 && !(schedule.isPlanned && failures.length > 0);
   if (isClean) rmSync(directory, { recursive: true });
   const unknown = failures.filter(({ outcome }) => outcome === "unknown").length;
   const slowestUs = calls.reduce((most, call) => Math.max(most, call.endUs - call.startUs), 0);
@@ -58,10 +60,10 @@ export async function runSchedule(
       `${unsuccessful.length - failures.length} lost the connection to a stopping node; ` +
       `the slowest took ${Math.round(slowestUs / 1_000)} ms`,
     ...describeFailures(failures, steps),
-    ...problems,
-    isClean ? "every key is linearizable, and the control is not" : `see ${directory}`,
+    ...(problems.length > 0 ? problems : ["every key is linearizable, and the control is not"]),
+    ...(isClean ? [] : [`see ${directory}`]),
   ];
-  return { isClean, text: lines.join("\n  ") };
+  return { isClean, calls, problems, failures, text: lines.join("\n  ") };
 }
 
 /** Writes the steps and the logs of the nodes to the directory. */
@@ -81,13 +83,14 @@ async function record(
   const steps: ScheduleStep[] = [];
   const errors: string[] = [];
   const boots = new Map<RunningProcess | undefined, number>();
+  let workload: RecordedWorkload | undefined;
   const step: ScheduleEnv["step"] = (name, stopping = []) => {
     steps.push({ name, atUs: nowUs(), stopping });
+    workload?.burst();
     for (const node of cluster.addresses.keys()) boots.set(cluster.running(node), node);
   };
   // The number of a Redis client is that of its node.
   const clients = redisPorts.map(redisClient);
-  let workload: RecordedWorkload | undefined;
   try {
     for (const node of schedule.isPlanned ? members : []) {
       clients.push(await typeScriptClient(cluster.addresses[node]!));

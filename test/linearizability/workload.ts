@@ -1,12 +1,13 @@
 /**
- * Drives the clients and records their calls. The clock selects the key, so all clients of one type
- * call the same key at the same moment, and calls overlap even at a low rate.
+ * Drives the clients and records their calls. Each client has one caller for each kind of key, and
+ * all callers of a kind use the same key. A change of the coordinator takes only milliseconds, so
+ * they call without pauses when one is likely. At other times, they call together at each tick.
  */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../support/eventually.ts";
-import type { ModelClient } from "./clients.ts";
+import { CONTROL, type ModelClient } from "./clients.ts";
 import { type ModelOperation, nowUs, type RecordedCall } from "./history.ts";
 
 interface UsedKey {
@@ -16,7 +17,9 @@ interface UsedKey {
   unknown: number;
 }
 
-const TICK_MS = 25;
+const TICK_MS = 50;
+const BURST_MS = 500;
+const KEY_TURN_MS = 2_000;
 /** In a sharded bucket, several keys of a kind have different coordinators. */
 const KEYS_PER_KIND = 4;
 /** A key is replaced at these limits. Each unknown outcome can double the time of its check. */
@@ -25,7 +28,7 @@ const KEY_LIMITS = { calls: 2_000, unknown: 4 };
 const VALUE_STEP = 1_000;
 /** These errors promise that the call has had no effect. */
 const REFUSAL = /^(QUORUM_NOT_MET|OVERLOADED|NOT_OWNER|STALE_EPOCH|UNAVAILABLE|LOADING|CONFLICT)\b/;
-const PROGRESS = { calls: 10, withinMs: 60_000 };
+const PROGRESS = { calls: 30, withinMs: 60_000 };
 
 export class RecordedWorkload {
   readonly calls: RecordedCall[] = [];
@@ -33,12 +36,20 @@ export class RecordedWorkload {
   readonly #loops: readonly Promise<void>[];
   readonly #keys: UsedKey[] = [];
   readonly #current: Map<string, UsedKey> = new Map();
+  #burstUntil = 0;
   #lastValue = 0;
   #isStopped = false;
 
   constructor(clients: readonly ModelClient[]) {
     this.#clients = clients;
-    this.#loops = clients.map((_, client) => this.#loop(client));
+    this.#loops = clients.flatMap(({ kinds }, client) =>
+      Object.keys(kinds).map((kind) => this.#loop(client, kind)),
+    );
+  }
+
+  /** Makes the clients call without pauses for a short time. */
+  burst(): void {
+    this.#burstUntil = performance.now() + BURST_MS;
   }
 
   /** Waits until each of these clients has completed some more calls successfully. */
@@ -71,18 +82,23 @@ export class RecordedWorkload {
     }
   }
 
-  async #loop(index: number): Promise<void> {
+  async #loop(index: number, kind: string): Promise<void> {
     const client = this.#clients[index]!;
-    const kinds = Object.keys(client.kinds);
-    for (let tick = 0; !this.#isStopped;) {
+    const operations = Object.keys(client.kinds[kind]!) as ModelOperation[];
+    let wasConnected = true;
+    while (!this.#isStopped) {
+      const isConnected = await client.connect();
+      if (isConnected && !wasConnected) this.burst();
+      wasConnected = isConnected;
+      let isOk = false;
+      if (isConnected) {
+        const key = this.#key(kind, Math.floor(performance.now() / KEY_TURN_MS) % KEYS_PER_KIND);
+        const operation = operations[randomInt(operations.length)]!;
+        isOk = (await this.#call(index, key, operation)).outcome === "ok";
+      }
       const now = performance.now();
-      tick = Math.max(tick + 1, Math.ceil(now / TICK_MS));
-      await sleep(tick * TICK_MS - now);
-      if (!(await client.connect())) continue;
-      const kind = kinds[tick % kinds.length]!;
-      const key = this.#key(kind, Math.floor(tick / kinds.length) % KEYS_PER_KIND);
-      const operations = Object.keys(client.kinds[kind]!) as ModelOperation[];
-      await this.#call(index, key, operations[randomInt(operations.length)]!);
+      if (!isOk || kind === CONTROL || now > this.#burstUntil)
+        await sleep(TICK_MS - (now % TICK_MS));
     }
   }
 
