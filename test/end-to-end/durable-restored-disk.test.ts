@@ -304,7 +304,9 @@ test("restored disk: an embedded member waits until it is aborted or its data is
   const member = { id: "n1", listen: own!, peers, replicas: 1, request: { r: 1, w: 1 } } as const;
   const storage = { reserveBytes: 65_536 };
   try {
-    const first = await open({ node: { ...member, dataDir: dir, storage }, connectTimeoutMs: 0 });
+    // Without this option, an empty node serves nothing until it has met n2.
+    const alone = { ...member, dataDir: dir, storage: { ...storage, trustRestoredData: true } };
+    const first = await open({ node: alone, connectTimeoutMs: 0 });
     const name = Array.from({ length: 64 }, (_, n) => `k${n}`).find(
       (key) => first.bucket("texts", text).ownersOf(key)[0] === "n1",
     )!;
