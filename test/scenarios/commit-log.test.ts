@@ -7,6 +7,7 @@ import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { serializability } from "#src/sim/checks/serializability.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
@@ -556,4 +557,23 @@ test("commit log: a late repair of a damaged row does not hide an entry that the
   sim.runFor(20_000);
   assert.deepEqual(get(third), ["2"]);
   check();
+});
+
+test("commit log: a busy key recovers from a stall although its oldest writes keep timing out", () => {
+  const network = { ...RELIABLE_NETWORK, delayMs: 10, inOrder: true };
+  const { sim, client, first, put } = started({ network, config: { requestTimeoutMs: 300 } });
+  assert.equal(put(first, "0"), "ok");
+  const statuses: string[] = [];
+  const write = (count: number): void => {
+    for (let at = 0; at < count; at++) {
+      const command = { kind: "put", key: KEY, value: `${sim.now}` } as const;
+      client.send(command, first, {}, ({ status }) => statuses.push(status));
+      sim.runFor(10);
+    }
+  };
+  const restore = dropMessages(sim, ({ kind }) => kind === "commit-log");
+  write(35);
+  restore();
+  write(150);
+  assert.deepEqual(new Set(statuses.slice(-80)), new Set(["ok"]));
 });

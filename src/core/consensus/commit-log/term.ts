@@ -222,7 +222,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#reads = this.#reads.filter(({ until }) => until >= now);
     const dropped: LogProposal[] = [];
     this.#queue = this.#queue.filter((proposal) => {
-      const isKept = proposal.deadlineAt >= now && !mayDependOn(proposal, dropped);
+      const isKept = proposal.deadlineAt > now && !mayDependOn(proposal, dropped);
       if (!isKept) dropped.push(proposal);
       return isKept;
     });
@@ -237,12 +237,24 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#env.defer((now) => {
       this.#isDeferred = false;
       if (this.isOver) return;
-      if (this.#round === undefined && this.#queue.length > 0) this.#startNext(now);
+      if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
       if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
       this.#sentRound++;
       this.#sendConfirm();
       if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
       this.#finishReads(now);
+    });
+  }
+
+  /**
+   * The plans that build on an expired commit run again before the entry starts. If they had to
+   * wait for the next one, the oldest of them could expire too, and a busy key would never recover.
+   */
+  #startQueued(now: Instant): void {
+    if (this.#queue.every(({ deadlineAt }) => deadlineAt > now)) return this.#startNext(now);
+    this.#dropExpired(now);
+    this.#env.defer((at) => {
+      if (!this.isOver && this.#round === undefined) this.#startNext(at);
     });
   }
 
