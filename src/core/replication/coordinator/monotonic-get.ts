@@ -25,6 +25,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { contestedDotOf } from "./value-plan.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
+import { hasLocalRole, roleOfRequest } from "./handover-wait.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { type QuorumTracker } from "./quorum.ts";
@@ -40,6 +41,7 @@ export function getOperationFor(env: CoordinatorEnv, admitted: AdmittedRequest):
 export class MonotonicGetOperation extends GetOperation {
   /** Whether the read waits for an overwrite, after which it starts again. */
   #isWaiting = false;
+  readonly #startedWithRole: boolean = this.#holdsRole;
   #hasFullReplica = false;
   #writeBack: WriteBack | undefined = undefined;
 
@@ -102,13 +104,24 @@ export class MonotonicGetOperation extends GetOperation {
     return super.isComplete && (this.#writeBack?.isComplete ?? true);
   }
 
+  get #holdsRole(): boolean {
+    const { env, admitted } = this;
+    return env.roles.holds(roleOfRequest(admitted), hasLocalRole(admitted.request, admitted));
+  }
+
   /** Whether the result shows an incomplete overwrite, which may have ended since it was read. */
   #mustRepeat(now: Instant): boolean {
     const { env, admitted } = this;
     const { partition, key } = admitted.rowId;
     const merged = this.quorumRead.merged();
-    const contested = isOrderedMode(admitted.request.mode) && contestedDotOf(env, merged);
-    if (!contested) return false;
+    if (merged.dots.length < 2 || !isOrderedMode(admitted.request.mode)) return false;
+    // A handover does not wait for reads, and only the next coordinator knows of its overwrites.
+    if (this.#startedWithRole && !this.#holdsRole) {
+      env.restart(now, admitted.id);
+      return true;
+    }
+    const contested = contestedDotOf(env, merged);
+    if (contested === undefined) return false;
     const repeat = (at: Instant): void => {
       if (!this.hasResponded) env.restart(at, admitted.id, { runsHere: true });
     };

@@ -135,7 +135,13 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
   /** The peer may have coordinated without a grant, so its earlier grants no longer count. */
   onPeerUp(now: Instant, node: NodeId): void {
     const layout = this.#deps.layout();
-    if (this.#peers.size === 0) this.#firstContactAt = now;
+    if (this.#firstContactAt === -Infinity) {
+      this.#firstContactAt = now;
+      // The requests of an isolated node have left out all peers.
+      for (const [role, state] of this.#roles) {
+        this.#require(state, layout.holders(partitionOf(role)).all);
+      }
+    }
     this.#peers.set(node, new Peer());
     for (const [role, { missing }] of this.#roles) {
       if (missing.has(node) || layout.isHolder(node, partitionOf(role))) {
