@@ -212,7 +212,11 @@ test("host: messages beyond a peer's outbound limit are dropped and counted", as
   });
   cluster.proxies[2]!.goDead();
   const value = new Uint8Array(256 * 1024);
-  for (let round = 0; round < 40; round++) await put(cluster.nodes[0]!.host, `k${round}`, value);
+  for (let round = 0; round < 40; round++) {
+    const request = { operation: "put", key: keyOf("test", `k${round}`), value } as const;
+    const outcome = await done(cluster.nodes[0]!.host, { ...request, mode: "siblings" });
+    assert.equal(outcome.kind, "stored");
+  }
   const n3 = cluster.nodes[0]!.status().peers.find(({ id }) => id === "n3")!;
   assert.ok(n3.droppedCount > 0, `${n3.droppedCount} dropped`);
   assert.ok(n3.outboundBytes < 1024 * 1024, `${n3.outboundBytes} bytes are queued`);

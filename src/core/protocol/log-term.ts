@@ -43,7 +43,7 @@ export interface LogTerm {
   /** Records that a quorum read has shown this. Every later entry is merged here first. */
   markCurrent(key: Key): void;
   /**
-   * Returns true if a key with one of the prefixes has pending changes, which a range does not show,
+   * Returns true if a key with one of the prefixes has pending changes, which no range shows,
    * or if another plan waits for that. `resume` is then called after the next entry, or earlier.
    */
   awaitRanges(prefixes: readonly Key[], resume: (now: Instant) => void): boolean;

@@ -454,8 +454,8 @@ function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal
 }
 
 /**
- * A commit that builds on others starts a new group, and so does one that follows a read. Every later
- * write of a key thus has a higher fencing token.
+ * A commit that builds on others starts a new group, and so does one that follows a read. Every
+ * later write of a key thus has a higher fencing token.
  */
 function entryOf(
   origin: Ballot,

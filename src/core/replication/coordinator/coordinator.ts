@@ -329,7 +329,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     // Waiting writes must leave capacity for reads.
     const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
     if (isFull || !StalledWrite.canWait(admitted, delayMs)) {
-      return StalledWrite.rejection(this.self, delayMs, limit);
+      return StalledWrite.rejection(this.self, delayMs);
     }
     this.#stalled++;
     this.#stalledBytes += bytes;
@@ -712,7 +712,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   /**
-   * Whether an earlier replica has just taken over, which the forwarder of the request did not know.
+   * Whether an earlier replica has just taken over, which the request's forwarder did not know.
    * A request from an earlier replica stays here, so that it cannot circle.
    */
   #isHandedOver(now: Instant, admitted: AdmittedRequest): boolean {

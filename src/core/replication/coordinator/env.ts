@@ -90,8 +90,6 @@ export interface BucketLimit {
    * the returned function is called, once.
    */
   reserve(request: ClientRequest, partition: number): Failed | (() => void) | undefined;
-  /** Whether the bucket is in a write stall. */
-  readonly isStalled: boolean;
   /** Whether this write must wait for eviction. */
   mustWait(request: ClientRequest): boolean;
   /** Calls `resume` when the write may run. Returns a function that cancels the wait. */

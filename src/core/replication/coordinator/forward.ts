@@ -194,8 +194,8 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * A coordinator that is at an admission limit or waits for eviction (`needed`) still runs other
-   * writes of the key, so a second coordinator could accept a conflicting one. For a query, it
+   * A coordinator that is at an admission limit or in a write stall (`needed`) still runs other
+   * writes of the key, so a second coordinator would only take turns with it. For a query, it
    * would load a second index. In a linearizable bucket, it would take the ballot from the first.
    */
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {

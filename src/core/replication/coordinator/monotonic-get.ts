@@ -1,6 +1,6 @@
 /**
  * Coordinates a monotonic read: any such read that starts after it has ended returns data that is
- * at least as new. These are session reads, and strict quorum reads of `overwrite` and `lww` buckets.
+ * at least as new. These are session reads, and strict quorum reads in `overwrite` or `lww` mode.
  *
  *     reading ──R primaries responded──▶ a majority stores the result ──▶ respond
  *                                   └──▶ writing back ──a majority stores it──▶ respond
@@ -8,7 +8,7 @@
  *                                            └─ deadline ──▶ QUORUM_NOT_MET
  *
  * An ordinary read may return a value that only one replica stores, and the next read may miss that
- * replica. A monotonic read responds only once a majority stores its result, and every later majority
+ * replica. This read responds only once a majority stores its result, and every later majority
  * overlaps with that one. Ordinary read repair runs after the response, which is too late, because
  * the next read may overtake it.
  *
@@ -178,8 +178,8 @@ function withReadQuorum(admitted: AdmittedRequest): AdmittedRequest {
 }
 
 /**
- * The write phase of a monotonic read. It sends the result to replicas that lack it, until enough of
- * them store it.
+ * The write phase of a monotonic read. It sends the result to replicas that lack it, until enough
+ * of them store it.
  *
  *     already stores the record ──▶ counts
  *     responded with older data ──write──▶ counts once it acknowledges

@@ -5,7 +5,6 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import type { BucketLimit } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its timeout. It needs the rest for replication. */
@@ -20,13 +19,13 @@ export class StalledWrite extends CoordinatorOperation {
     return delayMs <= (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
   }
 
-  /** During an eviction stall, `needed` keeps a forwarder from trying a second coordinator. */
-  static rejection(self: string, delayMs: number, limit: BucketLimit | undefined): Failed {
+  /** `needed` keeps a forwarder from trying a second coordinator. */
+  static rejection(self: string, delayMs: number): Failed {
     const detail =
       `node ${self} is slowing down writes until its background work or eviction catches up, ` +
       "and this write cannot wait that long: write less, or see the backlog in gramme status";
-    const needed = limit?.isStalled === true ? 1 : 0;
-    return failed("OVERLOADED", detail, { needed, retryAfterMs: Math.max(1, Math.ceil(delayMs)) });
+    const retryAfterMs = Math.max(1, Math.ceil(delayMs));
+    return failed("OVERLOADED", detail, { needed: 1, retryAfterMs });
   }
 
   start(now: Instant): void {
@@ -48,8 +47,7 @@ export class StalledWrite extends CoordinatorOperation {
 
   expire(now: Instant): void {
     const { env, admitted } = this;
-    const limit = env.sizeLimits.of(admitted.request.key);
-    this.respond(now, StalledWrite.rejection(env.self, admitted.runsAt - now, limit));
+    this.respond(now, StalledWrite.rejection(env.self, admitted.runsAt - now));
     this.close(now);
   }
 

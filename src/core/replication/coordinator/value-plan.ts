@@ -73,7 +73,7 @@ export class ValuePlan implements Plan {
   /** The first commit of an overwrite, if a replica has reported a conflict with it. */
   #conflict: { readonly dot: Dot; readonly outcome: Outcome } | undefined = undefined;
   #hasRead = false;
-  /** The requests that wait for a validated overwrite. It is set from its first commit to its end. */
+  /** The requests that wait for a validated overwrite, from its first commit to its end. */
   waiters: ((now: Instant) => void)[] | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {

@@ -27,7 +27,7 @@ import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { HandoverEnvelope, HandoverMessage } from "./messages.ts";
 
 const RESEND_MS = { min: 25, max: 1_000 };
-/** The interval of a poll or resend is this fraction of the time that has passed without success. */
+/** The interval of a poll or resend is this fraction of the time waited so far. */
 const BACKOFF_RATIO = 1 / 8;
 const ID_START_MAX: number = 2 ** 48;
 

@@ -19,7 +19,7 @@ import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalPart, JournalPartAck } from "./messages.ts";
 
-export interface HandoverDeps {
+export interface JournalHandoverDeps {
   readonly self: NodeId;
   readonly deadlines: DeadlineWheel;
   /** The ID of the first part. It differs between boots. */
@@ -37,7 +37,7 @@ const REFUSED = -1;
 const RESEND_MS = 1_000;
 
 export class JournalHandover implements DeadlineTarget {
-  readonly #deps: HandoverDeps;
+  readonly #deps: JournalHandoverDeps;
   readonly #deadline: Deadline = new Deadline(this);
   /** The time up to which each heir has each journal. Infinity means all of it. */
   readonly #progress: WeakMap<Journal, Map<NodeId, number>> = new WeakMap();
@@ -45,7 +45,7 @@ export class JournalHandover implements DeadlineTarget {
     undefined;
   #id: number;
 
-  constructor(deps: HandoverDeps) {
+  constructor(deps: JournalHandoverDeps) {
     this.#deps = deps;
     this.#id = deps.firstId;
   }
