@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Outcome, CoreReceipt } from "#src/core/protocol/outcomes.ts";
 import {
-  bytesOf,
   KEY,
   SmallCluster,
   valuesOf,

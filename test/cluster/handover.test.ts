@@ -4,8 +4,10 @@ import { test } from "node:test";
 import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
 import { Handover } from "#src/core/replication/handover/handover.ts";
-import { bytesOf, SmallCluster, valuesOf } from "../support/small-cluster.ts";
+import { bytesOf, kindOrCode, SmallCluster, textOf, valuesOf } from "../support/small-cluster.ts";
 
 test("handover: a request before the first connection does not waive a grant", () => {
   const { layout } = new SmallCluster().at("a").node;
@@ -37,4 +39,34 @@ test("handover: a read of the previous coordinator shows no incomplete overwrite
   cluster.transit.unshift(...reads);
   cluster.runFor(100);
   assert.equal(valuesOf(cluster.reply(id)).length, 1);
+});
+
+test("handover: a read of all replicas shows no incomplete overwrite", () => {
+  const cluster = new SmallCluster();
+  cluster.putWithoutA("old");
+  cluster.submit("a", { operation: "put", value: bytesOf("new") });
+  cluster.deliver({ from: "a" });
+  assert.deepEqual(valuesOf(cluster.get("b", { r: "all" })), ["new"]);
+});
+
+test("handover: a range shows no incomplete overwrite", () => {
+  const cluster = new SmallCluster();
+  const key = tupleKeyOf("orders", ["ada", 1]);
+  cluster.putWithoutA("old", key);
+  cluster.submit("a", { operation: "put", key, value: bytesOf("new") });
+  const value = encodeRangeQuery({ from: "", to: RANGE_END, reverse: false, limit: 10 });
+  const outcome = cluster.do("a", {
+    operation: "range",
+    key: tupleKeyOf("orders", ["ada"]),
+    value,
+  });
+  assert.ok(outcome.kind === "result");
+  assert.deepEqual(decodeRangeResult(outcome.result)!.entries[0]!.values.map(textOf), ["new"]);
+});
+
+test("handover: a write with a short timeout does not replace a coordinator that pauses", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("b", { operation: "put", timeoutMs: 50, forwarded: true });
+  cluster.runFor(100, "a");
+  assert.equal(kindOrCode(cluster.reply(id)), "OVERLOADED");
 });

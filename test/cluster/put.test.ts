@@ -311,6 +311,6 @@ test("put: overwrites of two coordinators both write again, and at least one val
   cluster.run();
   for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
   for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 2);
-  assert.deepEqual(valuesOf(cluster.get("c", { r: "all" })).toSorted(), ["a", "b"]);
+  assert.deepEqual(valuesOf(cluster.get("c")).toSorted(), ["a", "b"]);
   cluster.finish();
 });

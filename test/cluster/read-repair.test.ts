@@ -7,7 +7,7 @@ test("read repair: updates a replica that missed a write", () => {
   for (const reader of ["a", "c"]) {
     const cluster = new SmallCluster();
     putWithout(cluster, "c", "x");
-    const outcome = cluster.get(reader, { r: "all" });
+    const outcome = cluster.get(reader, { mode: "siblings", r: "all" });
     assert.deepEqual(valuesOf(outcome), ["x"]);
     assert.ok(
       outcome.kind === "found" && outcome.receipt.stored === 0b011,

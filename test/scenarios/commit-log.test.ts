@@ -577,3 +577,17 @@ test("commit log: a busy key recovers from a stall although its oldest writes ke
   write(150);
   assert.deepEqual(new Set(statuses.slice(-80)), new Set(["ok"]));
 });
+
+test("commit log: fencing tokens increase after a reset to the log of a lagging node", () => {
+  const { sim, first, second, third, run } = started();
+  const tokenOfPut = () => run(first, { kind: "put", key: KEY, value: "v" }).token!;
+  tokenOfPut();
+  const restore = dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === third);
+  const lost = [tokenOfPut(), tokenOfPut(), tokenOfPut()];
+  for (const node of [first, second]) sim.node(node).crash();
+  restore();
+  for (const node of [first, second]) sim.node(node).restartInMemory();
+  sim.runFor(5_000);
+  const token = tokenOfPut();
+  assert.ok(token > Math.max(...lost), `token ${token} follows ${lost.join(", ")}`);
+});

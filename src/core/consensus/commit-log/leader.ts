@@ -33,7 +33,7 @@ import {
   type LogTail,
   NO_ENTRY,
 } from "./messages.ts";
-import { changesOf, RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
+import { changesOf, positionAt, RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
 import { Voters } from "./voters.ts";
 
 const BACKOFF_MS = { min: 8, max: 256 };
@@ -43,8 +43,6 @@ const TAKEOVER = { rounds: 4, msMax: 1_000 };
 const CONTENTION_MS = 1_000;
 /** How long a leader refuses to add data after a quorum had no space for an entry. */
 const QUORUM_FULL_MS = 5_000;
-/** Leaves half of the safe integers to a log whose first leader has an absurd clock. */
-const FIRST_SEQUENCE_MAX = 2 ** 52;
 
 interface Election {
   readonly request: LogPrepare;
@@ -243,12 +241,9 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 }
 
-/**
- * A log starts at the wall-clock time in microseconds. Each commit takes longer than a microsecond,
- * so a log that replaces a lost one starts above all of its fencing tokens.
- */
+/** A log that replaces a lost one starts above all of its entries. */
 function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
-  const sequence = Math.min(Math.max(1, Math.floor(wallMs) * 1_000), FIRST_SEQUENCE_MAX);
+  const sequence = positionAt(wallMs);
   return { sequence, entry: { ...NO_ENTRY, token: sequence + 1 }, previous: NO_ENTRY };
 }
 

@@ -39,6 +39,8 @@ export const RESEND_MS = { min: 100, max: 400 } as const;
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
 /** How long a leader is idle before its first and its second empty entry. */
 const IDLE_MS = { merge: 100, forget: 500 };
+/** Leaves half of the safe integers to a log whose leader has an absurd clock. */
+const POSITION_MAX = 2 ** 52;
 
 /** An entry that has been sent, and the commits in it. */
 export interface SentEntry {
@@ -271,7 +273,8 @@ export class Term implements LogTerm, DeadlineTarget {
     });
     this.#drop(dropped);
     const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
-    const { entry, tokens } = entryOf(this.ballot, this.token + 1, proposals);
+    const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
+    const { entry, tokens } = entryOf(this.ballot, token, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
     this.#start(now, { sequence, entry, proposals, tokens, previous, canUseReserve });
@@ -441,6 +444,14 @@ export class Term implements LogTerm, DeadlineTarget {
     if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
     else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
   }
+}
+
+/**
+ * Returns the wall-clock time in microseconds. Each commit takes longer than a microsecond, so this
+ * is above the sequences and fencing tokens that a log may have lost.
+ */
+export function positionAt(wallMs: number): number {
+  return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
 }
 
 export function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {

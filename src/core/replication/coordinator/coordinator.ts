@@ -57,7 +57,7 @@ import type {
   RowId,
   RequestChanges,
 } from "./env.ts";
-import { isCollectionQuery, isLarge } from "./local-rows.ts";
+import { contestedDotOf, isCollectionQuery, isLarge } from "./local-rows.ts";
 import { MutationPlan } from "./mutation-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
@@ -82,7 +82,7 @@ import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { UniquePlan } from "./unique-plan.ts";
-import { contestedDotOf, ValuePlan } from "./value-plan.ts";
+import { ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";

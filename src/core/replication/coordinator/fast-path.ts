@@ -56,7 +56,8 @@ import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { contestedDotOf, valueDelta, ValuePlan } from "./value-plan.ts";
+import { contestedDotOf } from "./local-rows.ts";
+import { valueDelta, ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 

@@ -28,7 +28,7 @@ import { type Failed, type FailureCode, type Outcome, failed } from "../../proto
 import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
 import { canConflict } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
-import type { CoordinatorEnv } from "./env.ts";
+import type { CoordinatorEnv, RequestSpan } from "./env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "./operation.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { needsCoordinator } from "./replica-set.ts";
@@ -66,6 +66,13 @@ export class ForwardOperation extends CoordinatorOperation {
   #rejection: Outcome | undefined = undefined;
   #isAbandoned = false;
   #hasLeftCoordinator = false;
+  #queuedMs = 0;
+
+  /** The wait in a queue of the coordinator, such as a write stall, is no sign of overload here. */
+  protected override get span(): RequestSpan {
+    const { runsAt, deadlineAt, bytes } = this.admitted;
+    return { runsAt: runsAt + this.#queuedMs, deadlineAt: deadlineAt + this.#queuedMs, bytes };
+  }
 
   protected override get isForwarded(): boolean {
     return true;
@@ -103,6 +110,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const replica = this.admitted.replicas.indexOf(from);
     if (replica < 0 || replica !== this.#current) return;
     this.#current = -1;
+    this.#queuedMs += timing?.queueMs ?? 0;
     if (timing !== undefined) this.admitted.timer.onForwardResponse(now, timing);
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);

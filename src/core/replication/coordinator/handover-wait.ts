@@ -17,6 +17,8 @@ import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its remaining time. It needs the rest for replication. */
 const WAIT_TIMEOUT_RATIO = 3 / 4;
+/** A write with a short timeout still needs a silence of this fraction of the default one. */
+const SILENCE_RATIO_MIN = 1 / 8;
 
 export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
   #since: Instant = 0;
@@ -41,7 +43,7 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
     const patienceMs = Math.min(leftMs, requestTimeoutMs) / 2;
     const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
     const runAt = canConflict(admitted.request)
-      ? silentSince + patienceMs
+      ? silentSince + Math.max(patienceMs, requestTimeoutMs * SILENCE_RATIO_MIN)
       : Math.min(silentSince, this.#since) + Math.min(patienceMs, fallbackDelayMs);
     if (now >= runAt) {
       return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
@@ -57,8 +59,8 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
 
   expire(now: Instant): void {
     const detail =
-      `node ${this.env.self} is taking over this key, and its previous coordinator still has ` +
-      "open writes; nothing was written, so retry";
+      `node ${this.env.self} is taking over this key, and its previous coordinator has not ` +
+      "handed it over yet; nothing was written, so retry";
     // `needed` keeps a forwarder from trying a further coordinator.
     this.respond(now, failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 1 }));
     this.close(now);

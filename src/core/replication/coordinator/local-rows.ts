@@ -8,7 +8,7 @@ import { readDataType } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { failed, type Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
+import { type CausalRecord, type Dot, EXPIRING, REGISTER } from "../../model/causality/record.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
 
@@ -37,6 +37,19 @@ export function loadRow(
   if (row === DAMAGED || row.record === known) return row;
   const record = pending.joinedWith(key, row.record);
   return record === row.record ? row : { reservedEpoch: row.reservedEpoch, record };
+}
+
+/** Returns the dot of a value that this node has put, if dots of other nodes are live beside it. */
+export function contestedDotOf(
+  { identity }: CoordinatorEnv,
+  { dots }: CausalRecord,
+): Dot | undefined {
+  if (dots.length < 2) return undefined;
+  const isOwn = ({ high, low }: Dot): boolean => high === identity.high && low === identity.low;
+  const value = dots.find((dot) => {
+    return dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING) && isOwn(dot);
+  });
+  return value === undefined || dots.every(isOwn) ? undefined : value;
 }
 
 /** Returns the dot of a new write. `seen` is the context that the write is based on. */

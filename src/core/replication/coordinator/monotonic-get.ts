@@ -17,15 +17,12 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import { type CausalRecord, compareDots } from "../../model/causality/record.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import { write, type RejectReason } from "../../protocol/messages.ts";
 import { failed, type FailureCode } from "../../protocol/outcomes.ts";
 import { isOrderedMode } from "../../protocol/requests.ts";
-import { DAMAGED } from "../../storage/engine.ts";
-import { contestedDotOf } from "./value-plan.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
-import { hasLocalRole, roleOfRequest } from "./handover-wait.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { type QuorumTracker } from "./quorum.ts";
@@ -39,9 +36,6 @@ export function getOperationFor(env: CoordinatorEnv, admitted: AdmittedRequest):
 }
 
 export class MonotonicGetOperation extends GetOperation {
-  /** Whether the read waits for an overwrite, after which it starts again. */
-  #isWaiting = false;
-  readonly #startedWithRole: boolean = this.#holdsRole;
   #hasFullReplica = false;
   #writeBack: WriteBack | undefined = undefined;
 
@@ -81,7 +75,9 @@ export class MonotonicGetOperation extends GetOperation {
   }
 
   protected override onQuorum(now: Instant): void {
-    if (this.#writeBack === undefined && this.#mustRepeat(now)) return;
+    const { key } = this.admitted.rowId;
+    if (this.#writeBack === undefined && this.mustRepeat(now, key, this.quorumRead.merged()))
+      return;
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker, record } = writeBack;
@@ -102,35 +98,6 @@ export class MonotonicGetOperation extends GetOperation {
 
   protected override get isComplete(): boolean {
     return super.isComplete && (this.#writeBack?.isComplete ?? true);
-  }
-
-  get #holdsRole(): boolean {
-    const { env, admitted } = this;
-    return env.roles.holds(roleOfRequest(admitted), hasLocalRole(admitted.request, admitted));
-  }
-
-  /** Whether the result shows an incomplete overwrite, which may have ended since it was read. */
-  #mustRepeat(now: Instant): boolean {
-    const { env, admitted } = this;
-    const { partition, key } = admitted.rowId;
-    const merged = this.quorumRead.merged();
-    if (merged.dots.length < 2 || !isOrderedMode(admitted.request.mode)) return false;
-    // A handover does not wait for reads, and only the next coordinator knows of its overwrites.
-    if (this.#startedWithRole && !this.#holdsRole) {
-      env.restart(now, admitted.id);
-      return true;
-    }
-    const contested = contestedDotOf(env, merged);
-    if (contested === undefined) return false;
-    const repeat = (at: Instant): void => {
-      if (!this.hasResponded) env.restart(at, admitted.id, { runsHere: true });
-    };
-    if ((this.#isWaiting ||= env.awaitOverwrite(now, key, merged, repeat))) return true;
-    const row = env.localReplica.load(partition, key);
-    if (row === DAMAGED) return false;
-    if (merged.join(row.record).dots.some((dot) => compareDots(dot, contested) === 0)) return false;
-    repeat(now);
-    return true;
   }
 
   /** Starts the write-back, or responds immediately if none is needed. */

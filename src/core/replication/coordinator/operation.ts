@@ -22,7 +22,7 @@ import {
 } from "../../protocol/messages.ts";
 import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
-import type { CoordinatorEnv, RowId } from "./env.ts";
+import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { RequestTimer } from "./request-timer.ts";
@@ -226,6 +226,11 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.#hasResponded = true;
   }
 
+  /** The period that counts as latency for the limit on requests in flight. */
+  protected get span(): RequestSpan {
+    return this.admitted;
+  }
+
   protected get isForwarded(): boolean {
     return false;
   }
@@ -243,7 +248,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.#hasResponded = true;
     const { forwarder, request, startedAt, replicas, onOutcome, timer } = this.admitted;
     const { effects } = this.env;
-    this.env.onResponded(now, this.admitted);
+    this.env.onResponded(now, this.span);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
     effects.emit({
       kind: "request-finished",

@@ -40,6 +40,9 @@ export class RangeOperation extends ReadOperation<RangePage> {
   protected succeed(now: Instant, page: RangePage, stored: number): void {
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
     const { env, admitted } = this;
+    for (const { suffix, record } of page.rows) {
+      if (this.mustRepeat(now, (admitted.rowId.key + suffix) as Key, record)) return;
+    }
     this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
     this.quorumRead.startReadRepair(now, 0);
   }

@@ -119,22 +119,17 @@ function levelsOf(
 
 /**
  * Whether the request runs on the key's coordinator, its first responsive replica. Any replica can
- * run a put that is concurrent by definition, and a level of one promises no order. A read of all
- * replicas includes the coordinator anyway.
+ * run a put that is concurrent by definition, and a level of one promises no order.
  */
 export function needsCoordinator(
   layout: Layout,
   request: ClientRequest,
-  {
-    replicas,
-    readNeeded,
-    writeNeeded,
-  }: Pick<ReplicaSet, "replicas" | "readNeeded" | "writeNeeded">,
+  { readNeeded, writeNeeded }: Pick<ReplicaSet, "readNeeded" | "writeNeeded">,
 ): boolean {
   const { key, operation, mode } = request;
   if (mode === "linearizable" || dependsOnState(request)) return true;
   if (isReadOnly(operation)) {
-    if (readNeeded === 1 || readNeeded === replicas.length) return false;
+    if (readNeeded === 1) return false;
     if (isOrderedMode(mode)) return true;
   } else if (isOrderedMode(mode) && writeNeeded > 1) return true;
   if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;

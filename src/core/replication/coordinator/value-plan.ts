@@ -181,19 +181,6 @@ export class ValuePlan implements Plan {
   }
 }
 
-/** Returns the dot of a value that this node has put, if dots of other nodes are live beside it. */
-export function contestedDotOf(
-  { identity }: CoordinatorEnv,
-  { dots }: CausalRecord,
-): Dot | undefined {
-  if (dots.length < 2) return undefined;
-  const isOwn = ({ high, low }: Dot): boolean => high === identity.high && low === identity.low;
-  const value = dots.find((dot) => {
-    return dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING) && isOwn(dot);
-  });
-  return value === undefined || dots.every(isOwn) ? undefined : value;
-}
-
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
 export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
   return (
