@@ -8,6 +8,7 @@ import { eventually } from "../support/eventually.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { debianProgram, redisProgram } from "../support/programs.ts";
+import { shardDatabase } from "../support/raw-redis-client.ts";
 
 const exporter = debianProgram("prometheus-redis-exporter");
 const redisServer = redisProgram("redis-server");
