@@ -79,8 +79,9 @@ test("forward: a forwarded request is never forwarded again", () => {
   const cluster = new SmallCluster({ others: 2 });
   // In a newer layout, which x has not received, none of the three is a replica.
   const moved = cluster.layout(2, ["d", "e", "f", "a", "b", "c", "x", "y"], 3);
-  for (const name of "abc")
+  for (const name of "abc") {
     cluster.receive("y", name, { kind: "layout-response", isProvisional: false, layout: moved });
+  }
   cluster.run();
   const outcome = cluster.get("x");
   assert.equal(kindOrCode(outcome), "NOT_OWNER");

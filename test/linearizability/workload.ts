@@ -97,8 +97,9 @@ export class RecordedWorkload {
         isOk = (await this.#call(index, key, operation)).outcome === "ok";
       }
       const now = performance.now();
-      if (!isOk || kind === CONTROL || now > this.#burstUntil)
+      if (!isOk || kind === CONTROL || now > this.#burstUntil) {
         await sleep(TICK_MS - (now % TICK_MS));
+      }
     }
   }
 

@@ -43,8 +43,9 @@ function problemsOf(
   const next = (node: string): void => {
     if (!isRunning) return;
     const handle = sim.node(node);
-    if (stopped.has(node) || !handle.isUp || !sim.members.includes(handle.id))
+    if (stopped.has(node) || !handle.isUp || !sim.members.includes(handle.id)) {
       return sim.after(1, () => next(node));
+    }
     const [key, invokedAt] = [KEYS[random.integer(KEYS.length)]!, sim.now];
     const steps = [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }] as const;
     const commands: Command[] = [
@@ -56,8 +57,9 @@ function problemsOf(
       const times = { invokedAt, completedAt: sim.now };
       if (entry.status === "ok") histories.get(key)!.push(eventOf(entry, times));
       // A node that shuts down refuses the requests of its own clients.
-      else if (entry.status !== "fail" || !stopped.has(node))
+      else if (entry.status !== "fail" || !stopped.has(node)) {
         problems.push(`${entry.command.kind} through ${node} at ${invokedAt}: ${entry.status}`);
+      }
       sim.after(random.fraction() * delayMs, () => next(node));
     });
   };

@@ -181,8 +181,9 @@ export class Leader implements TermOwner, DeadlineTarget {
   #resolve(now: Instant, { proposals, tokens }: SentEntry, fate: ProposalFate): void {
     const accepted = this.#term?.responders ?? 0;
     this.#env.pending.drop(changesOf(proposals));
-    for (const [at, proposal] of proposals.entries())
+    for (const [at, proposal] of proposals.entries()) {
       proposal.done(now, fate, tokens[at]!, accepted);
+    }
   }
 
   #dropExpired(now: Instant): void {

@@ -279,8 +279,9 @@ function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
   const [ballot, sequence, origin] = [readBallot(reader), reader.varint(), readBallot(reader)];
   const token = reader.varint();
   const groupSizes: number[] = [];
-  for (let left = reader.varint(); left > 0 && !reader.failed; left--)
+  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
     groupSizes.push(reader.varint());
+  }
   const rows: RowDelta[] = [];
   for (
     let left = groupSizes.reduce((sum, size) => sum + size, 0);

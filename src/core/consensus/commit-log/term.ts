@@ -266,8 +266,9 @@ export class Term implements LogTerm, DeadlineTarget {
     let bytes = 0;
     this.#queue = this.#queue.filter((proposal) => {
       const isValid = !mayDependOn(proposal, dropped);
-      if (isValid && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES && proposals.length > 0)
+      if (isValid && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES && proposals.length > 0) {
         return true;
+      }
       (isValid && proposal.onSend() ? proposals : dropped).push(proposal);
       return false;
     });
@@ -400,8 +401,9 @@ export class Term implements LogTerm, DeadlineTarget {
       this.end(now);
       env.pending.drop(changes);
     } else env.pending.remove(changes);
-    for (let at = 0; at < proposals.length; at++)
+    for (let at = 0; at < proposals.length; at++) {
       proposals[at]!.done(now, "chosen", tokens[at]!, accepted);
+    }
     if (this.isOver) return;
     if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
     // Each entry postpones the timer, so a confirmation that one has overtaken is repeated here.
@@ -478,8 +480,9 @@ function entryOf(
   let isOpen = false;
   const tokens = proposals.map((proposal) => {
     const size = proposal.rows.length;
-    if (size > 0)
+    if (size > 0) {
       groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
+    }
     isOpen = size > 0;
     for (const row of proposal.rows) rows.push(row);
     return token + groupSizes.length - 1;

@@ -322,8 +322,9 @@ export class CoordinatorFastPath {
     if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return false;
     if (needsCoordinator(layout, request, route)) {
       if (!route.isPreferred && !request.forwarded) return false;
-      if (!env.roles.holds(roleOf(route.partition, false), hasLocalRole(request, route)))
+      if (!env.roles.holds(roleOf(route.partition, false), hasLocalRole(request, route))) {
         return false;
+      }
     }
     const { config } = env;
     const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;

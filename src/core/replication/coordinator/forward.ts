@@ -250,8 +250,9 @@ export class ForwardOperation extends CoordinatorOperation {
     const { env, admitted } = this;
     this.#hasLeftCoordinator = true;
     env.liveness.onUnresponsive(admitted.replicas[this.#current]!);
-    if (!this.#isLocalReplica() && this.#nextReplica() < 0)
+    if (!this.#isLocalReplica() && this.#nextReplica() < 0) {
       return env.deadlines.set(this.deadline, admitted.deadlineAt);
+    }
     this.abandonPending(now);
     this.#tryNext(now);
   }

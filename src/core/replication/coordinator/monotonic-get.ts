@@ -76,8 +76,9 @@ export class MonotonicGetOperation extends GetOperation {
 
   protected override onQuorum(now: Instant): void {
     const { key } = this.admitted.rowId;
-    if (this.#writeBack === undefined && this.mustRepeat(now, key, this.quorumRead.merged()))
+    if (this.#writeBack === undefined && this.mustRepeat(now, key, this.quorumRead.merged())) {
       return;
+    }
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker, record } = writeBack;
@@ -106,8 +107,6 @@ export class MonotonicGetOperation extends GetOperation {
     const merged = quorumRead.merged();
     const stored = quorumRead.upToDateMask();
     const { session } = this.admitted.request;
-    if (!session && stored === quorumRead.tracker.acked)
-      return void this.succeed(now, merged, stored);
     const admitted = session ? this.admitted : withReadQuorum(this.admitted);
     const { quorumSets, regions, writeNeeded } = admitted;
     const isStored =

@@ -389,8 +389,9 @@ export class PreparedKeys {
   /** Returns the `readAt` of an earlier read in this term, if that still holds. */
   #currentAt(now: Instant, key: Key, term: LogTerm): number | undefined {
     const collection = this.collection(now, key);
-    if (collection === undefined)
+    if (collection === undefined) {
       return term.isCurrent(key) && this.row(key) !== DAMAGED ? -1 : undefined;
+    }
     const { syncedIn } = collection;
     const isCurrent = syncedIn?.term === term && syncedIn.generation === generationOf(collection);
     return isCurrent && collection.digest() !== undefined ? syncedIn.generation : undefined;
@@ -445,9 +446,9 @@ export class PreparedKeys {
       // The log has already put the rows of a linearizable bucket on a majority.
       prepared.hadMismatch = hadMismatch && this.#term === undefined;
       const term = this.#term;
-      if (term !== undefined && collection)
+      if (term !== undefined && collection) {
         collection.syncedIn = { term, generation: prepared.readAt };
-      else if (term !== undefined && this.#isStored(at, key)) term.markCurrent(key);
+      } else if (term !== undefined && this.#isStored(at, key)) term.markCurrent(key);
       this.#onReadEnded(at);
     };
     const isDamaged = collection === undefined && this.row(key) === DAMAGED;

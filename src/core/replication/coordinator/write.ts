@@ -97,8 +97,9 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     if (mayWait && this.keys.awaitOverwrite(now, (at) => this.proceed(at))) return;
     const result = plan.run(now, this);
     // The changes of a commit log may never be chosen, and their dots are not in the rows yet.
-    if (result !== undefined && this.keys.hasPending)
+    if (result !== undefined && this.keys.hasPending) {
       return this.#finish(now, pendingCommit(this.env));
+    }
     if (result === undefined) return;
     if (result.kind === "commit") this.#commit(now, result);
     else this.#finish(now, result);

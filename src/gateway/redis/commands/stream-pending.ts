@@ -147,8 +147,9 @@ class Claim {
     holders: readonly Pending[],
     value: Uint8Array | undefined,
   ): void {
-    if (value !== undefined && holders.some((each) => idleMsOf(group, each) < this.#idleMsMin))
+    if (value !== undefined && holders.some((each) => idleMsOf(group, each) < this.#idleMsMin)) {
       return;
+    }
     for (const each of holders) group.removePending(each);
     if (value === undefined) {
       const { maxDeletedId, trimmedId } = group.head;

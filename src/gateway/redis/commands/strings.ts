@@ -151,8 +151,9 @@ function set(session: DataSession, args: CommandArgs): CommandResult {
   const wallMs = session.wallMs();
   const options = parseSetOptions(args, wallMs);
   const { when, returnsOld, keepsTtl, expiresAtMs } = options;
-  if (when === "always" && !returnsOld && !keepsTtl)
+  if (when === "always" && !returnsOld && !keepsTtl) {
     return putCall(key, value, expiresAtMs, wallMs);
+  }
   return conditionalSet(key, value, options, wallMs);
 }
 
