@@ -228,13 +228,7 @@ export class Node {
     this.#handler = this.#createHandler(deps);
     this.#handover = this.#createHandover(deps);
     this.#coordinator = this.#createCoordinator(deps);
-    this.#load = new LoadMonitor(this.#coordinator, this.background, {
-      self: deps.id,
-      effects: deps.effects,
-      deadlines: this.#deadlines,
-      members: () => this.layout.nodes.map(({ id }) => id),
-      isConnected: (node) => this.#peers.isConnected(node),
-    });
+    this.#load = this.#createLoadMonitor(deps);
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
     // the layouts. The coordinator retries operations when a layout or a peer changes, so the
     // members, journals, indexes, logs and roles that they use must have handled that change.
@@ -1021,6 +1015,16 @@ export class Node {
         const partition = this.layout.partitioner.of(key);
         return this.#replica.receive({ partition, key }, record, { to: deps.id, id });
       },
+    });
+  }
+
+  #createLoadMonitor(deps: NodeDeps): LoadMonitor {
+    return new LoadMonitor(this.#coordinator, this.background, {
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.#deadlines,
+      members: () => this.layout.nodes.map(({ id }) => id),
+      isConnected: (node) => this.#peers.isConnected(node),
     });
   }
 

@@ -274,10 +274,7 @@ async function serve(
     listener,
     advertise,
     resolver,
-    isSeed: (seed) =>
-      settings.seeds.includes(seed) ||
-      settings.members.some((member) => member.address === seed) ||
-      storage?.addresses.includes(seed) === true,
+    isSeed: (seed) => isConfigured(settings, seed) || storage?.addresses.includes(seed) === true,
     seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),
     status: (peers, isAdmin) =>
@@ -316,6 +313,10 @@ async function serve(
     reload: (next) => reloadNode({ host, settings, socketEnv }, next),
     stop: () => host.close(),
   };
+}
+
+function isConfigured({ seeds, members }: ResolvedSettings, address: string): boolean {
+  return seeds.includes(address) || members.some((member) => member.address === address);
 }
 
 function startsAlone({ id, join: seeds, members, initialMembers }: ResolvedSettings): boolean {
