@@ -32,8 +32,8 @@ export class FinalView implements RunView {
   readonly now: number;
   readonly phase: Phase = "done";
   readonly history: readonly HistoryEntry[];
-  readonly mutationHistory: readonly HistoryEntry[] = [];
-  readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly commandRequests: readonly HistoryEntry[] = [];
+  readonly queueHistory: RunView["queueHistory"] = [];
   readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[];

@@ -54,7 +54,7 @@ test("cli: sim --full reports injected faults, and every run has enough of them"
 });
 
 test("cli: sim --mixed runs a seed like the flags that the seed draws", async () => {
-  const seed = 2;
+  const seed = [2, 3, 4, 5].find((each) => drawKinds(each).length > 0)!;
   const traceOf = async (flags: readonly string[]): Promise<string | undefined> => {
     const args = ["sim", ...flags, "--seed", `${seed}`, "--duration", "1s"];
     const { code, stdout, stderr } = await gramme(args);
@@ -93,12 +93,14 @@ test("cli: sim --blocking checks blocking pops", async () => {
   assert.ok(checked["queues"]! > 0);
 });
 
-test("cli: sim --sequential compares replies with a single server", async () => {
-  const { code, stdout } = await gramme(["sim", "--sequential", "--seed", "2", "--json"]);
-  assert.equal(code, 0);
-  const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["sequences"]! > 0);
-});
+for (const flag of ["--outages", "--planned"]) {
+  test(`cli: sim ${flag} compares replies with a single server`, async () => {
+    const { code, stdout } = await gramme(["sim", flag, "--seed", "2", "--duration", "2s", "--json"]);
+    assert.equal(code, 0);
+    const { checked, skipped } = JSON.parse(stdout) as Record<string, Record<string, number>>;
+    assert.ok(checked!["sequences"]! > skipped!["sequences"]!);
+  });
+}
 
 test("cli: sim --regions destroys a region", async () => {
   const { code, stdout, stderr } = await gramme([

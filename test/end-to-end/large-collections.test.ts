@@ -79,8 +79,7 @@ test("large collections: a restore treats the header and its chunks as one key",
 
 test("large collections: the simulator checks them", async () => {
   for (const [flag, checker] of [
-    ["--collections", "collections"],
-    ["--transactions", "transactions"],
+    ["--commands", "collections"],
     ["--journal", "change-feeds"],
     ["--indexes", "index-queries"],
   ] as const) {

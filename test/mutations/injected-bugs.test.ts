@@ -4,24 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  ALL_CHECKERS,
-  BLOCKING_CHECKERS,
-  CACHE_CHECKERS,
-  COLLECTION_CHECKERS,
-  COUNTER_CHECKERS,
-  ORDERED_CHECKERS,
-  INDEX_CHECKERS,
-  JOURNAL_CHECKERS,
-  LINEARIZABLE_CHECKERS,
-  SEQUENTIAL_CHECKERS,
-  TRANSACTION_CHECKERS,
-} from "#src/sim/checks/all.ts";
+import { checkersFor } from "#src/sim/checks/all.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { INJECTED_BUGS, type InjectedBug } from "#src/sim/mutations/index.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
+import { drawVariedRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
@@ -34,12 +22,9 @@ const FIRST_SEEDS: Readonly<Record<string, number>> = {
   "gc-ignores-replicas": 11,
   "index-ignores-commit-log": 11,
   "index-lacks-copied-rows": 94,
-  "log-not-moved": 18,
   "no-speculative-reads": 11,
-  "range-check-trusts-local-rows": 52,
   "range-short-read": 14,
   "refill-ends-early": 18,
-  "script-ignores-conflicts": 18,
   "stale-load-cached": 30,
   "unique-ignores-proposals": 9,
   "unlimited-retry-budget": 8,
@@ -66,20 +51,18 @@ test("every checker has an injected bug to find", () => {
     "region-traffic",
     "health-verdict",
   ];
-  const factories = new Set([
-    ...ALL_CHECKERS,
-    ...BLOCKING_CHECKERS,
-    ...CACHE_CHECKERS,
-    ...COLLECTION_CHECKERS,
-    ...COUNTER_CHECKERS,
-    ...ORDERED_CHECKERS,
-    ...INDEX_CHECKERS,
-    ...JOURNAL_CHECKERS,
-    ...LINEARIZABLE_CHECKERS,
-    ...SEQUENTIAL_CHECKERS,
-    ...TRANSACTION_CHECKERS,
-  ]);
-  const checkers = [...[...factories].map((factory) => factory(sim).id), ...others];
+  const features = {
+    hasCommands: true,
+    hasBlocking: true,
+    hasTuples: true,
+    hasEviction: true,
+    hasJournal: true,
+    hasIndexes: true,
+  };
+  const factories = [false, true].flatMap((isLinearizable) =>
+    checkersFor({ ...features, isLinearizable }),
+  );
+  const checkers = [...new Set(factories.map((factory) => factory(sim).id)), ...others];
   const injected = new Set([...INJECTED_BUGS.values()].map(({ checker }) => checker));
   assert.deepEqual([...injected].toSorted(), checkers.toSorted());
 });
@@ -121,6 +104,6 @@ function findingsOf(bug: InjectedBug, seed: number): Findings {
 }
 
 function optionsOf({ provoke }: InjectedBug, seed: number): RunOptions {
-  const base = drawRun(seed);
+  const base = drawVariedRun(seed);
   return provoke === undefined ? base : provoke(base);
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
-import { withLinearizable } from "#src/sim/runner/linearizable-run.ts";
+import { withLinearizable } from "#src/sim/runner/command-run.ts";
 import { withRegions } from "#src/sim/runner/region-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
 import { drawRun } from "#src/sim/runner/swarm.ts";

@@ -1,6 +1,5 @@
 /**
- * Runs a range of seeds, which `npm test -- --first-seed N --seeds N` selects. The main sweep uses
- * five nodes, whereas `gramme sim --seed N` draws the cluster size unless you pass `--nodes`.
+ * Runs a range of seeds, which `npm test -- --first-seed N --seeds N` selects.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +7,6 @@ import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { type RunResult, runSeed } from "#src/sim/runner/run.ts";
 import { drawKinds, drawRunOf } from "#src/sim/runner/run-kinds.ts";
-import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
 import { FIRST_SEED as first } from "../support/seeds.ts";
 
@@ -23,11 +21,11 @@ test(`${count} seeds starting at ${first} violate no invariant`, (t) => {
   const violations: string[] = [];
   const startedAt = performance.now();
   for (let seed = first; seed < first + count; seed++) {
-    const result = runSeed(seed, withFiveNodes(seed));
+    const result = runSeed(seed);
     totals.add(result);
-    violations.push(...violationsOf(result, " --nodes 5"));
+    violations.push(...violationsOf(result, ""));
     if ((seed - first) % TWICE_EVERY !== 0) continue;
-    violations.push(...differencesBetween(result, runSeed(seed, withFiveNodes(seed))));
+    violations.push(...differencesBetween(result, runSeed(seed)));
   }
   const hours = (performance.now() - startedAt) / 3_600_000;
   const summary = totals.summary();
@@ -58,11 +56,6 @@ function violationsOf({ seed, findings }: RunResult, flags: string): readonly st
   return findings.map(({ checker, detail }) => `${command}: ${checker} ${detail}`);
 }
 
-function withFiveNodes(seed: number): RunOptions {
-  const drawn = drawRun(seed);
-  return { ...drawn, simulation: { ...drawn.simulation, nodes: 5 } };
-}
-
 function reportOf(summary: SweepSummary): readonly string[] {
   const { runs, events, virtualMs, operations, faults, eventCounts, checked } = summary;
   return [
@@ -71,6 +64,7 @@ function reportOf(summary: SweepSummary): readonly string[] {
     `faults: ${countsOf(faults)}`,
     `events: ${countsOf(eventCounts)}`,
     `checked: ${countsOf(checked)}`,
+    `skipped: ${countsOf(summary.skipped)}`,
   ];
 }
 

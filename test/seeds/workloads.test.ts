@@ -3,40 +3,39 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Simulation } from "#src/sim/index.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
-import { withCollections } from "#src/sim/runner/collection-run.ts";
-import { withCounters } from "#src/sim/runner/counter-run.ts";
+import { withCommands, withLinearizable, withOutages } from "#src/sim/runner/command-run.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { withIndexes } from "#src/sim/runner/index-run.ts";
 import { withJournal } from "#src/sim/runner/journal-run.ts";
-import { withLinearizable } from "#src/sim/runner/linearizable-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
-import { withSequentialClient } from "#src/sim/runner/sequential-run.ts";
 import { drawRun } from "#src/sim/runner/swarm.ts";
+import { SweepTotals } from "#src/sim/runner/sweep.ts";
 
-const COUNTER_SEEDS = 8;
-const SEQUENTIAL_SEEDS = 4;
+const COMMAND_SEEDS = 6;
+const OUTAGE_SEEDS = 4;
 
-test("counters: concurrent additions are each counted exactly once", (t) => {
-  let additions = 0;
-  for (let seed = 1; seed <= COUNTER_SEEDS; seed++) {
-    const { findings, checked } = runSeed(seed, withCounters(drawRun(seed)));
-    assert.deepEqual(findings, [], `seed ${seed}`);
-    additions += checked.get("counters") ?? 0;
+test("commands: every checker of available buckets has work to do", () => {
+  const totals = new SweepTotals();
+  for (let seed = 1; seed <= COMMAND_SEEDS; seed++) {
+    const result = runSeed(seed, withCommands(drawRun(seed)));
+    assert.deepEqual(result.findings, [], `seed ${seed}`);
+    totals.add(result);
   }
-  t.diagnostic(`${additions} additions in ${COUNTER_SEEDS} runs`);
-  assert.ok(additions > 50 * COUNTER_SEEDS);
+  for (const name of ["collections", "counters", "script-atomicity", "script-isolation"]) {
+    assert.ok(totals.summary().checked.get(name)! > 50, name);
+  }
 });
 
-test("sequences: nearly every reply is compared with that of a single server", () => {
-  for (let seed = 1; seed <= SEQUENTIAL_SEEDS; seed++) {
+test("sequences: during outages, most replies are compared with those of a single server", () => {
+  for (let seed = 1; seed <= OUTAGE_SEEDS; seed++) {
     let cluster!: Simulation;
     const prepare = (sim: Simulation): void => void (cluster = sim);
-    const { findings, checked } = runSeed(seed, withSequentialClient(drawRun(seed)), { prepare });
+    const { findings, checked } = runSeed(seed, withOutages(drawRun(seed)), { prepare });
     assert.deepEqual(findings, [], `seed ${seed}`);
-    const replies = cluster.commandHistory.flatMap(({ reply }) => reply?.replies ?? reply ?? []);
+    const replies = cluster.commandHistory.filter(({ status }) => status === "ok").length;
     const count = checked.get("sequences")!;
-    assert.ok(count > 100 && count > 0.8 * replies.length, `${count} of ${replies.length} replies`);
+    assert.ok(count > 100 && count > 0.5 * replies, `${count} of ${replies} replies`);
   }
 });
 
@@ -48,14 +47,6 @@ test("ranges: random runs on tuple keys pass all checkers", () => {
     checked += result.checked.get("ranges")!;
   }
   assert.ok(checked > 0);
-});
-
-test("large collections: runs with faults pass their checkers", () => {
-  for (const seed of [14, 38]) {
-    const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
-    assert.deepEqual(findings, [], `seed ${seed}`);
-    assert.ok(checked.has("collections"));
-  }
 });
 
 test("indexes: queries and unique indexes pass their checkers", () => {
@@ -77,8 +68,8 @@ test("journals: feeds and restored states pass their checkers", () => {
   const runs = [
     withOrderedKeys(drawRun(1)),
     withLinearizable(drawRun(4)),
-    withSequentialClient(drawRun(74)),
-    withCollections(drawElasticRun(56)),
+    withOutages(drawRun(74)),
+    withCommands(drawElasticRun(56)),
   ];
   const results = runs.map((options) => runSeed(options.simulation.seed, withJournal(options)));
   assert.deepEqual(

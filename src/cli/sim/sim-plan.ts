@@ -7,7 +7,7 @@ import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
 import { drawKinds, drawRunOf, type RunKind } from "../../sim/runner/run-kinds.ts";
-import type { RunOptions } from "../../sim/runner/swarm.ts";
+import { drawRun, drawVariedRun, type RunOptions } from "../../sim/runner/swarm.ts";
 
 export interface SimPlan {
   /** With `mixed`, each seed draws its own kinds. */
@@ -25,7 +25,7 @@ export function kindsOf(seed: number, { kinds }: SimPlan): readonly RunKind[] {
 
 export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   const { nodes, durationMs, injected } = plan;
-  let options = drawRunOf(seed, kindsOf(seed, plan));
+  let options = drawRunOf(seed, kindsOf(seed, plan), injected === undefined ? drawRun : drawVariedRun);
   const provoke = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
   if (provoke !== undefined) options = provoke(options);
   if (nodes !== undefined) options = withNodes(options, nodes);

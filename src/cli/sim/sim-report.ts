@@ -1,7 +1,7 @@
 /** Formats simulation results as text, or as JSON documents with stable fields for scripts. */
 import type { Finding, RunResult, Verdict } from "../../sim/runner/run.ts";
 import { describeRun } from "../../sim/runner/swarm.ts";
-import type { SweepSummary } from "../../sim/runner/sweep.ts";
+import { skippedShares, type SweepSummary } from "../../sim/runner/sweep.ts";
 import { colorize, print, formatDuration } from "../shared/output.ts";
 import type { SeedRange } from "./sim-pool.ts";
 
@@ -55,6 +55,7 @@ export function printSweep(report: SimSweepReport): void {
   print(`injections   ${hits} took effect, at least ${fewestHits} per run`);
   print(`faults       ${formatCounts(faults)}`);
   print(`events       ${formatCounts(eventCounts)}`);
+  printCases(summary);
   print(`collected    ${eventCounts.get("tombstone-collected") ?? 0} tombstones`);
   print(`real time    ${formatDuration(elapsedMs)}, ${perHour(runs, elapsedMs)} seeds per hour`);
   for (const { seed, findings } of failures.slice(0, FAILURES_PRINTED_MAX)) {
@@ -95,6 +96,7 @@ export function sweepDocument(report: SimSweepReport): object {
     faults: Object.fromEntries(faults),
     eventCounts: Object.fromEntries(eventCounts),
     checked: Object.fromEntries(checked),
+    skipped: Object.fromEntries(summary.skipped),
     ...(smallest === undefined ? {} : { smallest: resultDocument(smallest) }),
     elapsedMs: Math.round(elapsedMs),
     seedsPerHour: perHour(runs, elapsedMs),
@@ -115,6 +117,7 @@ function resultDocument(result: RunResult): object {
     faults: Object.fromEntries(result.faults),
     eventCounts: Object.fromEntries(result.eventCounts),
     checked: Object.fromEntries(result.checked),
+    skipped: Object.fromEntries(result.skipped),
     options,
   };
 }
@@ -127,10 +130,17 @@ function printOutcome(result: RunResult): void {
   print(`injections   ${result.hits} took effect`);
   print(`faults       ${formatCounts(faults)}`);
   print(`events       ${formatCounts(eventCounts)}`);
-  print(`checked      ${formatCounts(result.checked)}`);
+  printCases(result);
   print(`trace        ${traceHash}`);
   print(`verdict      ${colorize(verdict === "ok" ? "green" : "red", VERDICTS[verdict])}`);
   for (const finding of findings) print(`  ${formatFinding(finding)}`);
+}
+
+function printCases(cases: RunResult | SweepSummary): void {
+  const shares = [...skippedShares(cases)].filter(([, share]) => share > 0);
+  const percents = shares.map(([name, share]) => [name, `${(100 * share).toFixed(1)}%`] as const);
+  print(`checked      ${formatCounts(cases.checked)}`);
+  print(`skipped      ${formatCounts(percents)}`);
 }
 
 function printSmallest(smallest: RunResult): void {
@@ -146,7 +156,7 @@ function formatFinding({ checker, detail }: Finding): string {
 }
 
 /** Formats the entries as `name count`, sorted by name and wrapped to the line width. */
-function formatCounts(entries: Iterable<readonly [string, number]>): string {
+function formatCounts(entries: Iterable<readonly [string, number | string]>): string {
   const shown = [...entries].map(([name, count]) => `${name} ${count}`).sort();
   const lines: string[] = [];
   for (const part of shown) {

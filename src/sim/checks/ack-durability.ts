@@ -50,7 +50,8 @@ class AckDurabilityChecker extends BaseChecker {
         const isLost = isSloppy
           ? this.#losses.durableLossAnywhereSince(entry)
           : this.#losses.durableLossSince(entry);
-        if (!isLost) this.#check(entry);
+        if (isLost) this.skipped++;
+        else this.#check(entry);
       },
     });
   }

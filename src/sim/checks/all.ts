@@ -1,5 +1,5 @@
 /**
- * The lists of checkers that a run uses. A checker that is not listed here does not run by default.
+ * Selects the checkers of a run. A checker that is not listed here does not run by default.
  *
  * Check `determinism` (the same seed gives the same trace) needs two runs, so it is in
  * `runner/determinism.ts`.
@@ -13,7 +13,6 @@ import { layoutTraffic } from "./layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
 import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./convergence.ts";
-import { counters } from "./counters.ts";
 import { dotUniqueness } from "./dot-uniqueness.ts";
 import { eviction } from "./eviction.ts";
 import { expiry } from "./expiry.ts";
@@ -33,94 +32,70 @@ import { ranges } from "./ranges.ts";
 import { serializability } from "./serializability.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
+import { counters, scriptAtomicity, scriptIsolation } from "./scripts.ts";
 import { sequences } from "./sequences.ts";
 import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage-durability.ts";
-import { transactions } from "./transactions.ts";
+import { onPlainKeys } from "./plain-keys.ts";
 
-/** The checkers for a run on a linearizable bucket, which has no contexts or siblings to check. */
-export const LINEARIZABLE_CHECKERS: readonly CheckerFactory[] = [
-  serializability,
+/** What a run has besides plain keys in available buckets. */
+export interface RunFeatures {
+  readonly isLinearizable?: boolean;
+  readonly isPlanned?: boolean;
+  readonly hasCommands?: boolean;
+  readonly hasBlocking?: boolean;
+  readonly hasTuples?: boolean;
+  readonly hasEviction?: boolean;
+  readonly hasJournal?: boolean;
+  readonly hasIndexes?: boolean;
+}
+
+const CLUSTER_CHECKERS = [
   convergence,
-  placement,
-  fencing,
-  monotonicIdentity,
-  requestBounds,
-  layoutTraffic,
-  requestLeaks,
-];
-
-/**
- * The checkers for a counter run. Most default checkers assume that each stored value comes from
- * one put, which does not hold for a counter.
- */
-export const COUNTER_CHECKERS: readonly CheckerFactory[] = [
-  counters,
-  convergence,
-  placement,
-  fencing,
-  monotonicIdentity,
-  requestBounds,
-  layoutTraffic,
-  requestLeaks,
-];
-
-/** The checkers for a collection run, in which a value does not come from one put either. */
-export const COLLECTION_CHECKERS: readonly CheckerFactory[] = [
-  collections,
-  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
-];
-
-/** The checkers for a run in which workers block on lists. */
-export const BLOCKING_CHECKERS: readonly CheckerFactory[] = [
-  queues,
-  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
-];
-
-/** The checkers for a run in which one client sends commands one after the other. */
-export const SEQUENTIAL_CHECKERS: readonly CheckerFactory[] = [
-  sequences,
-  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
-];
-
-/** The checkers for a collection run with scripts. */
-export const TRANSACTION_CHECKERS: readonly CheckerFactory[] = [
-  ...COLLECTION_CHECKERS,
-  transactions,
-];
-
-/** The default checkers for all other runs. */
-export const ALL_CHECKERS: readonly CheckerFactory[] = [
-  lostWrites,
-  phantomValues,
-  resurrection,
-  dotUniqueness,
-  convergence,
-  ackDurability,
-  hintDurability,
-  sessions,
-  regularReads,
   placement,
   fencing,
   storageDurability,
   monotonicIdentity,
-  replayedValues,
-  expiry,
-  recordGrowth,
   requestBounds,
   requestLeaks,
   layoutTraffic,
   retryBudgets,
+];
+
+/** The checkers of contexts, siblings and quorums, which a linearizable bucket does not have. */
+const VERSION_CHECKERS = [
+  lostWrites,
+  phantomValues,
+  resurrection,
+  dotUniqueness,
+  ackDurability,
+  hintDurability,
+  sessions,
+  regularReads,
+  replayedValues,
+  expiry,
+  recordGrowth,
   conditionalWrites,
 ];
 
-/** The checkers for a run on tuple keys. */
-export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ranges, atomicBatches];
+/** The checkers for a run with only plain keys. */
+export const ALL_CHECKERS: readonly CheckerFactory[] = checkersFor({});
 
-/** The checkers for a run in which buckets evict keys. */
-export const CACHE_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, eviction];
-
-/** The checkers that a run with journals has in addition. */
-export const JOURNAL_CHECKERS: readonly CheckerFactory[] = [changeFeeds, restoredStates];
-/** The checkers that a run with secondary indexes adds. */
-export const INDEX_CHECKERS: readonly CheckerFactory[] = [indexQueries, uniqueIndexes];
+export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
+  const { isLinearizable, isPlanned, hasCommands } = features;
+  const versions: readonly CheckerFactory[] = isLinearizable
+    ? []
+    : [...VERSION_CHECKERS, ...(features.hasTuples ? [ranges, atomicBatches] : [])];
+  const promises: readonly CheckerFactory[] = isLinearizable
+    ? [serializability]
+    : [(run) => sequences(run, isPlanned), collections];
+  return [
+    ...(hasCommands ? versions.map(onPlainKeys) : versions),
+    ...CLUSTER_CHECKERS,
+    ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
+    ...(features.hasBlocking ? [queues] : []),
+    ...(features.hasEviction ? [eviction] : []),
+    ...(features.hasJournal ? [changeFeeds, restoredStates] : []),
+    ...(features.hasIndexes ? [indexQueries, uniqueIndexes] : []),
+  ];
+}

@@ -125,8 +125,7 @@ class AtomicBatchesChecker extends BaseChecker {
     for (const { items, rows, crashes } of new Set(this.#sentByDot.values())) {
       const isLost = (item: HistoryEntry): boolean =>
         this.#losses.anyLossSince(item) || this.#losses.durableLossAnywhereSince(item);
-      if (crashes !== this.#crashes || items.some(isLost)) continue;
-      this.checked++;
+      if (!this.counts(crashes === this.#crashes && !items.some(isLost))) continue;
       const reached = rows.filter((row) => this.#covers(mergedRecord(run, row.key), row));
       if (reached.length === rows.length || reached.every(({ delta }) => delta.isTombstone)) {
         continue;

@@ -1,5 +1,5 @@
 /**
- * The state that every checker has: its observer, its violations and its count of checks.
+ * The state that every checker has: its observer, its violations and its counts of cases.
  *
  * A subclass checks the run while it happens with `observe`, at its end with `checkFinalState`, or
  * both. Hooks run in the order of registration, so a tracker that is declared as a field is up to
@@ -15,6 +15,7 @@ export abstract class BaseChecker implements Checker {
   abstract readonly rule: string;
   readonly observer: Observer = {};
   checked = 0;
+  skipped = 0;
   protected readonly run: RunView;
   protected readonly violations: string[] = [];
 
@@ -28,6 +29,13 @@ export abstract class BaseChecker implements Checker {
   }
 
   protected checkFinalState?(run: RunView): void;
+
+  /** Counts a case that the invariant covers as checked or skipped, and returns `isChecked`. */
+  protected counts(isChecked: boolean): boolean {
+    if (isChecked) this.checked++;
+    else this.skipped++;
+    return isChecked;
+  }
 
   /** Adds these hooks after the ones that are already registered. */
   protected observe(observer: Observer): void {

@@ -78,8 +78,8 @@ class ScriptedRun implements RunView {
   now = 0;
   phase: Phase = "done";
   readonly history: HistoryEntry[] = [];
-  readonly mutationHistory: readonly HistoryEntry[] = [];
-  readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly commandRequests: readonly HistoryEntry[] = [];
+  readonly queueHistory: RunView["queueHistory"] = [];
   readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];

@@ -1,181 +1,235 @@
 /**
- * Checker `collections`: a collection that spans many rows behaves like one record.
+ * Checker `collections`: in an available bucket, no concurrent write to a part of a key is dropped.
  *
- *     every read          returns only values and additions that were written, each at most once
- *     a quorum read       has every acknowledged write that nothing may have removed, and none that
- *                         an acknowledged removal, delete or expiry followed
- *     a list              has its elements in the order of their acknowledged pushes
- *     a pop               is a read that may lack any part, so it never repeats an acknowledged pop
- *     at the end          all replicas have the same rows, and a marker exactly if a chunk is live
+ *     every read      returns only parts that were written, each at most once
+ *     a final read    has every acknowledged part that no command may have removed
+ *     a strict read   has those too, and none that an acknowledged removal has followed
+ *     a list          has its elements in the order of their acknowledged strict pushes
+ *     at the end      all replicas have the same rows, and a marker exactly if a chunk is live
  *
- * The rule for quorum reads applies to writes at a majority, and only while no node has lost
- * durable rows of the key. Applies to collection runs (`runner/collection-run.ts`).
+ * A text is a key with one part, and a pop is a read that may lack any part. The rules for strict
+ * reads skip a write if a replica has lost durable rows of the key since.
  */
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
-import { type Key, chunkPrefix } from "../../core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
+import { isLocalLevel } from "../../core/model/ring/level.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow, rowDigest } from "../../core/storage/row.ts";
-import type { Checker, RunView } from "../cluster/checker.ts";
-import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
-import type { HistoryEntry } from "../cluster/history.ts";
-import { BaseChecker } from "./base-checker.ts";
-import { DataLossTracker } from "./data-loss-tracker.ts";
+import type { CheckerFactory, RunView } from "../cluster/checker.ts";
+import {
+  type CommandEntry,
+  isCommandKey,
+  type KeyCommand,
+  type NamedValue,
+  readAll,
+  type Reply,
+  selectorOf,
+  setsTtl,
+  stepsOf,
+  writesOf,
+} from "../cluster/commands.ts";
+import { CommandChecker } from "./command-checker.ts";
 
-type Write = Extract<CollectionAction, { kind: "put" | "add" }>;
+export const collections: CheckerFactory = (run) => new CollectionsChecker(run);
 
-interface Step<Action = CollectionAction> {
-  readonly entry: HistoryEntry;
-  readonly action: Action;
-  readonly latestWallMs: number;
+/** A change to a part. The name of an element of a list or a stream is its unique value. */
+interface Change {
+  readonly entry: CommandEntry;
+  readonly kind: "put" | "remove";
+  /** Undefined for any part. */
+  readonly name?: string;
+  /** Undefined for an increment. */
+  readonly value?: string;
+  readonly end?: "first" | "last";
+  /** Whether the change has no condition, and was acknowledged. */
+  readonly isCertain: boolean;
 }
 
-export function collections(run: RunView): Checker {
-  return new CollectionsChecker(run);
-}
-
-/** Describes why the rows of a collection are not in their final state, if they are not. */
-export function findUnsettled(run: RunView, key: Key): string | undefined {
-  const prefix = chunkPrefix(key);
-  let reference: string | undefined = undefined;
-  for (const node of run.replicas(key)) {
-    const rows = run
-      .contents(node)
-      .filter((each) => each.key === key || each.key.startsWith(prefix))
-      .flatMap((each) => {
-        const record = decodeRow(each.row)?.record;
-        return record === undefined || record.context.length === 0 ? [] : [{ ...each, record }];
-      });
-    const isMarked = rows.some((each) => each.key === key && hasMarker(each.record));
-    if (isMarked !== rows.some((each) => each.key !== key && !each.record.isTombstone)) {
-      return `${node} has ${isMarked ? "a marker but no chunk" : "chunks but no marker"}`;
+/** Returns the keys of commands whose rows are not in their final state, with the reason. */
+export function findUnsettled(run: RunView): ReadonlyMap<Key, string> {
+  type Copy = { digests: string[]; hasMarker: boolean; hasChunk: boolean };
+  const copies = new Map<Key, Map<NodeId, Copy>>();
+  for (const node of run.members) {
+    for (const { key, row } of run.contents(node)) {
+      const record = isCommandKey(key) ? decodeRow(row)?.record : undefined;
+      if (record === undefined || record.context.length === 0) continue;
+      const header = headerKeyOf(key);
+      const byNode = copies.get(header) ?? new Map<NodeId, Copy>();
+      const copy = byNode.get(node) ?? { digests: [], hasMarker: false, hasChunk: false };
+      copies.set(header, byNode.set(node, copy));
+      copy.digests.push(`${key} ${rowDigest(row).low}`);
+      if (key === header) copy.hasMarker = hasMarker(record);
+      else copy.hasChunk ||= !record.isTombstone;
     }
-    const digests = rows.map((each) => `${each.key} ${rowDigest(each.row).low}`);
-    const state = digests.sort().join();
-    if (state !== (reference ??= state)) return `the rows of ${node} differ from other replicas`;
   }
-  return undefined;
+  const problems = new Map<Key, string>();
+  for (const [key, byNode] of copies) {
+    const own = run.replicas(key).map((node) => byNode.get(node));
+    if (new Set(own.map((copy) => copy?.digests.sort().join())).size > 1) {
+      problems.set(key, "the rows of its replicas differ");
+    } else if (own[0]?.hasMarker !== own[0]?.hasChunk) {
+      problems.set(
+        key,
+        own[0]!.hasMarker ? "its marker has no chunk" : "its chunks have no marker",
+      );
+    }
+  }
+  return problems;
 }
 
-class CollectionsChecker extends BaseChecker {
+class CollectionsChecker extends CommandChecker {
   readonly id = "collections";
-  readonly rule = "a large collection keeps acknowledged writes, and loses removed ones for good";
-  readonly #losses = this.track(new DataLossTracker(this.run));
+  readonly rule = "a key keeps its acknowledged parts, and loses removed ones for good";
 
   protected override checkFinalState(run: RunView): void {
-    for (const key of new Set(run.collectionHistory.map((each) => each.key))) {
-      const problem = findUnsettled(run, key);
-      if (problem !== undefined) this.violations.push(`${key}: ${problem}`);
-      const history = run.collectionHistory.filter((each) => each.key === key);
-      const steps = history.flatMap(({ entry, actions, latestWallMs }) => {
-        if (entry.status === "fail") return [];
-        return actions.map((action) => ({ entry, action, latestWallMs }));
+    for (const [key, problem] of findUnsettled(run)) this.violations.push(`${key}: ${problem}`);
+    for (const group of this.groups()) {
+      const keys = new Set(group.flatMap(stepsOf).map(([{ key }]) => key));
+      for (const key of keys) this.#checkKey(key, group);
+    }
+  }
+
+  #checkKey(key: string, group: readonly CommandEntry[]): void {
+    const writes = group.flatMap((entry) => {
+      return writesOf(entry)
+        .filter(([command]) => command.key === key)
+        .map(([command, reply]) => ({ entry, command, changes: changesOf(entry, command, reply) }));
+    });
+    for (const entry of group) {
+      const [command, reply] = stepsOf(entry).find(([step]) => step.key === key) ?? [];
+      if (reply?.parts === undefined || !isRead(command!)) continue;
+      const earlier = writes.filter((write) => write.entry.sentAt <= entry.endedAt);
+      const changes = earlier.flatMap((write) => write.changes);
+      const isWhole = JSON.stringify(command) === JSON.stringify(readAll(key));
+      const problems = findPhantoms(reply, changes, isWhole);
+      // An expiry removes concurrent parts too, and so does a concurrent write of another type.
+      const types = new Set(earlier.flatMap((write) => typeOf(write.command) ?? []));
+      const mayExpire = earlier.some((write) => setsTtl(write.command));
+      if (types.size <= 1 && !mayExpire && !this.mayBeEvicted(entry, key)) {
+        problems.push(...this.#findRemoved(key, entry, reply, changes));
+        if (isWhole) problems.push(...this.#findMissing(key, entry, reply, changes));
+      }
+      for (const problem of problems) {
+        this.violations.push(`${key}: the read at ${entry.call.invokedAt} ms ${problem}`);
+      }
+    }
+  }
+
+  #findMissing(key: string, read: CommandEntry, reply: Reply, all: readonly Change[]): string[] {
+    const names = partsOf(reply).map(([name]) => name);
+    const isFinal = read.call.r === "all";
+    return all.flatMap(({ entry, kind, name, isCertain }) => {
+      if (kind !== "put" || !isCertain || !(isFinal || this.#sees(read, entry))) return [];
+      const mayBeRemoved = all.some((other) => {
+        const isEarlier = other.entry.status === "ok" && other.entry.endedAt < entry.sentAt;
+        return removes(other, name!) && !isEarlier;
       });
-      for (const read of history) if (read.fields !== undefined) this.#checkRead(read, steps);
-    }
+      const isIntact = !this.hasLoss(key, entry, read);
+      if (mayBeRemoved || !this.counts(isFinal || isIntact)) return [];
+      const part = `"${name}" of the write at ${entry.call.invokedAt} ms`;
+      if (!names.includes(name!)) return `lacks ${part}`;
+      const isMisplaced = all.some((later) => {
+        const at = names.indexOf(later.name!);
+        if (!later.end || !later.isCertain || at < 0 || !this.#sees(later.entry, entry))
+          return false;
+        return later.end !== (at < names.indexOf(name!) ? "first" : "last");
+      });
+      return isIntact && isMisplaced ? `misplaces ${part}` : [];
+    });
   }
 
-  #checkRead(read: CollectionEntry, all: readonly Step[]): void {
-    const { key, entry, fields, size } = read;
-    const steps = all.filter((step) => step.entry.invokedAt <= entry.completedAt!);
-    const report = (problem: string): void => {
-      this.violations.push(`${key}: the read at ${entry.invokedAt} ms ${problem}`);
-    };
-    const writes = steps.filter((step): step is Step<Write> => {
-      return step.action.kind === "put" || step.action.kind === "add";
+  #findRemoved(key: string, read: CommandEntry, reply: Reply, all: readonly Change[]): string[] {
+    const names = new Set(all.flatMap(({ kind, name }) => (kind === "put" ? name! : [])));
+    return [...names].flatMap((name) => {
+      const related = all.filter((change) => (change.name ?? name) === name);
+      const puts = related.filter(({ kind }) => kind === "put");
+      const removal = related.find(({ kind, isCertain, entry }) => {
+        if (kind !== "remove" || !isCertain) return false;
+        // A removal covers only live dots, so it may rely on an earlier removal.
+        const before = related.filter((other) => other.entry.sentAt <= entry.endedAt);
+        if (!before.every((other) => this.#sees(read, other.entry))) return false;
+        return puts.every((put) => this.#sees(entry, put.entry));
+      });
+      if (removal === undefined) return [];
+      if (!this.counts(!puts.some(({ entry }) => this.hasLoss(key, entry, read)))) return [];
+      if (!partsOf(reply).some(([each]) => each === name)) return [];
+      return `has "${name}", which was removed at ${removal.entry.call.invokedAt} ms`;
     });
-    if (size !== undefined && size !== fields!.size) {
-      report(`has ${fields!.size} distinct parts, but a size of ${size}`);
-    }
-    for (const [field, value] of fields!) {
-      const visible = writes.filter(({ action }) => action.field === field && shows(value, action));
-      const expected = visible.reduce((sum, { action }) => sum + amountOf(action), 0n);
-      const isKnown = visible[0]?.action.kind === "put" || String(expected) === value;
-      if (!isKnown) report(`has ${field} = ${value}, which no writes add up to`);
-    }
-    if (this.#losses.durableLosses(key) > 0) return;
-    for (const write of writes) {
-      if (!isBefore(write.entry, entry)) continue;
-      this.checked++;
-      const { action } = write;
-      const value = fields!.get(action.field);
-      const name = `${action.field} of the write at ${write.entry.invokedAt} ms`;
-      const isShown = value !== undefined && shows(value, action);
-      if (isShown && mustBeRemoved(write, steps, read)) report(`has the removed ${name}`);
-      const isPresent = action.kind === "put" ? value !== undefined : isShown;
-      if (size === undefined || mayBeRemoved(write, steps)) continue;
-      if (!isPresent) report(`lacks ${name}`);
-      else if (isOutOfOrder(write, writes, [...fields!.keys()])) report(`misplaces ${name}`);
-    }
+  }
+
+  /** Whether the quorum of a command overlaps that of a write that was acknowledged before it. */
+  #sees(later: CommandEntry, write: CommandEntry): boolean {
+    if (write.status !== "ok" || write.endedAt >= later.sentAt) return false;
+    const isNear = !isLocalLevel(this.run.config.w) || write.call.region === later.call.region;
+    return isNear && this.isStrict(write);
   }
 }
 
-function amountOf(write: Write): bigint {
-  return write.kind === "add" ? 1n << BigInt(write.bit) : 0n;
-}
-
-function shows(value: string, write: Write): boolean {
-  return write.kind === "put" ? value === write.value : (BigInt(value) & amountOf(write)) !== 0n;
-}
-
-/** Whether a later push has ended up on the wrong side of this one. */
-function isOutOfOrder(write: Step<Write>, all: readonly Step<Write>[], order: string[]): boolean {
-  return all.some(({ entry, action }) => {
-    if (action.kind !== "put" || action.end === undefined) return false;
-    const at = order.indexOf(action.field);
-    if (at < 0 || !isBefore(write.entry, entry)) return false;
-    return action.end !== (at < order.indexOf(write.action.field) ? "first" : "last");
+function findPhantoms(reply: Reply, changes: readonly Change[], isWhole: boolean): string[] {
+  const parts = partsOf(reply);
+  const problems = parts.flatMap(([name, value]) => {
+    const isWritten = changes.some((each) => {
+      return each.kind === "put" && each.name === name && (each.value ?? value) === value;
+    });
+    return isWritten ? [] : `has "${name}" = ${value}, which no command has written`;
   });
+  const [distinct, size] = [new Map(parts).size, isWhole ? reply.size : parts.length];
+  if (distinct !== size) problems.push(`has ${distinct} distinct parts, but a size of ${size}`);
+  return problems;
 }
 
-/**
- * Whether a majority of the replicas that `second` uses had acknowledged `first` when it started.
- */
-function isBefore(first: HistoryEntry, second: HistoryEntry): boolean {
-  const isLocal = first.w === "local-quorum" && first.region === second.region;
-  const isSeen = first.w === "quorum" || first.w === "each-quorum" || isLocal;
-  return first.status === "ok" && isSeen && first.completedAt! < second.invokedAt;
+function isRead(command: KeyCommand): boolean {
+  return command.kind === "mutate" ? selectorOf(command) !== undefined : command.kind === "query";
 }
 
-function removes(action: CollectionAction, { field }: Write): boolean {
-  return action.kind === "clear" || (action.kind === "remove" && action.field === field);
+function removes(change: Change, name: string): boolean {
+  return change.kind === "remove" && (change.name ?? name) === name;
 }
 
-function mayBeRemoved(write: Step<Write>, steps: readonly Step[]): boolean {
-  return steps.some(({ entry, action }) => {
-    if (action.kind === "expire" || action.kind === "replace") return true;
-    return (
-      (action.kind === "trim" || removes(action, write.action)) &&
-      entry !== write.entry &&
-      !isBefore(entry, write.entry)
-    );
-  });
+function typeOf(command: KeyCommand): string | undefined {
+  if (command.kind !== "mutate") return command.kind === "put" ? "text" : undefined;
+  return command.steps.some(({ kind }) => kind === "replace") ? "text" : command.type;
 }
 
-function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: CollectionEntry): boolean {
-  // Among concurrent TTLs the latest wins.
-  const untilMs = Math.max(
-    ...steps.map(({ action }) => ("untilMs" in action ? action.untilMs : 0)),
-  );
-  return steps.some(({ entry, action, latestWallMs }) => {
-    if (!isBefore(write.entry, entry) || !isBefore(entry, read.entry)) return false;
-    // A removal covers only live dots, so it may rely on an earlier write that replaced this one.
-    const isUncertain = steps.some((other) => {
-      if (other === write || other.entry.invokedAt > entry.completedAt!) return false;
-      const isRelated = !("field" in other.action) || other.action.field === write.action.field;
-      return isRelated && !isBefore(other.entry, read.entry);
-    });
-    if (isUncertain) return false;
-    // A removal finds nothing if the key has expired on its node. A slower clock still shows it.
-    const mayHaveExpired = steps.some(({ action: other, entry: { invokedAt } }) => {
-      if (invokedAt > entry.completedAt!) return false;
-      return "untilMs" in other && other.untilMs > read.wallMs && other.untilMs <= latestWallMs;
-    });
-    if (action.kind !== "expire") return removes(action, write.action) && !mayHaveExpired;
-    // Another region may have the TTL before the write. A mutation there then finds an empty key,
-    // and removes its TTL.
-    const mayEndTtl = steps.some(({ entry: other }) => {
-      const isRemote = other.region !== write.entry.region && !isBefore(write.entry, other);
-      return isRemote && (other.completedAt ?? Infinity) > entry.invokedAt;
-    });
-    return untilMs < read.wallMs && !mayEndTtl;
+function partsOf({ type, parts = [] }: Reply): readonly NamedValue[] {
+  return type === "list" || type === "stream" ? parts.map(([, value]) => [value, value]) : parts;
+}
+
+function changesOf(entry: CommandEntry, command: KeyCommand, reply: Reply | undefined): Change[] {
+  const steps = command.kind === "mutate" ? command.steps : [];
+  const isCertain = entry.status === "ok" && !steps.some(({ kind }) => kind === "require");
+  const put = { entry, kind: "put", isCertain } as const;
+  const remove = { entry, kind: "remove", isCertain } as const;
+  if (command.kind === "put") return [{ ...put, name: "", value: command.value }];
+  if (command.kind === "delete") return [remove];
+  return steps.flatMap((step): Change | Change[] => {
+    switch (step.kind) {
+      case "put":
+      case "put-member":
+      case "put-score": {
+        const isAlways = step.when === "always" && step.kind !== "put-score";
+        return { ...put, name: step.name, value: step.value, isCertain: isCertain && isAlways };
+      }
+      case "add":
+        return { ...put, name: step.name };
+      case "replace":
+        return { ...put, name: "", value: step.value };
+      case "push":
+        return { ...put, name: step.value, value: step.value, end: step.end };
+      case "append":
+        return { ...put, name: step.value, value: step.value, end: "last" };
+      case "remove":
+        return { ...remove, name: step.name };
+      case "clear":
+        return remove;
+      case "pop":
+        if (reply?.parts === undefined) return { ...remove, isCertain: false };
+        return partsOf(reply).map(([name]) => ({ ...remove, name }));
+      case "remove-range":
+      case "trim":
+        return { ...remove, isCertain: false };
+      default:
+        return [];
+    }
   });
 }

@@ -17,7 +17,7 @@
  * though it was read.
  */
 import { assert } from "../../core/base/assert.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -34,6 +34,16 @@ interface LossCounts {
   readonly anyLosses: number;
 }
 
+/** A loss of all rows of a node, of one of its rows, or of a partition on its way to new owners. */
+interface Loss {
+  readonly at: number;
+  readonly layout: Layout;
+  readonly isDurable: boolean;
+  readonly node?: NodeId;
+  readonly key?: Key;
+  readonly partition?: number;
+}
+
 /** Returns true if a restart of this kind finds less data than was durable before the stop. */
 export function losesDurableData(kind: RestartKind): boolean {
   return kind !== "unclean" && kind !== "clean";
@@ -45,6 +55,7 @@ export class DataLossTracker {
   /** Durable losses of a whole partition. Damaged rows are counted by key instead. */
   readonly #durableLossesByPartition: Map<number, number> = new Map();
   #durableLossTotal = 0;
+  readonly #timeline: Loss[] = [];
   #layout: Layout;
   readonly #replicaDamageByKey: Map<Key, number> = new Map();
   /** Damaged rows on non-replicas, which lose their hints for the key. */
@@ -97,6 +108,36 @@ export class DataLossTracker {
     return this.anyLosses(entry.key) !== this.#countsAtInvokeOf(entry).anyLosses;
   }
 
+  /** Returns when this or any replica lost durable rows of the key, including its chunks. */
+  durableLossTimes(key: Key, replica?: NodeId): readonly number[] {
+    return this.#timesOf(key, ({ isDurable, node, layout }) => {
+      if (replica !== undefined) return isDurable && (node ?? replica) === replica;
+      return isDurable && (node === undefined || layout.isHolder(node, this.#partitionOf(key)));
+    });
+  }
+
+  /** Returns when any node may have lost rows or hints of the key, durable or not. */
+  lossTimesAnywhere(key: Key): readonly number[] {
+    return this.#timesOf(key, () => true);
+  }
+
+  /** Like `lossTimesAnywhere`, for one node. */
+  lossTimesOf(node: NodeId, key: Key): readonly number[] {
+    return this.#timesOf(key, (loss) => (loss.node ?? node) === node);
+  }
+
+  #timesOf(key: Key, isSelected: (loss: Loss) => boolean): readonly number[] {
+    const partition = this.#partitionOf(key);
+    return this.#timeline
+      .filter((loss) => (loss.key ?? key) === key && (loss.partition ?? partition) === partition)
+      .filter(isSelected)
+      .map(({ at }) => at);
+  }
+
+  #record(loss: Omit<Loss, "at" | "layout">): void {
+    this.#timeline.push({ ...loss, at: this.#run.now, layout: this.#run.layout });
+  }
+
   #onInvoke(entry: HistoryEntry): void {
     const { key } = entry;
     const durableLossesAnywhere = this.#durableLossesAnywhere(key);
@@ -108,6 +149,7 @@ export class DataLossTracker {
   }
 
   #onCrash(node: NodeId): void {
+    this.#record({ node, isDurable: false });
     this.#countFor(node, this.#volatileLossesByPartition);
   }
 
@@ -115,6 +157,7 @@ export class DataLossTracker {
     if (event.kind === "layout-adopted") this.#onLayout();
     if (event.kind !== "partition-received" || event.without.length === 0) return;
     const { partition } = event;
+    this.#record({ partition, isDurable: true });
     this.#durableLossTotal++;
     this.#durableLossesByPartition.set(
       partition,
@@ -127,11 +170,13 @@ export class DataLossTracker {
     if (kind === "unclean") this.#onCrash(node);
     if (!losesDurableData(kind)) return;
     this.#durableLossTotal++;
+    this.#record({ node, isDurable: true });
     this.#countFor(node, this.#durableLossesByPartition);
   }
 
   #onFault(kind: FaultKind, node: NodeId | undefined, key: Key | undefined): void {
     if (kind !== "row-damaged" || node === undefined || key === undefined) return;
+    this.#record({ node, key: headerKeyOf(key), isDurable: true });
     const isReplica = this.#run.holders(key).all.includes(node);
     const counts = isReplica ? this.#replicaDamageByKey : this.#nonReplicaDamageByKey;
     counts.set(key, (counts.get(key) ?? 0) + 1);
@@ -153,6 +198,7 @@ export class DataLossTracker {
         .owners(partition)
         .every((replica) => before.isOwner(replica, partition));
       if (isSame) continue;
+      this.#record({ partition, isDurable: false });
       const losses = this.#volatileLossesByPartition;
       losses.set(partition, (losses.get(partition) ?? 0) + 1);
     }

@@ -42,7 +42,8 @@ class EvictionChecker extends BaseChecker {
     super(run);
     this.observe({
       onEvent: (node, event, at) => {
-        if (event.kind !== "key-evicted" || event.context === undefined) return;
+        if (event.kind !== "key-evicted") return;
+        if (event.context === undefined) return void this.skipped++;
         this.#onEvicted({ node, key: event.key, context: event.context, at });
       },
       onPersist: (node, writes, token) => this.#onPersist(node, writes, token),

@@ -113,9 +113,10 @@ class ExpiryChecker extends BaseChecker {
     this.#wallTimes.delete(read);
     const coordinator = read.receipt?.coordinator;
     const startMs = coordinator === undefined ? undefined : wallTimes?.get(coordinator);
-    if (startMs === undefined) return;
+    if (wallTimes === undefined || coordinator === undefined) return;
+    if (startMs === undefined) return void this.skipped++;
     // A node follows a clock that was set back only at its next timer.
-    const wallMs = Math.min(startMs, this.run.wallMs(coordinator!));
+    const wallMs = Math.min(startMs, this.run.wallMs(coordinator));
     this.checked++;
     for (const value of read.returned ?? []) {
       const expiresAt = this.#expiries.get(value);

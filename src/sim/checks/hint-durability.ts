@@ -9,7 +9,7 @@
  * If n3 is no longer a replica of the key, a majority of the current replicas must hold the write
  * instead. If hints expire, all other replicas must hold it instead.
  *
- * Applies unless a replica lost durable rows after the hint was stored, because the target may have
+ * Applies unless the target lost durable rows after the hint was stored, because it may have
  * confirmed the write before the loss. Collected tombstones count as held: a hint for a tombstone
  * can be stored just as the tombstone is collected, and the target then removes the delivered copy.
  */
@@ -30,12 +30,9 @@ export function hintDurability(run: RunView): Checker {
 
 interface StoredHint {
   readonly hint: DecodedHint;
-  /** The key's durable loss count when this record was first stored as a hint. */
-  readonly lossCount: number;
+  /** When this record was first stored as a hint, or 0 if that is unknown. */
+  readonly storedAt: number;
 }
-
-/** A loss count that matches no real count. */
-const UNKNOWN = -1;
 
 class HintDurabilityChecker extends BaseChecker {
   readonly id = "hint-durability";
@@ -61,34 +58,35 @@ class HintDurabilityChecker extends BaseChecker {
     this.#hints.set(node, nodeHints);
     const before = nodeHints.get(key);
     const hint = hintOf(row);
-    const lossCount = this.#losses.durableLosses(key);
     for (const target of before?.hint.targets ?? []) {
-      if (hint?.targets.has(target) !== true && before!.lossCount === lossCount) {
+      if (hint?.targets.has(target) === true) continue;
+      const isDirect =
+        this.run.holders(key).owners.includes(target) && this.run.config.hintExpiryMs === 0;
+      const losses = this.#losses.durableLossTimes(key, isDirect ? target : undefined);
+      if (this.counts(losses.every((at) => at < before!.storedAt)))
         this.#check(node, key, target, before!.hint);
-      }
     }
     if (hint === undefined) nodeHints.delete(key);
     else {
       nodeHints.set(key, {
         hint,
-        lossCount: isSameRecord(before, hint) ? before!.lossCount : lossCount,
+        storedAt: isSameRecord(before, hint) ? before!.storedAt : this.run.now,
       });
     }
   }
 
-  /** Reloads the node's hints from disk. Their age is unknown, so their removal is not checked. */
+  /** Reloads the node's hints from disk. They may be of any age. */
   #reload(node: NodeId): void {
     const nodeHints = new Map<Key, StoredHint>();
     for (const key of this.run.keys) {
       const row = this.run.durableHint(node, key);
       const hint = row === DAMAGED ? undefined : hintOf(row);
-      if (hint !== undefined) nodeHints.set(key, { hint, lossCount: UNKNOWN });
+      if (hint !== undefined) nodeHints.set(key, { hint, storedAt: 0 });
     }
     this.#hints.set(node, nodeHints);
   }
 
   #check(node: NodeId, key: Key, target: NodeId, { record }: DecodedHint): void {
-    this.checked++;
     const holds = (replica: NodeId): boolean => {
       const stored = recordOf(this.run.durableRow(replica, key));
       const known = this.#collected.with(key, stored?.context ?? EMPTY_CONTEXT);

@@ -293,8 +293,8 @@ class FeedChecker extends BaseChecker {
       });
     for (const [key, storedAt] of evidence.keyStoredAt) {
       // The mirror starts empty.
-      if (bucketOf(key) !== bucket || phantoms.has(key) || storedAt <= openedAt) continue;
-      this.checked++;
+      if (bucketOf(key) !== bucket || storedAt <= openedAt) continue;
+      if (!this.counts(!phantoms.has(key))) continue;
       const [ours, stored] = [mirror.get(key), storedParts(run, key, run.replicas(key))];
       for (const path of new Set([...(ours?.keys() ?? []), ...stored.keys()])) {
         const values = stored.get(path)?.slice(0, path === "" ? Infinity : 1);
@@ -365,10 +365,9 @@ class RestoreChecker extends BaseChecker {
     for (const put of this.run.history) {
       if (put.batch === undefined || put.invokedAt <= archive.openedAt) continue;
       if (!live.has(putName(put))) continue;
-      this.checked++;
       const missing = put.batch.find((each) => each.value !== undefined && !this.#has(state, each));
       // The store itself can keep a part of a failed batch whose only disk is lost.
-      if (missing === undefined || this.#evidence.lostNodes.size > 0) continue;
+      if (!this.counts(this.#evidence.lostNodes.size === 0) || missing === undefined) continue;
       if (this.#wasLostInCrash(archive, put, missing)) continue;
       this.violations.push(`the state at ${time} has ${putName(put)} without ${putName(missing)}`);
     }

@@ -86,8 +86,9 @@ class LostWritesChecker extends BaseChecker {
     const live = new Set(final.dots.map(valueOf));
     const replaceable = this.#evidence.replaceableOf(key, writes);
     for (const put of writes) {
-      if (put.operation !== "put" || put.status !== "ok" || put.ttlMs > 0) continue;
-      this.checked++;
+      if (put.operation !== "put" || put.status !== "ok") continue;
+      const hasExpired = put.ttlMs > 0 && put.invokedAt + put.ttlMs <= this.run.now;
+      if (hasExpired || !this.counts(put.ttlMs === 0)) continue;
       const value = put.value!;
       if (live.has(value)) continue;
       const prefix = `${key}: put ${put.sequence} of ${value} was acknowledged to ${put.client}`;

@@ -13,8 +13,7 @@ import { chunkPrefix, type Key, headerKeyOf } from "../../core/model/ring/key.ts
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import { BaseChecker } from "./base-checker.ts";
-import { DataLossTracker } from "./data-loss-tracker.ts";
+import { CommandChecker } from "./command-checker.ts";
 
 export function queues(run: RunView): Checker {
   return new QueuesChecker(run);
@@ -33,10 +32,9 @@ export function storedElements(run: RunView, node: NodeId, key: Key): Map<string
   return elements;
 }
 
-class QueuesChecker extends BaseChecker {
+class QueuesChecker extends CommandChecker {
   readonly id = "queues";
   readonly rule = "blocking pops lose no element of an acknowledged push";
-  readonly #losses = this.track(new DataLossTracker(this.run));
   readonly #chunked: Set<Key> = new Set();
 
   constructor(run: RunView) {
@@ -51,19 +49,18 @@ class QueuesChecker extends BaseChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    for (const key of new Set(run.collectionHistory.map(({ entry }) => entry.key))) {
-      const history = run.collectionHistory.filter(({ entry }) => entry.key === key);
-      const pops = history.filter(({ entry }) => entry.operation === "mutate");
-      const received = new Set(pops.flatMap(({ fields }) => [...(fields?.keys() ?? [])]));
+    for (const key of new Set(run.queueHistory.map(({ entry }) => entry.key))) {
+      const history = run.queueHistory.filter(({ entry }) => entry.key === key);
+      const received = new Set(history.flatMap((each) => each.received ?? []));
       const stored = new Set(storedElements(run, run.replicas(key)[0]!, key).values());
-      const mayLose = this.#chunked.has(key) && this.#losses.durableLosses(key) > 0;
-      for (const { entry, actions } of history) {
-        for (const action of actions) {
-          if (action.kind !== "put" || entry.status === "fail") continue;
-          const isKept = received.delete(action.value) || stored.has(action.value);
-          if (entry.status !== "ok" || mayLose) continue;
-          this.checked++;
-          if (!isKept) this.violations.push(`${key}: ${action.value} was lost`);
+      const mayLose = this.#chunked.has(key) && history[0]!.entry.mode !== "linearizable";
+      const lostAt = Math.max(...(mayLose ? this.losses.durableLossTimes(key) : []));
+      for (const { entry, pushed } of history) {
+        for (const value of entry.status === "fail" ? [] : pushed) {
+          const isKept = received.delete(value) || stored.has(value);
+          if (entry.status !== "ok" || this.evictedAt.has(key)) continue;
+          if (this.counts(lostAt < entry.invokedAt) && !isKept)
+            this.violations.push(`${key}: ${value} was lost`);
         }
       }
       for (const value of received) this.violations.push(`${key}: ${value} was never pushed`);

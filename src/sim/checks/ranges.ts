@@ -133,13 +133,13 @@ class RangesChecker extends BaseChecker {
       if (!isInPage(key.slice(read.key.length))) continue;
       // An entry without values is left to a get, which `regular-reads` checks.
       const values = returned.get(key);
-      if (values?.length === 0 || this.#acknowledged.lossCount(key) !== lossCount) continue;
-      for (const write of writes) this.#checkWrite(read, write, values ?? []);
+      const isIntact = values?.length !== 0 && this.#acknowledged.lossCount(key) === lossCount;
+      for (const write of writes)
+        if (this.counts(isIntact)) this.#checkWrite(read, write, values ?? []);
     }
   }
 
   #checkWrite(read: HistoryEntry, write: HistoryEntry, values: readonly string[]): void {
-    this.checked++;
     const { dotsByValue, joined } = this.#versions.get(write.key)!;
     const isCovered = (dot: Dot): boolean => contains(write.context!, dot, dot.n);
     for (const value of values) {

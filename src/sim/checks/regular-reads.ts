@@ -50,17 +50,16 @@ class RegularReadsChecker extends BaseChecker {
         const expected = this.#expected.get(entry);
         this.#expected.delete(entry);
         if (entry.status !== "ok" || entry.context === undefined) return;
-        if (this.#losses.durableLossSince(entry)) return;
-        if (expected === undefined) return this.#acknowledged.add(entry);
-        if (expected.lossCount !== this.#acknowledged.lossCount(entry.key)) return;
-        if (hintedCount(entry) === 0) this.#check(entry, expected.context);
+        const isLost = this.#losses.durableLossSince(entry);
+        if (expected === undefined) return isLost ? undefined : this.#acknowledged.add(entry);
+        if (hintedCount(entry) > 0 || expected.context.length === 0) return;
+        const isIntact = !isLost && expected.lossCount === this.#acknowledged.lossCount(entry.key);
+        if (this.counts(isIntact)) this.#check(entry, expected.context);
       },
     });
   }
 
   #check(read: HistoryEntry, expected: CausalContext): void {
-    if (expected.length === 0) return;
-    this.checked++;
     if (descends(this.#collected.with(read.key, read.context!), expected)) return;
     this.violations.push(
       `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} misses a ` +

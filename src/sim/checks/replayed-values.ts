@@ -130,6 +130,7 @@ class ReplayedValuesChecker extends BaseChecker {
     }
     if (entry.value !== undefined) this.#addContext(values.get(entry.value)!, context);
     if (isLossFree) this.#replace(entry, context, lossCount);
+    else this.skipped++;
   }
 
   #check(read: HistoryEntry, name: string, value: TrackedValue, lossCount: number): void {

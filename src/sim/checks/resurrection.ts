@@ -151,7 +151,8 @@ class ResurrectionChecker extends BaseChecker {
 
   #onRead(read: HistoryEntry): void {
     const returnsAllSiblings = read.mode === "overwrite" || read.mode === "siblings";
-    if (!returnsAllSiblings) return;
+    if (read.status !== "ok") return;
+    if (!returnsAllSiblings || this.#losses.anyLossSince(read)) return void this.skipped++;
     for (const seen of this.#seen.add(read)) {
       this.checked++;
       this.#compare(seen, read);

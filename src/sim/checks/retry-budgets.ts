@@ -52,7 +52,7 @@ class RetryBudgetsChecker extends BaseChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    const started = [...run.history.filter(isRead), ...run.mutationHistory, ...this.#ranges];
+    const started = [...run.history.filter(isRead), ...run.commandRequests, ...this.#ranges];
     const reads = Math.max(this.#forwarded + countAttempts(started), this.#sentReads.size);
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;

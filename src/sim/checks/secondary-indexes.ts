@@ -135,10 +135,9 @@ class UniqueChecker extends IndexChecker {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
       const isInScope = bucketOf(key) === bucket && (settings.sharded === false || isNear);
       if (key === put.key || !isInScope) continue;
-      this.checked++;
+      if (!this.counts(!losses.anyLossSince(put) && put.attempts.length === 1)) continue;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);
-      if (other === undefined || losses.anyLossSince(put) || put.attempts.length > 1) continue;
-      if (!this.#mustSee(put, other)) continue;
+      if (other === undefined || !this.#mustSee(put, other)) continue;
       this.violations.push(`${put.value} and ${other.value} have the same name in ${bucket}`);
     }
   }

@@ -1,10 +1,9 @@
 /**
- * A model of a single server, made of maps and arrays. It is the reference for sequential runs, and
+ * A model of a single server, made of maps and arrays. It is the reference for all commands, and
  * must not import anything from the core.
  *
  * The model does not know the instant at which a node ran a command, only a period that contains
- * it. An expiry is therefore a period too. If the two overlap, the model reports the key as
- * ambiguous instead of guessing.
+ * it. An expiry is therefore a period too. The caller decides when a key expires.
  */
 import {
   type KeyCommand,
@@ -38,30 +37,33 @@ const WRONG_TYPE: Prediction = { error: "WRONG_TYPE" };
 
 export class SingleServer {
   readonly values: Map<string, Value>;
-  /** The keys that were used too close to their expiry. */
-  readonly ambiguous: Set<string> = new Set();
+  /** The keys whose state the model cannot tell any more. */
+  readonly unknown: Set<string>;
 
   /** Creates an empty server, or a copy. */
   constructor(original?: SingleServer) {
     this.values = new Map(original?.values);
+    this.unknown = new Set(original?.unknown);
   }
 
-  /** Returns the value of the key, unless it has expired. */
-  lookUp(key: string, now: Period): Value | undefined {
-    const value = this.values.get(key);
-    if (value === undefined || value.expiry.toMs < now.fromMs) return undefined;
-    if (value.expiry.fromMs <= now.toMs) this.ambiguous.add(key);
-    return value;
+  /** A text that is the same for equal states. */
+  get fingerprint(): string {
+    const values = [...this.values].map((entry) => JSON.stringify(entry));
+    return [...values, ...this.unknown].sort().join();
+  }
+
+  forget(key: string): void {
+    this.values.delete(key);
+    this.unknown.add(key);
   }
 
   /**
    * Runs a command. `sampled` holds the parts that the cluster has returned, because a random
-   * sample cannot be predicted. Without them, a sample takes all parts.
+   * sample cannot be predicted. Without them, the pop of a sample makes its key unknown.
    */
   run(command: KeyCommand, now: Period, sampled: readonly NamedValue[] | undefined): Prediction {
     const { key } = command;
-    const value = this.lookUp(key, now);
-    if (value === undefined) this.values.delete(key);
+    const value = this.values.get(key);
     switch (command.kind) {
       case "get":
         if (value !== undefined && value.type !== "text") return WRONG_TYPE;
@@ -95,6 +97,9 @@ export class SingleServer {
       } else if (step.kind === "pop") {
         taken = select(before, step.select, sampled).parts;
         value = without(value, taken, step.claimMs === undefined ? 0 : taken.length);
+      } else if (step.kind === "trim") {
+        count += Math.max(0, (before?.parts.length ?? 0) - step.maxLength);
+        value = value && { ...value, parts: value.parts.slice(count) };
       } else if (step.kind === "remove-range") {
         const { parts } = select(before, { kind: "range", range: step.range }, undefined);
         count += parts.length;
@@ -105,6 +110,8 @@ export class SingleServer {
     }
     if (value === undefined) this.values.delete(key);
     else this.values.set(key, value);
+    const isRandom = selectorOf(mutation)?.kind === "sample" && sampled === undefined;
+    if (isRandom && value !== undefined) this.forget(key);
     const summary = { ...summaryOf(before), count };
     if (selectorOf(mutation) !== undefined) return { ...summary, parts: taken };
     if (before?.type === "text") return { ...summary, parts: before.parts };
@@ -150,8 +157,7 @@ function select(
         rank: all.findIndex(([name]) => name === selector.name),
       };
     case "sample": {
-      if (sampled === undefined) return { parts: all };
-      const names = sampled.map(([name]) => name);
+      const names = sampled?.map(([name]) => name);
       const candidates = new Set([...named(value, names), ...all]);
       return { parts: byName([...candidates].slice(0, selector.count)) };
     }
@@ -182,7 +188,7 @@ function partsWithin(all: readonly NamedValue[], span: Span): readonly NamedValu
 }
 
 function apply(
-  step: Exclude<Step, { kind: "require" | "pop" | "remove-range" }>,
+  step: Exclude<Step, { kind: "require" | "pop" | "remove-range" | "trim" }>,
   value: Value | undefined,
   type: ValueType,
   now: Period,
@@ -215,6 +221,8 @@ function apply(
         step.value,
         step.ttlMs === undefined ? existing.expiry : after(now, step.ttlMs),
       );
+    case "append":
+      return { ...existing, parts: [...existing.parts, ["", step.value]] };
     case "push": {
       const at = step.end === "first" ? 0 : existing.parts.length;
       return { ...existing, parts: existing.parts.toSpliced(at, 0, ["", step.value]) };

@@ -17,7 +17,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { RowEntry, RowRead } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
-import type { CollectionEntry } from "./collection-history.ts";
+import type { QueueEntry } from "./queue-history.ts";
 import type { CommandEntry } from "./commands.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
@@ -36,11 +36,11 @@ export interface RunView {
   readonly phase: Phase;
   /** Client operations in invocation order. Each entry is filled in when its operation ends. */
   readonly history: readonly HistoryEntry[];
-  /** Mutations of counters, which are not included in `history` either. */
-  readonly mutationHistory: readonly HistoryEntry[];
-  /** The requests of a collection run. */
-  readonly collectionHistory: readonly CollectionEntry[];
-  /** The commands of a sequential run, in order. */
+  /** Mutations and the requests for the keys of commands, which are not in `history`. */
+  readonly commandRequests: readonly HistoryEntry[];
+  /** The requests for the lists on which workers block. */
+  readonly queueHistory: readonly QueueEntry[];
+  /** The commands that have ended, in that order. */
   readonly commandHistory: readonly CommandEntry[];
   /** What the readers of the journals have received. */
   readonly journalHistory: JournalHistory;
@@ -106,6 +106,8 @@ export interface Checker {
   readonly observer?: Observer;
   /** The number of operations or rows checked so far. A pass with a count of 0 proves nothing. */
   readonly checked: number;
+  /** The number of cases that the invariant covers, but that the checker could not decide. */
+  readonly skipped: number;
   /** Called once at the end. Returns one message per violation, naming the key, node and values. */
   finish(run: RunView): readonly string[];
 }

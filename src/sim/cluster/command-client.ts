@@ -7,6 +7,7 @@ import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
+import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   type AtomicItem,
@@ -21,10 +22,12 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Client } from "./client.ts";
 import { keyIn } from "./clients.ts";
 import {
+  ANY_TIME,
   type Command,
   type CommandEntry,
   type Mutation,
   type NamedValue,
+  type Period,
   type Query,
   type Reply,
   type PlainWrite,
@@ -39,9 +42,7 @@ import type { Answer } from "../../core/model/crdt/answer.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
-export type SequentialMode = "overwrite" | "lww";
-
-type RequestOptions = Partial<Pick<ClientRequest, "r" | "w" | "ignoresContext">>;
+type RequestOptions = Partial<Pick<ClientRequest, "r" | "w" | "ignoresContext" | "forwarded">>;
 
 const RETRIES = 3;
 const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER", "CONFLICT"]);
@@ -59,7 +60,7 @@ export class CommandClient {
 
   constructor(sim: Simulation, mode: BucketMode = "overwrite") {
     this.#sim = sim;
-    this.#client = sim.client("sequential", { bypassThrottle: true });
+    this.#client = sim.client("commands", { bypassThrottle: true });
     this.#mode = mode;
   }
 
@@ -84,9 +85,11 @@ export class CommandClient {
         node,
         status: isAnswered ? "ok" : operation.entry.status,
         reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
-        period: { fromMs, toMs: Math.max(...this.#clocks) },
+        period: this.#periodSince(fromMs),
         checked,
         sentAt,
+        endedAt: this.#sim.commandHistory.length,
+        call: operation.entry,
         token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
       };
       const versioned = entry.reply && versionedKeyOf(command, entry.reply);
@@ -118,6 +121,14 @@ export class CommandClient {
     const key = keyIn(this.#mode, name);
     this.#names.set(key, name);
     return key;
+  }
+
+  #periodSince(fromMs: number): Period {
+    // A node follows a jump of its clock only later, and a jump back does not undo an expiry.
+    if (this.#sim.faultCount("clock-jump") > 0) return ANY_TIME;
+    // A node can change between its own clock and the agreed time during a command.
+    const skewMs = 2 * this.#sim.settings.wall.offsetMsMax;
+    return { fromMs: fromMs - skewMs, toMs: Math.max(...this.#clocks) + skewMs };
   }
 
   get #clocks(): readonly number[] {
@@ -200,6 +211,7 @@ export class CommandClient {
     return {
       ...step,
       ...("name" in step && { path: partPath(type!, step.name) }),
+      ...(step.kind === "trim" && { minId: 0n }),
       ...("value" in step && { value: utf8Encode(step.value) }),
     } as MutationStep;
   }
@@ -213,6 +225,12 @@ export class CommandClient {
     if (outcome.kind === "parts") {
       const { dataType: type = "none", size, expiresAtMs, count, rank } = outcome.summary;
       const isOrdered = selectorOf(command as Query | Mutation)?.kind === "range";
+      if (type === "stream") {
+        // One part of a stream is its metadata.
+        const entries = outcome.parts.filter(([name]) => name.startsWith(ENTRIES));
+        const parts = entries.map(([, value]): NamedValue => ["", textOf(value)]);
+        return { type, size: size - 1, expiresAtMs, count: isOrdered ? count - 1 : count, parts };
+      }
       return { type, size, expiresAtMs, count, rank, parts: namedValuesOf(outcome, isOrdered) };
     }
     if (command.kind === "preview") {

@@ -1,13 +1,19 @@
 /**
- * The commands of a sequential run and their replies, in plain strings and numbers. They describe
+ * The commands of a run and their replies, in plain strings and numbers. They describe
  * requests without the types and encodings of the core, so that the model of a single server
  * (`checks/single-server.ts`) shares no code with what it checks.
  *
  * A key is a name, or a tuple that is written as a JSON array. A text has one part, named "".
  */
-import type { OperationStatus } from "./history.ts";
+import type { HistoryEntry, OperationStatus } from "./history.ts";
 
-export type ValueType = "text" | "hash" | "set" | "sorted-set" | "list";
+export type ValueType = "text" | "hash" | "set" | "sorted-set" | "list" | "stream";
+
+/** In a run, this is in the name of every key that may hold more than plain values. */
+export const COMMAND_KEY_MARK = "cmd~";
+/** The names of the two keys in a group that record its scripts end with these. */
+export const COUNTER = "counter";
+export const LOG = "log";
 
 export type Condition = "always" | "if-absent" | "if-present";
 
@@ -55,6 +61,8 @@ export type Step =
   | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: string }
   /** A claim must outlast the run, because the model never returns a claimed element. */
   | { readonly kind: "pop"; readonly select: PartSelection; readonly claimMs?: number }
+  | { readonly kind: "append"; readonly value: string }
+  | { readonly kind: "trim"; readonly maxLength: number }
   | { readonly kind: "remove-range"; readonly range: Span };
 
 export type PlainWrite =
@@ -103,7 +111,7 @@ export type Command =
       readonly limit: number;
     };
 
-/** The elements of a list have no names. */
+/** The elements of a list or a stream have no names. */
 export type NamedValue = readonly [name: string, value: string];
 
 /** A reply has the fields that apply to its command. Those of a mutation describe the old state. */
@@ -132,6 +140,8 @@ export interface Period {
   readonly toMs: number;
 }
 
+export const ANY_TIME: Period = { fromMs: 0, toMs: Number.MAX_SAFE_INTEGER };
+
 /** A command that has ended. */
 export interface CommandEntry {
   readonly command: Command;
@@ -143,9 +153,13 @@ export interface CommandEntry {
   /** Contains the readings of all nodes' clocks between the call and its end. */
   readonly period: Period;
   /** The reads whose versions a batch has checked. */
-  readonly checked?: readonly CommandEntry[];
+  readonly checked: readonly CommandEntry[];
   /** The number of commands that had ended when this one was sent. */
   readonly sentAt: number;
+  /** The number of commands that had ended before this one. */
+  readonly endedAt: number;
+  /** The times, levels and receipt of the request. */
+  readonly call: HistoryEntry;
   /** The fencing token of a command that has succeeded in a linearizable bucket. */
   readonly token: number | undefined;
 }
@@ -154,9 +168,54 @@ export function keysOf(command: Command): readonly string[] {
   return "commands" in command ? command.commands.map(({ key }) => key) : [command.key];
 }
 
-/** Whether only one command writes the key, so that it shows whether that command took effect. */
-export function isMarker(key: string): boolean {
-  return key.includes("marker");
+export function isCommandKey(key: string): boolean {
+  return key.includes(COMMAND_KEY_MARK);
+}
+
+/** Names the bucket, and the hash tag or first part that all keys of the command share. */
+export function groupOf({ command, call }: CommandEntry): string {
+  return `${call.mode} ${/^(\{.*?\}|\["[^"]*")/.exec(keysOf(command)[0]!)?.[0] ?? ""}`;
+}
+
+/** Whether `name` is the key, or a tuple of one part with which the key starts. */
+export function covers(name: string, key: string): boolean {
+  return key === name || (/^\[[^,]*$/.test(name) && key.startsWith(`${name.slice(0, -1)},`));
+}
+
+/** Whether the command reads, writes or checks the key. */
+export function usesKey({ command, checked }: CommandEntry, key: string): boolean {
+  return (
+    keysOf(command).some((name) => covers(name, key)) || checked.some((read) => usesKey(read, key))
+  );
+}
+
+type AnsweredStep = readonly [command: KeyCommand, reply: Reply | undefined];
+
+/** Returns the commands on single keys of which a command consists, with their replies. */
+export function stepsOf({ command, reply }: CommandEntry): readonly AnsweredStep[] {
+  if (command.kind === "range") return [];
+  if (!("commands" in command)) return [[command, reply]];
+  return command.commands.map((step, at) => {
+    return [
+      step,
+      command.kind === "preview" && step.kind === "query" ? reply : reply?.replies?.[at],
+    ];
+  });
+}
+
+/** Returns the steps that may have changed a key. */
+export function writesOf(entry: CommandEntry): readonly AnsweredStep[] {
+  if (entry.reply?.error !== undefined || writtenKeysOf(entry.command).length === 0) return [];
+  return stepsOf(entry).filter(([step, reply]) => {
+    return writtenKeysOf(step).length > 0 && reply?.error === undefined;
+  });
+}
+
+export function setsTtl(command: KeyCommand): boolean {
+  const steps = command.kind === "mutate" ? command.steps : [command];
+  return steps.some((step) => {
+    return "ttlMs" in step ? (step.ttlMs ?? Infinity) < Infinity : step.kind.startsWith("expire");
+  });
 }
 
 export function writtenKeysOf(command: Command): readonly string[] {

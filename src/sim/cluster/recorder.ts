@@ -16,6 +16,7 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
+import { isCommandKey } from "./commands.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { IndexQueryRecord } from "./index-history.ts";
 import type { Observer } from "./observer.ts";
@@ -47,7 +48,7 @@ export class Recorder {
   readonly trace: Trace = new Trace();
   readonly history: HistoryEntry[] = [];
   /** Mutations of counters, whose values do not identify a write. They use their own checker. */
-  readonly mutationHistory: HistoryEntry[] = [];
+  readonly commandRequests: HistoryEntry[] = [];
   /** Event counts by kind, or by kind and detail where the detail matters. */
   readonly eventDetails: Map<EventName, number> = new Map();
   readonly faults: Map<FaultKind, number> = new Map();
@@ -106,22 +107,22 @@ export class Recorder {
   }
 
   invoke(entry: HistoryEntry): void {
+    if (isCommand(entry)) return void this.commandRequests.push(entry);
     if (entry.operation === "range") {
       for (const hook of this.#hooks.onRangeInvoke) hook(entry);
       return;
     }
-    if (entry.operation === "mutate") return void this.mutationHistory.push(entry);
     this.history.push(entry);
     for (const hook of this.#hooks.onInvoke) hook(entry, this.#clock.now);
   }
 
   reply(entry: HistoryEntry, outcome: CallOutcome): void {
+    if (isCommand(entry)) return;
     if (entry.operation === "range") {
       const result = outcome.kind === "result" ? decodeRangeResult(outcome.result) : undefined;
       for (const hook of this.#hooks.onRange) hook(entry, result);
       return;
     }
-    if (entry.operation === "mutate") return;
     for (const hook of this.#hooks.onReply) hook(entry, outcome, this.#clock.now);
   }
 
@@ -230,4 +231,8 @@ function joined<Kind extends string, Detail extends string>(
     names.set(detail, name);
   }
   return name as `${Kind}/${Detail}`;
+}
+
+function isCommand({ operation, key }: HistoryEntry): boolean {
+  return operation === "mutate" || isCommandKey(key);
 }

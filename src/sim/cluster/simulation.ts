@@ -36,7 +36,7 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
-import type { CollectionEntry } from "./collection-history.ts";
+import type { QueueEntry } from "./queue-history.ts";
 import type { CommandEntry } from "./commands.ts";
 import { Supervisor } from "./supervisor.ts";
 import type { Phase, RunView } from "./checker.ts";
@@ -300,7 +300,7 @@ export class Simulation implements RunView {
   }
 
   /** The requests of a collection run, which its workload records. */
-  readonly collectionHistory: CollectionEntry[] = [];
+  readonly queueHistory: QueueEntry[] = [];
 
   /** The commands of a sequential run, in order. */
   readonly commandHistory: CommandEntry[] = [];
@@ -309,8 +309,8 @@ export class Simulation implements RunView {
   readonly journalHistory: JournalHistory = { feeds: [], archives: [] };
 
   /** Mutations of counters, which are not included in `history` either. */
-  get mutationHistory(): readonly HistoryEntry[] {
-    return this.#recorder.mutationHistory;
+  get commandRequests(): readonly HistoryEntry[] {
+    return this.#recorder.commandRequests;
   }
 
   /** Client operations in invocation order. */

@@ -6,7 +6,7 @@ import { PartOrder } from "../../core/model/crdt/part-order.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { LoadedCollection } from "../../core/replication/collections/loaded-collection.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
-import { withCollections } from "../runner/collection-run.ts";
+import { withCommands } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo, patchGetter } from "./patch.ts";
@@ -64,7 +64,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             return isList ? original.call(this, this.size - 1 - rank) : path;
           };
         }),
-      provoke: withCollections,
+      provoke: withCommands,
     },
   ],
   [
@@ -95,5 +95,5 @@ function writeOnlyHeader(isAffected: (request: ClientRequest) => boolean): Undo 
 
 function provoke(base: RunOptions): RunOptions {
   const nemesis = { ...base.nemesis, partitions: ISOLATION, dataLossNodes: 0 };
-  return withCollections({ ...base, nemesis });
+  return withCommands({ ...base, nemesis });
 }

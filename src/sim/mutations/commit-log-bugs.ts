@@ -5,7 +5,7 @@ import { LogRecovery } from "../../core/consensus/commit-log/recovery.ts";
 import { Term } from "../../core/consensus/commit-log/term.ts";
 import { PendingRows } from "../../core/protocol/pending-rows.ts";
 import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
-import { withLinearizable } from "../runner/linearizable-run.ts";
+import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
@@ -71,45 +71,49 @@ function logRecoverySkipped(): Undo {
 
 /** Three replicas, of which one after another is cut off, while the clients are busy. */
 function onChangingLeaders(base: RunOptions): RunOptions {
-  const { simulation, workload, nemesis, ...others } = withLinearizable(base);
+  const { simulation, workload, nemesis, ...others } = withCommands(withLinearizable(base), {
+    thinkMsMean: 100,
+    commandsMax: 600,
+  });
   const network = { ...simulation.network, lossRate: 0.02, delayMsMean: 2 };
   return {
     ...others,
     simulation: { ...simulation, nodes: 3, replicas: 3, network },
-    workload: { ...workload, clients: 6, thinkMsMean: 100, operationsMax: 600, replicaRate: 1 },
+    workload: { ...workload, replicaRate: 1 },
     nemesis: { ...nemesis, dataLossNodes: 0, partitions: ISOLATION },
   };
 }
 
 /** A leader that is cut off keeps its connections, and requests soon give up on it. */
 function onSilentPartitions(base: RunOptions): RunOptions {
-  const { simulation, workload, nemesis, ...others } = onChangingLeaders(base);
+  const { simulation, nemesis, ...others } = withCommands(onChangingLeaders(base), {
+    thinkMsMean: 50,
+    commandsMax: 1_500,
+    expiryRate: 0,
+  });
   const config = { ...simulation.config, requestTimeoutMs: 100, inFlightMax: 4_096 };
   const partitions = { ...ISOLATION, intervalMsMean: 3_000 };
   return {
     ...others,
     simulation: { ...simulation, config, connections: { timeoutMs: undefined } },
-    workload: { ...workload, thinkMsMean: 50, operationsMax: 1_500, expiryRate: 0 },
     nemesis: { ...NO_FAULTS, powerLossRate: nemesis.powerLossRate, partitions },
   };
 }
 
 function onExpiringValues(base: RunOptions): RunOptions {
-  const { simulation, workload, ...others } = onChangingLeaders(base);
+  const { simulation, ...others } = withCommands(onChangingLeaders(base), { expiryRate: 1 });
   return {
     ...others,
     simulation: { ...simulation, wall: { offsetMsMax: 10_000, driftPpmMax: 0 } },
-    workload: { ...workload, expiryRate: 1, ttlMsMax: 100 },
   };
 }
 
 function onMovingLogs(base: RunOptions): RunOptions {
-  const { simulation, workload, ...others } = withLinearizable(frequentRebalances(base));
+  const { simulation, ...others } = withLinearizable(frequentRebalances(base));
   // With more replicas, those that stay would usually still have the log.
   return {
     ...others,
     simulation: { ...simulation, replicas: 1 },
-    workload: { ...workload, clients: 4, thinkMsMean: 300 },
   };
 }
 

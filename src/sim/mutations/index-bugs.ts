@@ -7,7 +7,7 @@ import { Replica } from "../../core/replication/replica/replica.ts";
 import { LocalIndexes } from "../../core/replication/secondary-index/local-indexes.ts";
 import { drawElasticRun } from "../runner/elastic-run.ts";
 import { withIndexes } from "../runner/index-run.ts";
-import { withLinearizable } from "../runner/linearizable-run.ts";
+import { withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll } from "./patch.ts";

@@ -8,7 +8,7 @@ import { Reachability } from "../../core/cluster/membership/reachability.ts";
 import { InFlightLimit } from "../../core/replication/coordinator/in-flight-limit.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { Retries } from "../../core/retry/retries.ts";
-import { withSequentialClient } from "../runner/sequential-run.ts";
+import { withOutages } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
@@ -181,7 +181,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a mutation of a collection is retried after an unknown outcome",
       checker: "sequences",
       apply: () => retryUnknown(({ operation }) => operation === "mutate"),
-      provoke: withSequentialClient,
+      provoke: withOutages,
     },
   ],
   [

@@ -5,7 +5,7 @@ import { CausalRecord } from "../../core/model/causality/record.ts";
 import { registerTime } from "../../core/model/causality/register.ts";
 import { Draft } from "../../core/replication/coordinator/draft.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
-import { withCounters } from "../runner/counter-run.ts";
+import { withCommands } from "../runner/command-run.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
@@ -94,7 +94,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "an addition to a counter replaces the counts of other nodes",
       checker: "counters",
       apply: counterOverwritesSiblings,
-      provoke: withCounters,
+      provoke: withCommands,
     },
   ],
 ];

@@ -1,21 +1,21 @@
 /** Injected bugs in transactions. */
 import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
 import { Draft } from "../../core/replication/coordinator/draft.ts";
-import { withTransactions } from "../runner/transaction-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
+import { onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "../../core/replication/coordinator/batch-plan.ts";
 import { PreparedRange } from "../../core/replication/coordinator/prepared-range.ts";
-import { withSequentialClient } from "../runner/sequential-run.ts";
+import { withCommands, withOutages } from "../runner/command-run.ts";
 
 export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
     "script-ignores-conflicts",
     {
       description: "a script commits although another write has changed a key that it read",
-      checker: "transactions",
+      checker: "script-isolation",
       apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
-      provoke: withTransactions,
+      provoke: withCommands,
     },
   ],
   [
@@ -24,7 +24,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       description: "an atomic batch commits although one of its checks has failed",
       checker: "sequences",
       apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
-      provoke: withSequentialClient,
+      provoke: withOutages,
     },
   ],
   [
@@ -39,25 +39,21 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
             return original.call(this, partition);
           };
         }),
-      provoke: (base) => {
-        const run = withSequentialClient(base);
-        const config = { ...run.simulation.config, readRepair: false };
-        return { ...run, simulation: { ...run.simulation, config } };
-      },
+      provoke: (base) => withCommands(onLaggingCoordinators(base), { shapes: ["tuples"] }),
     },
   ],
   [
     "script-commits-in-part",
     {
       description: "the write of a script lacks its first key",
-      checker: "transactions",
+      checker: "script-atomicity",
       apply: () =>
         patchMethod(Draft.prototype, "allChanges", (original) => {
           return function (this: Draft, written) {
             return original.call(this, written.slice(1));
           };
         }),
-      provoke: withTransactions,
+      provoke: withCommands,
     },
   ],
 ]);

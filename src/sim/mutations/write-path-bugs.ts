@@ -4,7 +4,8 @@ import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
 import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
-import { withSequentialClient } from "../runner/sequential-run.ts";
+import { withCommands, withOutages } from "../runner/command-run.ts";
+import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
 
@@ -25,7 +26,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             return !reads.needsQuorum && isSmall && hasNoTtl ? NO_READS : reads;
           };
         }),
-      provoke: withSequentialClient,
+      provoke: onLaggingCoordinators,
     },
   ],
   [
@@ -42,7 +43,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             original.call(this, now, request, forwarder, forged);
           };
         }),
-      provoke: withSequentialClient,
+      provoke: onLaggingCoordinators,
     },
   ],
   [
@@ -57,7 +58,21 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             this.onWriteAck(now, from, id);
           };
         }),
-      provoke: withSequentialClient,
+      provoke: onLaggingCoordinators,
     },
   ],
 ]);
+
+/** Nodes often return after they have missed writes, which neither hints nor reads repair. */
+export function onLaggingCoordinators(base: RunOptions): RunOptions {
+  const commands = { teams: [1, 1, 1, 1, 1, 1], thinkMsMean: 100, expiryRate: 0 };
+  const { simulation, nemesis, ...others } = withCommands(withOutages(withModel(base)), commands);
+  const config = { ...simulation.config, readRepair: false, hintDeliveryDelayMs: 30_000 };
+  const outages = { intervalMsMean: 200, durationMsMax: 500, kinds: ["drain"] } as const;
+  return {
+    ...others,
+    safetyMs: 7_000,
+    simulation: { ...simulation, nodes: 3, config, network: {}, connections: {}, disk: {} },
+    nemesis: { ...nemesis, outages },
+  };
+}

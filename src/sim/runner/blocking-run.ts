@@ -4,12 +4,9 @@
  *
  * A later push would hide a lost wake-up, so the producer moves from list to list while the workers
  * stay. Finding `wake-ups` means that an element was left for a worker that stayed asleep.
- *
- *     drawn from the seed   network, storage, clients, fault kinds and rates
- *     overridden            as in a collection run, but half of the seeds keep a list in one row
  */
 import type { Random } from "../../core/base/random.ts";
-import { utf8Encode } from "../../core/base/utf8.ts";
+import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import {
   CLAIM_MS,
   claimDeadlineOf,
@@ -19,9 +16,9 @@ import {
 } from "../../core/model/crdt/list-claims.ts";
 import { isClaimed } from "../../core/model/crdt/list-positions.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
+import { type BucketMode, clientRequest } from "../../core/protocol/requests.ts";
 import {
   type Miss,
   WaitQueues,
@@ -31,12 +28,13 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { storedElements } from "../checks/queues.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
-import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
+import { COMMAND_KEY_MARK } from "../cluster/commands.ts";
+import type { QueueEntry } from "../cluster/queue-history.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import { type CollectionWorkload, fieldsOf, withCollections } from "./collection-run.ts";
+import { withCommands } from "./command-run.ts";
 import type { RunOptions } from "./swarm.ts";
 
-const LISTS = Array.from({ length: 8 }, (_, at) => keyIn("overwrite", `queue${at}`));
+const LIST_COUNT = 8;
 const PUSHES_PER_LIST = 8;
 const WORKERS_PER_LIST = 2;
 const THINK_MS_MEAN = 100;
@@ -48,14 +46,7 @@ const DRAIN_WITHIN_MS = CLAIM_MS + 20_000;
 const WAKE_WITHIN_MS = 500;
 
 export function withBlocking(drawn: RunOptions): RunOptions {
-  const { simulation, workload } = withCollections(drawn);
-  const hasChunks = simulation.seed % 4 < 2;
-  return {
-    ...drawn,
-    hasBlocking: true,
-    simulation: hasChunks ? simulation : { ...simulation, collections: {} },
-    workload,
-  };
+  return { ...withCommands(drawn), hasBlocking: true };
 }
 
 /** The blocked workers of one node. It is discarded when the node stops. */
@@ -76,6 +67,7 @@ export class BlockingWorkload {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #client: Client;
+  readonly #lists: readonly Key[];
   readonly #gateways: Map<NodeId, Gateway> = new Map();
   /** When a worker last started to try each list. */
   readonly #triedAt: Map<Key, number> = new Map();
@@ -83,11 +75,13 @@ export class BlockingWorkload {
   #isStopped = false;
   #isPaused = false;
 
-  constructor(sim: Simulation, random: Random, collections: CollectionWorkload) {
+  constructor(sim: Simulation, random: Random, modes: readonly BucketMode[]) {
     this.#sim = sim;
     this.#random = random;
     this.#client = sim.client("queues", { bypassThrottle: true });
-    for (const key of LISTS) collections.track(key, "list");
+    this.#lists = Array.from({ length: LIST_COUNT }, (_, at) =>
+      keyIn(modes[at % modes.length]!, `${COMMAND_KEY_MARK}queue${at}`),
+    );
   }
 
   start(safetyMs: number): void {
@@ -103,13 +97,13 @@ export class BlockingWorkload {
         this.#later(gateway, 0, () => gateway.queues.onChanged(event));
       },
     });
-    for (const [at, key] of LISTS.entries()) {
-      const other = LISTS[(at + 1) % LISTS.length]!;
+    for (const [at, key] of this.#lists.entries()) {
+      const other = this.#lists[(at + 1) % this.#lists.length]!;
       for (let count = 0; count < WORKERS_PER_LIST; count++) {
         this.#think(this.#random.chance(0.2) ? [other, key] : [key]);
       }
     }
-    this.#produce(safetyMs / LISTS.length / PUSHES_PER_LIST);
+    this.#produce(safetyMs / this.#lists.length / PUSHES_PER_LIST);
   }
 
   /** Paused workers postpone their attempts. */
@@ -126,7 +120,8 @@ export class BlockingWorkload {
     // An operator stops a node that has left the cluster.
     for (const node of sim.nodes) if (!sim.members.includes(node)) this.#disconnect(node);
     const problems = this.#drain();
-    if (problems.length === 0) problems.push(...LISTS.flatMap((key) => this.#probe(key) ?? []));
+    if (problems.length === 0)
+      problems.push(...this.#lists.flatMap((key) => this.#probe(key) ?? []));
     this.#isStopped = true;
     for (const gateway of this.#gateways.values()) {
       for (const wait of gateway.waits) this.#timeOut(wait);
@@ -139,9 +134,9 @@ export class BlockingWorkload {
     const sim = this.#sim;
     const clockOf = (key: Key): number =>
       Math.min(...sim.replicas(key).map((node) => sim.node(node).clockMs));
-    const horizons = new Map(LISTS.map((key) => [key, clockOf(key) + CLAIM_MS]));
+    const horizons = new Map(this.#lists.map((key) => [key, clockOf(key) + CLAIM_MS]));
     const findLeft = (): string[] =>
-      LISTS.flatMap((key) =>
+      this.#lists.flatMap((key) =>
         [...storedElements(sim, sim.replicas(key)[0]!, key)]
           .filter(([position]) => !isClaimed(position, horizons.get(key)!))
           .map(([, value]) => `no worker took ${value} from ${key} in ${DRAIN_WITHIN_MS} ms`),
@@ -170,22 +165,21 @@ export class BlockingWorkload {
 
   #produce(pauseMsMean: number): void {
     this.#sim.after(this.#random.exponential(pauseMsMean), () => {
-      const key = LISTS[Math.floor(this.#pushes / PUSHES_PER_LIST)];
+      const key = this.#lists[Math.floor(this.#pushes / PUSHES_PER_LIST)];
       if (key === undefined || this.#sim.phase !== "safety") return;
       this.#push(key, this.#random.pick(this.#sim.members));
       this.#produce(pauseMsMean);
     });
   }
 
-  #push(key: Key, node: NodeId): CollectionEntry {
+  #push(key: Key, node: NodeId): QueueEntry {
     const number = this.#pushes++;
     const end = this.#random.pick(["first", "last"] as const);
     const values = Array.from({ length: 1 + this.#random.integer(3) }, (_, at) => {
       return `job${number}.${at}`;
     });
     const steps = values.map((text) => ({ kind: "push", end, value: utf8Encode(text) }) as const);
-    const actions = values.map((value) => ({ kind: "put", field: value, value, end }) as const);
-    return this.#send(node, key, steps, actions, () => {});
+    return this.#send(node, key, steps, values, () => {});
   }
 
   #think(keys: readonly Key[]): void {
@@ -239,7 +233,7 @@ export class BlockingWorkload {
       }
       // Some workers are gone before the reply, and their claim must expire.
       if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {
-        claim.fields = fieldsOf(parts, "list");
+        claim.received = utf8Decode(taken[1]);
         const release = releaseStep(taken[0], claimDeadlineOf(summary));
         this.#release(gateway, key, release, this.#sim.now + CLAIM_MS);
       }
@@ -288,16 +282,15 @@ export class BlockingWorkload {
     node: NodeId,
     key: Key,
     steps: readonly MutationStep[],
-    actions: readonly CollectionAction[],
+    pushed: readonly string[],
     onOutcome: (outcome: CallOutcome) => void,
-  ): CollectionEntry {
+  ): QueueEntry {
     const value = encodeMutation({ dataType: "list", steps });
-    const { r, w } = this.#sim.config;
-    const request = clientRequest({ operation: "mutate", key, value, r, w });
+    const mode = bucketOf(key) as BucketMode;
+    const request = clientRequest({ operation: "mutate", key, value, mode });
     const operation = this.#client.send(request, node);
-    const times = { wallMs: 0, latestWallMs: 0 };
-    const entry = { key, entry: operation.entry, actions, ...times, fields: undefined };
-    this.#sim.collectionHistory.push(entry);
+    const entry = { entry: operation.entry, pushed, received: undefined };
+    this.#sim.queueHistory.push(entry);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();
     return entry;

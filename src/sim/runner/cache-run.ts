@@ -8,6 +8,8 @@
 import type { RunOptions } from "./swarm.ts";
 
 const KEYS_PER_BUCKET = 9;
+/** The keys of the current groups of commands just fit. */
+const KEYS_WITH_COMMANDS = 12;
 /** About three rows of the workload. */
 const LIMITS = [{ maxKeys: 3 }, { maxBytes: 200 }] as const;
 
@@ -15,7 +17,10 @@ export function withCache(drawn: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = drawn;
   const buckets = workload.modes.map((mode, index) => {
     const limit = LIMITS[(workload.keys + index) % LIMITS.length]!;
-    return [mode, { ...limit, policy: "lru" }] as const;
+    const room = drawn.commands === undefined ? limit : { maxKeys: KEYS_WITH_COMMANDS };
+    // A node evicts through the commit log only if the bucket declares its mode.
+    const declared = mode === "linearizable" && { mode };
+    return [mode, { ...simulation.buckets?.[mode], ...declared, ...room, policy: "lru" }] as const;
   });
   return {
     ...drawn,

@@ -20,7 +20,7 @@ import type { Client } from "../cluster/client.ts";
 import { FIELD_VALUES, type IndexQueryRecord } from "../cluster/index-history.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
-import { RandomWorkload, type WorkloadOptions } from "./workload.ts";
+import type { WorkloadOptions } from "./workload.ts";
 
 const KEYS_MIN = 8;
 const TAGS = { byTags: { paths: ["tags"] } };
@@ -35,7 +35,8 @@ const FINISH_WITHIN_MS = 60_000;
 /** Apply this after the other kinds of run, because it keeps the settings of the buckets. */
 export function withIndexes(drawn: RunOptions): RunOptions {
   const { simulation, workload } = drawn;
-  const isUnsharded = simulation.seed % 3 === 0 || simulation.seed % 7 === 0;
+  const wasUnsharded = simulation.buckets?.[workload.modes[0]!]?.sharded === false;
+  const isUnsharded = wasUnsharded || simulation.seed % 3 === 0 || simulation.seed % 7 === 0;
   const settingsOf = (mode: BucketMode): BucketSettings => {
     const paths = isUnsharded ? ["name"] : [PARTITION_KEY_PATH, "name"];
     const hasUnique = isUnsharded || (workload.firstParts !== undefined && simulation.seed % 2 > 0);
@@ -58,8 +59,6 @@ export class IndexWorkload {
   readonly #random: Random;
   readonly #modes: readonly BucketMode[];
   readonly #client: Client;
-  /** A linearizable run has no random workload of its own. */
-  readonly #writers: RandomWorkload | undefined;
   #requestsLeft = REQUESTS_MAX;
   #completed = 0;
 
@@ -68,19 +67,14 @@ export class IndexWorkload {
     this.#random = random;
     this.#modes = [...new Set(options.modes)];
     this.#client = sim.client("index", { bypassThrottle: true });
-    const plain = { ...options, contextRate: 0, sessionRate: 0, updateRate: 0, skipped: [] };
-    const needsWriters = options.modes.includes("linearizable");
-    this.#writers = needsWriters ? new RandomWorkload(sim, random.fork("puts"), plain) : undefined;
   }
 
   start(): void {
-    this.#writers?.start();
     this.#queryLater();
     this.#changeLater();
   }
 
   stop(): void {
-    this.#writers?.stop();
     this.#requestsLeft = 0;
   }
 

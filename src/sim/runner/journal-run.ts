@@ -20,7 +20,7 @@ const RESERVE_BYTES = 256 * 1024;
 export function withJournal(drawn: RunOptions): RunOptions {
   const { simulation, workload } = drawn;
   const journal = { retentionMs: SIMULATED_RETENTION_MS };
-  const names = new Set([...workload.modes, "overwrite", drawn.sequentialMode ?? "overwrite"]);
+  const names = new Set([...workload.modes, "overwrite"]);
   const buckets = Object.fromEntries(
     [...names].map((name) => [name, { ...simulation.buckets?.[name], journal }]),
   );

@@ -19,6 +19,7 @@ import { clientRequest } from "../../core/protocol/requests.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
+import { COMMAND_KEY_MARK } from "../cluster/commands.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 
 const LOCAL = { r: "local-quorum", w: "local-quorum" } as const;
@@ -185,7 +186,7 @@ export class RegionOutage {
     if (draw < 2) return this.#client.put(key, `local.${++this.#values}`, options);
     if (draw < 4) return this.#client.get(key, options);
     if (draw < 5) return this.#client.delete(key, options);
-    return this.#client.add("local-count", 1, options);
+    return this.#client.add(`${COMMAND_KEY_MARK}local`, 1, options);
   }
 
   #expectSurvival(): void {

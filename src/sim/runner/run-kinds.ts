@@ -6,17 +6,19 @@
 import { Random } from "../../core/base/random.ts";
 import { withBlocking } from "./blocking-run.ts";
 import { withCache } from "./cache-run.ts";
-import { withCollections } from "./collection-run.ts";
+import {
+  withCommands,
+  withLinearizable,
+  withOutages,
+  withPlannedOperations,
+} from "./command-run.ts";
 import { drawElasticRun } from "./elastic-run.ts";
 import { drawFullRun } from "./full-run.ts";
 import { withIndexes } from "./index-run.ts";
 import { withJournal } from "./journal-run.ts";
-import { withLinearizable } from "./linearizable-run.ts";
 import { withOrderedKeys } from "./ordered-run.ts";
 import { withRegions } from "./region-run.ts";
-import { withSequentialClient } from "./sequential-run.ts";
 import { drawRun, type RunOptions } from "./swarm.ts";
-import { withTransactions } from "./transaction-run.ts";
 
 export type RunKind =
   | "full"
@@ -24,20 +26,18 @@ export type RunKind =
   | "ordered"
   | "linearizable"
   | "cache"
-  | "collections"
+  | "commands"
   | "blocking"
-  | "transactions"
-  | "sequential"
+  | "planned"
+  | "outages"
   | "regions"
   | "indexes"
   | "journal";
 
 interface KindOfRun {
   readonly description: string;
-  /** The probability that a mixed run has this kind. */
+  /** The probability that a mixed run has this kind, unless an earlier kind excludes it. */
   readonly share: number;
-  /** A kind that selects the clients excludes every other such kind. */
-  readonly selectsClients?: true;
   readonly excludes?: readonly RunKind[];
   readonly apply: (drawn: RunOptions) => RunOptions;
 }
@@ -54,48 +54,44 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     share: 0.2,
     apply: ({ simulation }) => drawElasticRun(simulation.seed),
   },
+  linearizable: {
+    description: "like --commands, in a linearizable bucket",
+    share: 0.25,
+    apply: withLinearizable,
+  },
+  outages: {
+    description: "like --commands, with the default settings and one failed node at a time",
+    share: 0.25,
+    excludes: ["full", "elastic", "linearizable", "regions"],
+    apply: withOutages,
+  },
+  planned: {
+    description: "like --commands, with only graceful restarts and layout changes",
+    share: 0.2,
+    excludes: ["full", "elastic", "linearizable", "outages", "regions"],
+    apply: withPlannedOperations,
+  },
+  commands: {
+    description: "also check collections, streams, scripts and transactions",
+    share: 0.5,
+    apply: withCommands,
+  },
+  blocking: {
+    description: "like --commands, with blocking pops",
+    share: 0.12,
+    apply: withBlocking,
+  },
   ordered: {
     description: "use tuple keys and check ranges and atomic batches",
-    share: 0.15,
-    selectsClients: true,
-    apply: withOrderedKeys,
-  },
-  linearizable: {
-    description: "use a linearizable bucket and check strict serializability",
     share: 0.2,
-    selectsClients: true,
-    apply: withLinearizable,
+    // Its clients use contexts and levels. The commands have ranges and batches of their own.
+    excludes: ["linearizable"],
+    apply: withOrderedKeys,
   },
   cache: {
     description: "limit the size of buckets and check eviction",
-    share: 0.08,
-    selectsClients: true,
+    share: 0.12,
     apply: withCache,
-  },
-  collections: {
-    description: "also check large collections",
-    share: 0.12,
-    selectsClients: true,
-    apply: withCollections,
-  },
-  blocking: {
-    description: "also check blocking pops",
-    share: 0.08,
-    selectsClients: true,
-    apply: withBlocking,
-  },
-  transactions: {
-    description: "like --collections, with scripts",
-    share: 0.12,
-    selectsClients: true,
-    apply: withTransactions,
-  },
-  sequential: {
-    description: "compare the commands of one client with a single server",
-    share: 0.1,
-    selectsClients: true,
-    excludes: ["full", "elastic", "regions"],
-    apply: withSequentialClient,
   },
   regions: {
     description: "use several regions, with cut links and a lost region",
@@ -105,7 +101,6 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
   indexes: {
     description: "also check the queries of secondary indexes",
     share: 0.25,
-    excludes: ["cache", "sequential"],
     apply: withIndexes,
   },
   journal: {
@@ -122,27 +117,23 @@ export function conflictsOf(kind: RunKind): readonly RunKind[] {
   const one = RUN_KINDS[kind];
   return RUN_KIND_NAMES.filter((name) => {
     const other = RUN_KINDS[name];
-    if (one.selectsClients && other.selectsClients) return name !== kind;
     return one.excludes?.includes(name) === true || other.excludes?.includes(kind) === true;
   });
 }
 
 /** Returns the options of a seed with the given kinds. */
-export function drawRunOf(seed: number, kinds: readonly RunKind[]): RunOptions {
+export function drawRunOf(seed: number, kinds: readonly RunKind[], draw: (seed: number) => RunOptions = drawRun): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
-  return ordered.reduce((options, name) => RUN_KINDS[name].apply(options), drawRun(seed));
+  return ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
 }
 
-/** Draws the kinds of a mixed run: first its clients, and then the kinds that these allow. */
+/** Draws the kinds of a mixed run. */
 export function drawKinds(seed: number): readonly RunKind[] {
   const random = new Random(seed).fork("kinds");
-  let left = random.fraction();
-  const clients = RUN_KIND_NAMES.find((name) => {
-    return RUN_KINDS[name].selectsClients && (left -= RUN_KINDS[name].share) < 0;
-  });
-  const excluded = clients === undefined ? [] : conflictsOf(clients);
-  return RUN_KIND_NAMES.filter((name) => {
-    if (RUN_KINDS[name].selectsClients) return name === clients;
-    return !excluded.includes(name) && random.fork(name).chance(RUN_KINDS[name].share);
-  });
+  const kinds: RunKind[] = [];
+  for (const name of RUN_KIND_NAMES) {
+    const isExcluded = conflictsOf(name).some((other) => kinds.includes(other));
+    if (!isExcluded && random.fork(name).chance(RUN_KINDS[name].share)) kinds.push(name);
+  }
+  return kinds;
 }

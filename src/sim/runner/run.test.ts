@@ -11,6 +11,7 @@ const noDeletionsAtN2: CheckerFactory = () => ({
   id: "X1",
   rule: "no delete is sent to n2",
   checked: 1,
+  skipped: 0,
   finish: ({ history }) =>
     history
       .filter(({ operation, node }) => operation === "delete" && node === "n2")
@@ -21,6 +22,7 @@ const nothing: CheckerFactory = () => ({
   id: "X0",
   rule: "always passes",
   checked: 0,
+  skipped: 0,
   finish: () => [],
 });
 

@@ -19,34 +19,24 @@
  * `blocking-run.ts`.
  */
 import { BlockingWorkload } from "./blocking-run.ts";
-import { CollectionWorkload } from "./collection-run.ts";
+import { CommandWorkload } from "./command-workload.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
-import {
-  ALL_CHECKERS,
-  BLOCKING_CHECKERS,
-  CACHE_CHECKERS,
-  COLLECTION_CHECKERS,
-  COUNTER_CHECKERS,
-  ORDERED_CHECKERS,
-  INDEX_CHECKERS,
-  JOURNAL_CHECKERS,
-  LINEARIZABLE_CHECKERS,
-  SEQUENTIAL_CHECKERS,
-  TRANSACTION_CHECKERS,
-} from "../checks/all.ts";
+import { checkersFor } from "../checks/all.ts";
+import { findUnsettled } from "../checks/collections.ts";
+import { isCommandKey } from "../cluster/commands.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { startBatches } from "./batch-workload.ts";
 import { IndexWorkload } from "./index-run.ts";
 import { JournalWorkload } from "./journal-run.ts";
-import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { RegionOutage } from "./region-outage.ts";
-import { SequentialWorkload } from "./sequential-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -56,10 +46,8 @@ import type { EventName } from "../cluster/recorder.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
-import { TransactionWorkload } from "./transaction-run.ts";
 import type { WorkloadKey } from "./workload.ts";
 import { RandomWorkload } from "./workload.ts";
-import { LinearizableWorkload } from "./linearizable-run.ts";
 import { checkVerdict } from "./verdict-check.ts";
 
 /** The result of a run: `ok`, or the kind of its most severe finding. */
@@ -106,6 +94,8 @@ export interface RunResult {
   readonly eventCounts: ReadonlyMap<EventName, number>;
   /** The number of checks that each checker performed. */
   readonly checked: ReadonlyMap<string, number>;
+  /** The number of cases that each checker could not decide. */
+  readonly skipped: ReadonlyMap<string, number>;
   /** A hash of all events. Identical runs have the same hash. */
   readonly traceHash: string;
 }
@@ -127,6 +117,7 @@ const GC_WITHIN_MS = 120_000;
 /** The time after which peers have stopped sending requests to an unavailable node. */
 const FAILURE_DETECTION_MS = 8_000;
 const ROUND_MS = 500;
+const REPAIRS_PER_ROUND = 8;
 /** A run with more events than this is considered livelocked. */
 const EVENTS_MAX = 50_000_000;
 
@@ -153,12 +144,10 @@ class Run {
   readonly #checkers: readonly Checker[];
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
-  #collections: CollectionWorkload | undefined = undefined;
-  #linearizable: LinearizableWorkload | undefined = undefined;
+  #commands: CommandWorkload | undefined = undefined;
   #outage: RegionOutage | undefined = undefined;
   #blocking: BlockingWorkload | undefined = undefined;
   #journals: JournalWorkload | undefined = undefined;
-  #sequential: SequentialWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
@@ -169,11 +158,14 @@ class Run {
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
     this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
-    const checkers = [
-      ...this.#defaultCheckers,
-      ...(options.hasJournal ? JOURNAL_CHECKERS : []),
-      ...(options.workload.hasDocuments ? INDEX_CHECKERS : []),
-    ];
+    const checkers = checkersFor({
+      ...options,
+      isLinearizable: this.#isLinearizableRun,
+      hasCommands: options.commands !== undefined,
+      hasTuples: this.#isOrderedRun,
+      hasEviction: isCacheRun(options),
+      hasIndexes: options.workload.hasDocuments === true,
+    });
     this.#checkers = (hooks.checkers ?? checkers).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {
       if (observer !== undefined) this.#sim.observe(observer);
@@ -183,9 +175,7 @@ class Run {
 
   result(): RunResult {
     const random = new Random(this.#seed);
-    const Workload = this.#isLinearizableRun ? LinearizableWorkload : RandomWorkload;
-    const workload = new Workload(this.#sim, random.fork("workload"), this.#options.workload);
-    if (workload instanceof LinearizableWorkload) this.#linearizable = workload;
+    const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     if (this.#options.hasJournal === true) {
       this.#journals = new JournalWorkload(
@@ -194,12 +184,11 @@ class Run {
         this.#options.safetyMs,
       );
     }
-    if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
     if (this.#isOrderedRun) {
       startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
       startBatches(this.#sim, random.fork("batches"), this.#options.workload);
     }
-    this.#startCollections(random);
+    this.#startCommands(random);
     const indexes = this.#options.workload.hasDocuments
       ? new IndexWorkload(this.#sim, random.fork("indexes"), this.#options.workload)
       : undefined;
@@ -211,6 +200,7 @@ class Run {
     const extensionMs = SAFETY_EXTENSION_MAX * safetyMs - this.#sim.now;
     this.#until(() => nemesis.hits >= hitsMin, extensionMs);
     workload.stop();
+    this.#commands?.stop();
     indexes?.stop();
     nemesis.stop();
     const { unavailableNodes = 0 } = this.#options;
@@ -230,36 +220,14 @@ class Run {
     return this.#summary(workload, nemesis);
   }
 
-  #startCollections(random: Random): void {
-    const { hasCollections = false, hasBlocking = false, sequentialMode, safetyMs } = this.#options;
-    if (!hasCollections && !hasBlocking && sequentialMode === undefined) return;
-    const Workload =
-      this.#options.hasTransactions === true ? TransactionWorkload : CollectionWorkload;
-    this.#collections = new Workload(this.#sim, random.fork("collections"), safetyMs);
-    if (hasCollections) return this.#collections.start();
-    if (sequentialMode !== undefined) {
-      const drawn = random.fork("sequential");
-      this.#sequential = new SequentialWorkload(
-        this.#sim,
-        drawn,
-        sequentialMode,
-        this.#collections,
-      );
-      return this.#sequential.start(safetyMs);
-    }
-    this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), this.#collections);
+  #startCommands(random: Random): void {
+    const { commands, workload, hasBlocking = false, safetyMs } = this.#options;
+    if (commands === undefined) return;
+    this.#commands = new CommandWorkload(this.#sim, random.fork("commands"), commands, workload);
+    this.#commands.start();
+    if (!hasBlocking) return;
+    this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), workload.modes);
     this.#blocking.start(safetyMs);
-  }
-
-  get #defaultCheckers(): readonly CheckerFactory[] {
-    if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
-    if (this.#options.hasTransactions === true) return TRANSACTION_CHECKERS;
-    if (this.#options.hasCollections === true) return COLLECTION_CHECKERS;
-    if (this.#options.hasBlocking === true) return BLOCKING_CHECKERS;
-    if (this.#options.sequentialMode !== undefined) return SEQUENTIAL_CHECKERS;
-    if (this.#isOrderedRun) return ORDERED_CHECKERS;
-    if (isCacheRun(this.#options)) return CACHE_CHECKERS;
-    return this.#isLinearizableRun ? LINEARIZABLE_CHECKERS : ALL_CHECKERS;
   }
 
   get #isHealthy(): boolean {
@@ -286,8 +254,6 @@ class Run {
     this.#runFor(this.#drainMs());
     this.#settleCollections();
     this.#finishBlocking();
-    for (const detail of this.#sequential?.finish() ?? [])
-      this.#report("liveness", "recovery", detail);
     this.#expectTombstoneGc();
     // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
@@ -296,12 +262,10 @@ class Run {
       this.#expectConvergence();
     }
     this.#expectRegionOutage();
-    for (const detail of this.#linearizable?.finish() ?? [])
-      this.#report("liveness", "recovery", detail);
-    this.#settleCollections();
+    this.#finishCommands();
     // Two regions remove a tombstone or an expired value at different times, and the final reads of
     // the collections can detect a damaged row.
-    const mayDiffer = (this.#outage ?? this.#collections ?? this.#linearizable) !== undefined;
+    const mayDiffer = (this.#outage ?? this.#commands) !== undefined;
     if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
     this.#expectIdle();
   }
@@ -315,8 +279,8 @@ class Run {
     const sim = this.#sim;
     if (sim.layout.regions.length < 2 || this.#findings.length > 0 || !this.#isHealthy) return;
     const outage = new RegionOutage(sim, new Random(this.#seed).fork("outage"), {
-      hasCounters: this.#options.hasCollections === true,
-      losesDisks: !this.#isLinearizableRun && this.#options.hasCollections !== true,
+      hasCounters: this.#commands !== undefined,
+      losesDisks: this.#commands === undefined,
     });
     this.#outage = outage;
     this.#findings.push(...outage.run());
@@ -441,10 +405,7 @@ class Run {
    */
   #acceptLostParts(): boolean {
     const sim = this.#sim;
-    const collections = new Set(sim.collectionHistory.map(({ key }) => key));
-    const lost = sim.keys.filter((key) => {
-      return collections.has(headerKeyOf(key)) && this.#blocksRefill(key);
-    });
+    const lost = sim.keys.filter((key) => isCommandKey(key) && this.#blocksRefill(key));
     const blocked = sim.nodes.filter((node) => lost.some((key) => sim.isRefilling(node, key)));
     for (const node of blocked) sim.node(node).acceptLosses();
     return blocked.length > 0;
@@ -592,17 +553,43 @@ class Run {
     }
   }
 
-  /** Waits for the final state of large collections, which their checker verifies, and reads it. */
+  /** Waits for the final state of large collections, which their checker verifies. */
   #settleCollections(): void {
-    const collections = this.#collections;
-    if (collections === undefined) return;
-    this.#until(
-      () => collections.isSettled,
-      CONVERGE_WITHIN_MS,
-      () => collections.readDivergent(),
-    );
-    collections.readAll();
+    if (this.#commands === undefined) return;
+    const isSettled = (): boolean => findUnsettled(this.#sim).size === 0;
+    this.#until(isSettled, CONVERGE_WITHIN_MS, () => this.#readDivergentCollections());
+  }
+
+  #finishCommands(): void {
+    if (this.#commands === undefined || !this.#isHealthy) return;
+    this.#settleCollections();
+    for (const detail of this.#commands.finish()) this.#report("liveness", "recovery", detail);
     this.#runFor(this.#drainMs());
+    this.#settleCollections();
+  }
+
+  /**
+   * Reads the keys of commands whose replicas differ, and so detects damage as a scrub would. A
+   * linearizable read would not, because a leader trusts its own rows.
+   */
+  #readDivergentCollections(): void {
+    const sim = this.#sim;
+    if (this.#commands === undefined) return;
+    const divergent = sim.keys.filter((key) => !sim.isConverged(key));
+    // A hint waits for a read if its target has a damaged chunk that no other replica stores.
+    const keys = [...divergent, ...sim.hints.map(({ key }) => key), ...findUnsettled(sim).keys()];
+    const own = keys.filter((key) => isCommandKey(key) || this.#isLinearizableRun);
+    const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+    const headers = [...new Set(own.map(headerKeyOf))];
+    // With a low in-flight limit, only the first reads of a round are admitted.
+    new Random(this.#seed).fork(`reads ${sim.now}`).shuffle(headers);
+    for (const key of headers.slice(0, REPAIRS_PER_ROUND)) {
+      const read = { operation: "query", key, value, forwarded: true } as const;
+      for (const node of sim.replicas(key)) {
+        for (const r of ["all", "one"] as const)
+          this.#reader.send(clientRequest({ ...read, r }), node);
+      }
+    }
   }
 
   #finishBlocking(): void {
@@ -613,9 +600,8 @@ class Run {
 
   #readDivergentKeys(): void {
     const sim = this.#sim;
-    this.#collections?.readDivergent();
+    this.#readDivergentCollections();
     this.#outage?.readDivergent();
-    this.#linearizable?.readDivergent();
     for (const { key, mode, id } of this.#targets) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
@@ -666,13 +652,10 @@ class Run {
     }
   }
 
-  #summary(
-    { stepsDone }: Pick<RandomWorkload, "stepsDone">,
-    { injections, hits }: Nemesis,
-  ): RunResult {
+  #summary({ stepsDone }: RandomWorkload, { injections, hits }: Nemesis): RunResult {
     const sim = this.#sim;
     const operations: Record<OperationStatus, number> = { open: 0, ok: 0, fail: 0, info: 0 };
-    for (const { status } of sim.history) operations[status]++;
+    for (const { status } of [...sim.history, ...sim.commandRequests]) operations[status]++;
     return {
       seed: this.#seed,
       options: this.#options,
@@ -681,12 +664,13 @@ class Run {
       events: sim.events,
       virtualMs: sim.now,
       operations,
-      steps: stepsDone,
+      steps: [...stepsDone, ...(this.#commands?.stepsDone ?? [])],
       injections,
       hits,
       faults: sim.faults,
       eventCounts: sim.eventDetails,
       checked: new Map(this.#checkers.map(({ id, checked }) => [id, checked])),
+      skipped: new Map(this.#checkers.map(({ id, skipped }) => [id, skipped])),
       traceHash: sim.traceHash,
     };
   }

@@ -14,7 +14,7 @@ import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketMode, Level } from "../../core/protocol/requests.ts";
 import { CORRUPTIONS } from "../storage/simulated-storage.ts";
 import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
-import type { SequentialMode } from "../cluster/command-client.ts";
+import type { CommandOptions } from "./command-workload.ts";
 import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
 import type { WorkloadOptions } from "./workload.ts";
@@ -41,18 +41,14 @@ export interface RunOptions {
   readonly unavailableNodes?: number;
   /** Faults to inject at the end of the run, to check the verdict on the cluster. */
   readonly verdictFaults?: readonly VerdictFault[];
-  /** Whether a client also adds to counters. Such a run has its own list of checkers. */
-  readonly hasCounters?: boolean;
-  /** Whether clients also change large collections. Such a run has its own list of checkers. */
-  readonly hasCollections?: boolean;
-  /** Whether workers also block on lists. Such a run has its own list of checkers. */
+  /** The clients that send commands of every kind, beside those of `workload`. */
+  readonly commands?: CommandOptions;
+  /** Whether all faults are planned operations, during which no two writes may be concurrent. */
+  readonly isPlanned?: boolean;
+  /** Whether workers also block on lists. */
   readonly hasBlocking?: boolean;
-  /** Whether most requests for those collections are steps of scripts. */
-  readonly hasTransactions?: boolean;
   /** Whether the buckets have journals, which a change feed and a backup read. */
   readonly hasJournal?: boolean;
-  /** If set, one client sends commands one after the other to a bucket with this mode. */
-  readonly sequentialMode?: SequentialMode;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;
@@ -75,6 +71,9 @@ export const LEVELS: readonly (readonly Level[])[] = [
   ["all"],
   ["one"],
 ];
+
+/** The fraction of runs with the default settings. Over half remain if some runs get regions. */
+const DEFAULTS_RATIO = 0.65;
 
 /** The fraction of runs on log storage, which is several times slower than the model. */
 const LOG_RATIO = 0.25;
@@ -116,6 +115,12 @@ class Draws {
 
 /** Returns the options that a seed draws. The same seed always gives the same options. */
 export function drawRun(seed: number): RunOptions {
+  const drawn = drawVariedRun(seed);
+  return new Draws(seed).of("defaults").chance(DEFAULTS_RATIO) ? withDefaultSettings(drawn) : drawn;
+}
+
+/** Always draws the settings too. Many injected bugs show only with other levels or fallbacks. */
+export function drawVariedRun(seed: number): RunOptions {
   const draws = new Draws(seed);
   const workload = drawWorkload(draws);
   const simulation = drawSimulation(seed, draws);
@@ -130,6 +135,19 @@ export function drawRun(seed: number): RunOptions {
     safetyMs: 30_000,
   };
   return draws.of("batched").chance(BATCHED_RATIO) ? withBatching(options) : options;
+}
+
+/** Uses the replica count, levels and kind of quorums that users get, on three or five nodes. */
+export function withDefaultSettings(options: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = options;
+  const nodes = new Draws(simulation.seed).pick("defaultNodes", [3, 5]);
+  const { sloppyQuorums: _, ...config } = simulation.config ?? {};
+  return {
+    ...options,
+    simulation: { ...simulation, nodes, replicas: 3, config },
+    workload: { ...workload, r: ["default"], w: ["default"] },
+    nemesis: { ...nemesis, dataLossNodes: Math.min(nemesis.dataLossNodes, 1) },
+  };
 }
 
 /**

@@ -37,6 +37,8 @@ export interface SweepSummary {
   readonly eventCounts: ReadonlyMap<EventName, number>;
   /** The number of checks that each checker performed. */
   readonly checked: ReadonlyMap<string, number>;
+  /** The number of cases that each checker could not decide. */
+  readonly skipped: ReadonlyMap<string, number>;
   /** The coverage gaps. A short sweep only reports runs with too few faults. */
   readonly missing: readonly string[];
   /** True if no run failed and no coverage is missing. */
@@ -45,6 +47,8 @@ export interface SweepSummary {
 
 /** The number of seeds from which a sweep checks its coverage. */
 export const COVERAGE_SEEDS_MIN = 200;
+
+const SKIPPED_SHARE_MAX = 0.25;
 
 /** The events that must occur in every sweep of at least `COVERAGE_SEEDS_MIN` seeds. */
 export const REQUIRED_EVENTS: readonly EventName[] = [
@@ -163,10 +167,11 @@ export class SweepTotals {
   readonly #faults: Map<FaultKind, number> = new Map();
   readonly #eventCounts: Map<EventName, number> = new Map();
   readonly #checked: Map<string, number> = new Map();
+  readonly #skipped: Map<string, number> = new Map();
   readonly #failed: number[] = [];
   /** Describes the runs that had fewer effective faults than required. */
   readonly #tooFewFaults: string[] = [];
-  /** Excludes sequential and linearizable runs, which lack many of the required events. */
+  /** Excludes runs with linearizable buckets or few kinds of faults, which lack many events. */
   #coveringRuns = 0;
   #isElastic = false;
   #hasRegions = false;
@@ -179,8 +184,8 @@ export class SweepTotals {
   /** Adds the result of one run. */
   add(result: RunResult): void {
     this.#runs++;
-    const { workload, sequentialMode } = result.options;
-    if (!workload.modes.includes("linearizable") && sequentialMode === undefined) {
+    const { workload, nemesis } = result.options;
+    if (!workload.modes.includes("linearizable") && nemesis.outages === undefined) {
       this.#coveringRuns++;
     }
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
@@ -196,6 +201,7 @@ export class SweepTotals {
     addAll(this.#faults, result.faults);
     addAll(this.#eventCounts, result.eventCounts);
     addAll(this.#checked, result.checked);
+    addAll(this.#skipped, result.skipped);
   }
 
   /** Returns the totals so far, including any coverage gaps. */
@@ -214,6 +220,7 @@ export class SweepTotals {
       faults: this.#faults,
       eventCounts: this.#eventCounts,
       checked: this.#checked,
+      skipped: this.#skipped,
       missing,
       ok: this.#failed.length === 0 && missing.length === 0,
     };
@@ -235,12 +242,25 @@ export class SweepTotals {
     const required = isLong ? [...REQUIRED_EVENTS, ...RARE_EVENTS] : REQUIRED_EVENTS;
     const eventCounts = required.filter((event) => !this.#eventCounts.has(event));
     const idle = [...this.#checked].filter(([, count]) => count === 0);
+    const shares = skippedShares({ checked: this.#checked, skipped: this.#skipped });
+    const skipping = [...shares].filter(([, share]) => share > SKIPPED_SHARE_MAX);
     return [
       ...faults.map((kind) => `fault ${kind}`),
       ...eventCounts.map((event) => `event ${event}`),
       ...idle.map(([checker]) => `a check by ${checker}`),
+      ...skipping.map(([checker]) => `checks by ${checker} of three quarters of its cases`),
     ];
   }
+}
+
+/** Returns the share of its cases that each checker has skipped. */
+export function skippedShares({
+  checked,
+  skipped,
+}: Pick<SweepSummary, "checked" | "skipped">): ReadonlyMap<string, number> {
+  return new Map(
+    [...skipped].map(([name, count]) => [name, count && count / (count + checked.get(name)!)]),
+  );
 }
 
 function addAll<Name>(totals: Map<Name, number>, counts: Iterable<readonly [Name, number]>): void {

@@ -1,0 +1,61 @@
+/** What the checkers of commands share. No command spans two groups, so each is checked alone. */
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
+import type { RunView } from "../cluster/checker.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { type CommandEntry, groupOf } from "../cluster/commands.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+import { isSloppy } from "./quorum-sizes.ts";
+
+export abstract class CommandChecker extends BaseChecker {
+  protected readonly losses: DataLossTracker = this.track(new DataLossTracker(this.run));
+  /** The time from which each key may have been evicted. */
+  protected readonly evictedAt: Map<Key, number> = new Map();
+
+  constructor(run: RunView) {
+    super(run);
+    const onEvicted = (key: Key): void => {
+      if (!this.evictedAt.has(key)) this.evictedAt.set(key, run.now);
+    };
+    this.observe({
+      onEvent: (_node, event) => {
+        if (event.kind === "key-evicted") onEvicted(event.key);
+      },
+      // A node reports the eviction of a key with chunks only once it has succeeded.
+      onPersist: (_node, writes) => {
+        for (const { key } of writes) {
+          if (headerKeyOf(key) === key || run.layout.catalogue.of(key)?.policy !== "lru") continue;
+          onEvicted(headerKeyOf(key));
+        }
+      },
+    });
+  }
+
+  /** Returns the commands of each group that have not failed, in the order of their ends. */
+  protected groups(): readonly (readonly CommandEntry[])[] {
+    const groups = new Map<string, CommandEntry[]>();
+    for (const entry of this.run.commandHistory) {
+      if (entry.status === "fail") continue;
+      const name = groupOf(entry);
+      if (!groups.get(name)?.push(entry)) groups.set(name, [entry]);
+    }
+    return [...groups.values()];
+  }
+
+  protected mayBeEvicted({ call, reply }: CommandEntry, name: string): boolean {
+    const at = this.evictedAt.size === 0 ? undefined : this.evictedAt.get(keyIn(call.mode, name));
+    return at !== undefined && (reply === undefined || at <= call.completedAt!);
+  }
+
+  /** Whether a replica lost durable rows of the key between one command and the end of another. */
+  protected hasLoss(name: string, { call: from }: CommandEntry, to: CommandEntry): boolean {
+    const times = this.losses.durableLossTimes(keyIn(from.mode, name));
+    return times.some((at) => at >= from.invokedAt && at <= to.call.completedAt!);
+  }
+
+  /** Whether only replicas can have counted toward the quorums of the command. */
+  protected isStrict({ call }: CommandEntry): boolean {
+    const { run } = this;
+    return run.nodes.length === run.layout.ownersEach || !isSloppy(run, call.key, call.mode);
+  }
+}

@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { CheckerFactory } from "../cluster/checker.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { type Command, readAll, type Reply } from "../cluster/commands.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import { Simulation } from "../cluster/simulation.ts";
+import { collections } from "./collections.ts";
+import { sequences } from "./sequences.ts";
+import { serializability } from "./serializability.ts";
+
+/** A command that overlaps was sent before the previous one had ended. */
+type Event = readonly [command: Command, result: Reply | "fail" | "info", overlaps?: true];
+
+/** Checks commands that start one second apart and take 10 ms each. */
+function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
+  return (...events: readonly Event[]) => {
+    const sim = new Simulation({ seed: 1, nodes: 3 });
+    for (const [at, [command, result, overlaps]] of events.entries()) {
+      const [fromMs, toMs] = [at * 1_000, at * 1_000 + 10];
+      sim.commandHistory.push({
+        command,
+        node: "n1",
+        status: typeof result === "string" ? result : "ok",
+        reply: typeof result === "string" ? undefined : result,
+        period: { fromMs, toMs },
+        checked: [],
+        sentAt: overlaps ? at - 1 : at,
+        endedAt: at,
+        token: undefined,
+        call: { mode, key: keyIn(mode, "k"), invokedAt: fromMs, completedAt: toMs } as HistoryEntry,
+      });
+    }
+    const checker = factory(sim);
+    const violations = checker.finish(sim).length;
+    return { checked: checker.checked, skipped: checker.skipped, violations };
+  };
+}
+
+const inSequence = checkWith(sequences);
+const planned = checkWith((run) => sequences(run, true));
+const linearizable = checkWith(serializability, "linearizable");
+const put = (value: string, ttlMs = Infinity): Command => ({ kind: "put", key: "k", value, ttlMs });
+const get = (...values: string[]): Event => [{ kind: "get", key: "k" }, { values }];
+
+test("sequences: a get returns the last value and no sibling", () => {
+  const puts = ["a", "b"].map((value): Event => [put(value), {}]);
+  assert.deepEqual(inSequence(...puts, get("b")), { checked: 3, skipped: 0, violations: 0 });
+  assert.equal(inSequence(...puts, get("a")).violations, 1);
+  assert.equal(inSequence(...puts, get("b", "a")).violations, 1);
+});
+
+test("sequences: a write that has failed must have no effect", () => {
+  assert.equal(inSequence([put("a"), "fail"], get()).violations, 0);
+  assert.equal(inSequence([put("a"), "fail"], get("a")).violations, 1);
+});
+
+test("sequences: a value must expire, but a read at the time of its expiry is skipped", () => {
+  assert.equal(inSequence([put("a", 500), {}], get("a")).violations, 1);
+  assert.equal(inSequence([put("a", 1_500), {}], get()).violations, 1);
+  assert.deepEqual(inSequence([put("a", 1_000), {}], get()), {
+    checked: 1,
+    skipped: 1,
+    violations: 0,
+  });
+});
+
+test("sequences: during planned operations, overlapping writes leave no siblings", () => {
+  const puts: Event[] = [
+    [put("a"), {}],
+    [put("b"), {}, true],
+  ];
+  assert.equal(inSequence(...puts, get("b", "a")).violations, 0);
+  assert.equal(planned(...puts, get("b", "a")).violations, 1);
+  assert.equal(planned(...puts, get("a")).violations, 0);
+});
+
+test("serializability: a write with an unknown outcome takes effect at most once, at any time", () => {
+  const puts: Event[] = [
+    [put("old"), {}],
+    [put("new"), "info"],
+  ];
+  assert.equal(linearizable(...puts, get("old")).violations, 0);
+  assert.equal(linearizable(...puts, get("old"), get("new")).violations, 0);
+  assert.equal(linearizable(...puts, get("new"), get("old")).violations, 1);
+});
+
+test("collections: after an unknown outcome, a key has a value that was written", () => {
+  const violationsOf = (...values: string[]): number => {
+    const reply = { size: values.length, parts: values.map((value) => ["", value] as const) };
+    return checkWith(collections)([put("old"), {}], [put("new"), "info"], [readAll("k"), reply])
+      .violations;
+  };
+  assert.deepEqual([violationsOf("old"), violationsOf("new")], [0, 0]);
+  assert.deepEqual([violationsOf("other"), violationsOf()], [1, 1]);
+});

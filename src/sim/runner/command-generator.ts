@@ -1,0 +1,324 @@
+/**
+ * Draws commands of every kind for one group: a few keys of one partition, which scripts, batches
+ * and ranges use together. The commands do not depend on the kind of bucket.
+ *
+ * Most scripts also add a bit of their own to the group's counter, and put it in the group's log.
+ * These two keys show which scripts have taken effect, and what each of them has seen.
+ */
+import type { Random } from "../../core/base/random.ts";
+import {
+  type Command,
+  type CommandEntry,
+  COMMAND_KEY_MARK,
+  COUNTER,
+  type KeyCommand,
+  keysOf,
+  LOG,
+  type Mutation,
+  type PartSelection,
+  type PlainWrite,
+  readAll,
+  selectorOf,
+  type Span,
+  type Step,
+  type ValueType,
+} from "../cluster/commands.ts";
+
+/** Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. */
+export type GroupShape = "slot" | "tuples" | "nested";
+
+export interface GroupOptions {
+  readonly number: number;
+  readonly shape: GroupShape;
+  readonly hasTtls: boolean;
+  /** Returns the keys and prefixes that a batch can check. */
+  readonly checkable: () => readonly string[];
+  readonly clockMs: () => number;
+}
+
+const TYPES = ["text", "text", "hash", "set", "sorted-set", "list", "stream"] as const;
+const KEYS = 3;
+const NAMES = "abcdefghijkl".split("");
+const CONDITIONS = ["always", "always", "always", "if-absent", "if-present"] as const;
+/** This outlasts a run, however its clocks jump. */
+const LONG_MS = 1_000 * 3_600_000;
+const TTLS_MS = [100, 700, 2_000, 5_000, LONG_MS];
+/** A sum of bits below this one is exact. */
+const BIT_MAX = 2 ** 50;
+
+interface Target {
+  readonly key: string;
+  readonly type: ValueType;
+  /** The last reply showed that the key holds another type. */
+  hasWrongType: boolean;
+}
+
+export class CommandGenerator {
+  readonly #random: Random;
+  readonly #options: GroupOptions;
+  /** The hash tag, or the tuple with which all keys start. */
+  readonly #prefix: string;
+  readonly #targets: readonly Target[];
+  readonly #mixesTypes: boolean;
+  #values = 0;
+  #bit = 1;
+
+  constructor(random: Random, options: GroupOptions) {
+    const { number, shape } = options;
+    const name = `${COMMAND_KEY_MARK}${number}`;
+    this.#random = random;
+    this.#options = options;
+    this.#prefix = shape === "slot" ? `{${name}}` : `["${name}"]`;
+    this.#mixesTypes = random.chance(0.3);
+    this.#targets = NAMES.slice(0, KEYS).map((letter, at) => {
+      const tuple = [name, ...NAMES.slice(shape === "nested" ? 0 : at, at + 1)];
+      const key = shape === "slot" ? this.#prefix + letter : JSON.stringify(tuple);
+      return { key, type: shape === "tuples" ? "text" : random.pick(TYPES), hasWrongType: false };
+    });
+  }
+
+  /** Returns the commands that read all keys of the group. */
+  finalReads(): readonly Command[] {
+    const tallies = this.#bit > 1 ? [COUNTER, LOG].map((name) => readAll(this.#prefix + name)) : [];
+    // Only a get shows the siblings of a text.
+    const reads = this.#targets.flatMap(({ key, type }): Command[] => {
+      return type === "text" ? [readAll(key), { kind: "get", key }] : [readAll(key)];
+    });
+    return [...reads, ...tallies];
+  }
+
+  onDone({ command, reply }: CommandEntry): void {
+    for (const target of this.#targets) {
+      if (keysOf(command).includes(target.key)) target.hasWrongType = reply?.error === "WRONG_TYPE";
+    }
+  }
+
+  next(): Command {
+    const random = this.#random;
+    const { shape } = this.#options;
+    const target = random.pick(this.#targets);
+    const draw = random.integer(100);
+    if (shape === "tuples") {
+      if (draw < 30) return this.#drawBatch();
+      if (draw < 55) return this.#drawPlainWrite(target.key);
+      if (draw < 70) return { kind: "get", key: target.key };
+      const limit = random.pick([1, 2, 100, 100]);
+      return { kind: "range", key: this.#prefix, reverse: random.chance(0.5), limit };
+    }
+    if (draw < 10) return this.#drawBatch();
+    if (draw < 17) return this.#drawPreview(target);
+    if (draw < 68 || shape === "nested" || this.#bit >= BIT_MAX) {
+      return this.#drawKeyCommand(target);
+    }
+    return draw < 77 ? this.#increment() : this.#drawScript();
+  }
+
+  #increment(): Mutation {
+    const step = { kind: "add", name: "", amount: this.#bit, arithmetic: "integer" } as const;
+    this.#bit *= 2;
+    return { kind: "mutate", key: this.#prefix + COUNTER, type: "text", steps: [step] };
+  }
+
+  #drawScript(): Command {
+    const random = this.#random;
+    const commands = [...this.#several(() => this.#drawKeyCommand(random.pick(this.#targets)))];
+    if (random.chance(0.8)) {
+      const key = this.#prefix + LOG;
+      const put = { kind: "put", name: `${this.#bit}`, value: "", when: "always" } as const;
+      const entry = { kind: "mutate", key, type: "set", steps: [put] } as const;
+      commands.splice(random.integer(commands.length + 1), 0, this.#increment(), entry);
+      commands.push(readAll(key));
+    }
+    return { kind: "script", commands, commits: random.chance(0.95) };
+  }
+
+  #drawBatch(): Command {
+    const random = this.#random;
+    const targets = new Set(this.#several(() => random.pick(this.#targets)));
+    const commands = [...targets].flatMap((target): readonly (PlainWrite | Mutation)[] => {
+      const plainRate = target.type === "text" ? 0.5 : this.#mixesTypes ? 0.15 : 0;
+      return this.#options.shape === "tuples" || target.hasWrongType || random.chance(plainRate)
+        ? [this.#drawPlainWrite(target.key)]
+        : this.#several(() => this.#drawMutation(target));
+    });
+    const checkable = this.#options.checkable();
+    const names = [this.#prefix, ...this.#targets.map(({ key }) => key)];
+    const checks = names.filter((name) => random.chance(0.3) && checkable.includes(name));
+    return { kind: "batch", commands, checks };
+  }
+
+  #drawPreview(target: Target): Command {
+    const mutations = this.#random.chance(0.5)
+      ? []
+      : this.#several(() => this.#drawMutation(target));
+    return { kind: "preview", commands: [...mutations, readAll(target.key)] };
+  }
+
+  /** A batch does not return the parts that it pops, so the model could not follow a sample. */
+  #drawMutation(target: Target): Mutation {
+    for (;;) {
+      const command = this.#drawKeyCommand(target);
+      if (command.kind === "mutate" && selectorOf(command)?.kind !== "sample") return command;
+    }
+  }
+
+  #drawPlainWrite(key: string): PlainWrite {
+    const random = this.#random;
+    if (random.chance(0.25)) return { kind: "delete", key };
+    const put = { kind: "put", key, value: this.#drawValue() } as const;
+    return this.#drawsTtl(0.3) ? { ...put, ttlMs: random.pick(TTLS_MS) } : put;
+  }
+
+  #drawKeyCommand(target: Target): KeyCommand {
+    const random = this.#random;
+    const { key } = target;
+    const type = this.#mixesTypes && random.chance(0.1) ? random.pick(TYPES) : target.type;
+    const draw = random.integer(100);
+    if (draw < 3 || (target.hasWrongType && draw < 70)) return { kind: "delete", key };
+    if (draw < 22 && !this.#drawsTtl(0.5)) return readAll(key);
+    if (draw < 22) return { kind: "mutate", key, type: undefined, steps: [this.#drawExpiry()] };
+    if (type === "text") {
+      if (draw < 32) return { kind: "get", key };
+      if (draw < 40) return { kind: "query", key, type };
+      if (draw < 68) return this.#drawPlainWrite(key);
+    } else if (draw < 40) {
+      if (type === "stream") return readAll(key);
+      const isNamed = type !== "list" && random.chance(0.4);
+      if (isNamed) {
+        return { kind: "query", key, type, names: this.#several(() => this.#drawName()) };
+      }
+      if (type !== "list" && random.chance(0.2)) return { kind: "query", key, type };
+      return { kind: "query", key, type, select: this.#drawSelector(type) };
+    } else if (draw < 52) return { kind: "mutate", key, type, steps: this.#drawRemoval(type) };
+    const steps = [...this.#drawChanges(type)];
+    const isReplace = steps[0]!.kind === "replace";
+    if (this.#drawsTtl(0.1)) steps.push(this.#drawExpiry());
+    // A `put-score` compares with the score from before the mutation, even after a clear.
+    if (random.chance(0.04) && steps[0]!.kind !== "put-score") steps.unshift({ kind: "clear" });
+    if (random.chance(0.15)) {
+      steps.unshift({ kind: "require", when: random.pick(CONDITIONS.slice(-2)) });
+    } else if (isReplace) return { kind: "mutate", key, type: undefined, steps };
+    return { kind: "mutate", key, type, steps };
+  }
+
+  #drawChanges(type: ValueType): readonly Step[] {
+    const random = this.#random;
+    if (type === "stream")
+      return this.#several(() => ({ kind: "append", value: this.#drawValue() }));
+    if (type === "list") {
+      const end = random.pick(["first", "last"] as const);
+      return this.#several(() => ({ kind: "push", end, value: this.#drawValue() }));
+    }
+    if (type !== "set" && random.chance(type === "text" ? 0.5 : 0.25)) return [this.#drawAdd(type)];
+    if (type === "text") {
+      const ttlMs = random.pick(this.#drawsTtl(0.3) ? TTLS_MS : [undefined, Infinity]);
+      return [{ kind: "replace", value: this.#drawValue(), ttlMs }];
+    }
+    const when = random.pick(CONDITIONS);
+    const only = random.pick(["greater", "less", undefined, undefined, undefined] as const);
+    const kind = type === "hash" ? "put" : random.pick(["put", "put-member"] as const);
+    return this.#several((): Step => {
+      const name = this.#drawName();
+      if (type !== "sorted-set") {
+        return { kind, name, value: type === "set" ? "" : this.#drawValue(), when };
+      }
+      const put = { name, value: `${this.#drawScore()}`, when };
+      return only === undefined ? { kind, ...put } : { kind: "put-score", only, ...put };
+    });
+  }
+
+  /** All amounts are multiples of one half, which every kind of arithmetic adds exactly. */
+  #drawAdd(type: ValueType): Step {
+    const random = this.#random;
+    const name = type === "text" ? "" : this.#drawName();
+    const amount = random.pick([1, 1, -1]) * random.between(1, 9);
+    if (type === "sorted-set") {
+      return { kind: "add", name, amount: amount / 2, arithmetic: "score" };
+    }
+    if (random.chance(0.8)) return { kind: "add", name, amount, arithmetic: "integer" };
+    const arithmetic = random.pick(["double", "extended", "exact"] as const);
+    return { kind: "add", name, amount: amount / 2, arithmetic };
+  }
+
+  #drawRemoval(type: ValueType): readonly Step[] {
+    const random = this.#random;
+    const draw = random.integer(10);
+    if (type === "stream") return [{ kind: "trim", maxLength: draw }];
+    if (draw < 2) return [{ kind: "remove-range", range: this.#drawSpan(type) }];
+    if (draw >= 5 && type !== "list") {
+      return this.#several(() => ({ kind: "remove", name: this.#drawName() }));
+    }
+    const limit = random.between(1, 3);
+    if (type === "set") {
+      return [
+        { kind: "pop", select: { kind: "sample", count: limit, seed: random.integer(1_000) } },
+      ];
+    }
+    const range = { by: "rank", start: 0, stop: -1, reverse: random.chance(0.5), limit } as const;
+    const pop = { kind: "pop", select: { kind: "range", range } } as const;
+    return [type === "list" && random.chance(0.2) ? { ...pop, claimMs: LONG_MS } : pop];
+  }
+
+  #drawsTtl(probability: number): boolean {
+    return this.#options.hasTtls && this.#random.chance(probability);
+  }
+
+  #drawExpiry(): Step {
+    const random = this.#random;
+    const ms = random.pick(TTLS_MS);
+    const draw = random.integer(10);
+    if (draw < 2) return { kind: "expire-at", untilMs: 0 };
+    if (draw < 6) return { kind: "expire-after", ms };
+    return { kind: "expire-at", untilMs: this.#options.clockMs() + ms };
+  }
+
+  #drawSelector(type: ValueType): PartSelection {
+    const random = this.#random;
+    const draw = random.integer(10);
+    if (draw === 0) return { kind: "summary" };
+    if (draw > 4 || type === "list") return { kind: "range", range: this.#drawSpan(type) };
+    if (draw === 1) return { kind: "page", cursor: 0, count: NAMES.length + 1 };
+    if (draw === 2)
+      return { kind: "sample", count: random.between(1, 5), seed: random.integer(1_000) };
+    return { kind: "rank", name: this.#drawName() };
+  }
+
+  #drawSpan(type: ValueType): Span {
+    const random = this.#random;
+    const window = {
+      reverse: random.chance(0.3),
+      ...(random.chance(0.3) && { offset: random.integer(3), limit: random.integer(5) }),
+    };
+    const bounds = <Bound>(draw: () => Bound): { min?: Bound; max?: Bound } => ({
+      ...(random.chance(0.6) && { min: draw() }),
+      ...(random.chance(0.6) && { max: draw() }),
+    });
+    const isOpen = (): boolean => random.chance(0.5);
+    if (type === "list" || random.chance(0.4)) {
+      return { by: "rank", start: random.between(-4, 4), stop: random.between(-4, 8), ...window };
+    }
+    if (type === "sorted-set" && random.chance(0.7)) {
+      const scores = bounds(() => ({ score: this.#drawScore(), isOpen: isOpen() }));
+      return { by: "score", ...scores, ...window };
+    }
+    const names = bounds(() => ({ name: this.#drawName(), isOpen: isOpen() }));
+    return { by: "name", ...names, ...window };
+  }
+
+  #drawName(): string {
+    return this.#random.pick(NAMES);
+  }
+
+  #drawScore(): number {
+    return this.#random.between(-4, 12) / 2;
+  }
+
+  /** Every value is unique in its group, and most are numbers that can be incremented. */
+  #drawValue(): string {
+    return `${this.#random.chance(0.2) ? "v" : ""}${++this.#values * 1_000}`;
+  }
+
+  #several<Item>(draw: () => Item): readonly Item[] {
+    return Array.from({ length: this.#random.between(1, 3) }, draw);
+  }
+}
