@@ -54,6 +54,8 @@ export class Evictor {
   readonly #unchanged: Set<Key> = new Set();
   /** The size of a collection falls only as its delete proceeds, so nothing else is evicted. */
   #isDeletingCollection = false;
+  /** Whether the last delete has failed, for example because it needs a quorum. */
+  #isFailing = false;
   #retryAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -120,7 +122,7 @@ export class Evictor {
       if (partition === undefined || index.oldestAgeMs(now, partition) < peerAgeMsMin) break;
       this.evict(now, partition, index.oldestKey(partition));
     }
-    return true;
+    return !this.#isFailing || peerAges.length > 0;
   }
 
   evict(now: Instant, partition: number, key: Key): void {
@@ -140,6 +142,7 @@ export class Evictor {
     const isWanted = (): boolean => this.#unchanged.has(key);
     this.#deps.delete(now, key, context, isWanted, (at, isDeleted) => {
       this.#pending--;
+      this.#isFailing = !isDeleted && isWanted();
       this.#unchanged.delete(key);
       if (isDeleted) this.evictedCount++;
       else this.#retryAt = at + RETRY_MS;
