@@ -189,7 +189,8 @@ function matches(reply: Reply | undefined, prediction: Prediction | undefined): 
 }
 
 export function describeEntry({ command, node, reply, call }: CommandEntry): string {
-  return `${show(command)} through ${node} at ${call.invokedAt} ms with ${show(reply ?? "no reply")}`;
+  const sent = `${show(command)} through ${node} at ${call.invokedAt} ms`;
+  return `${sent} with ${show(reply ?? "no reply")}`;
 }
 
 function show(value: unknown): string {

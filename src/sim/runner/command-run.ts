@@ -126,15 +126,15 @@ export function withOutages(drawn: RunOptions): RunOptions {
  * run, members join and leave. Overlapping commands must then act as on one server too.
  */
 export function withPlannedOperations(drawn: RunOptions): RunOptions {
-  const busy = { teams: [3, 3], thinkMsMean: 20, commandsMax: 1_200, failoverRate: 0 };
+  const busy = { teams: [3, 3], thinkMsMean: 20, commandsMax: 900, failoverRate: 0 };
   const run = withCommands(withOutages(drawn), busy);
   const { seed, nodes = 3, config } = run.simulation;
   const isElastic = seed % 2 === 0;
-  const changes = { intervalMsMean: 1_000, durationMsMax: 0, waitsForDownNodes: true };
+  const changes = { intervalMsMean: 700, durationMsMax: 0, waitsForDownNodes: true };
   return {
     ...run,
     isPlanned: true,
-    safetyMs: 6_000,
+    safetyMs: 3_500,
     simulation: {
       ...run.simulation,
       ...(isElastic && { members: nodes, nodes: nodes + SPARE_NODES }),
@@ -146,7 +146,7 @@ export function withPlannedOperations(drawn: RunOptions): RunOptions {
     },
     nemesis: {
       ...NO_FAULTS,
-      outages: { intervalMsMean: 500, durationMsMax: 500, kinds: ["stop"] },
+      outages: { intervalMsMean: 200, durationMsMax: 300, kinds: ["drain"] },
       changes: isElastic ? changes : undefined,
     },
   };

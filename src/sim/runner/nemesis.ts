@@ -14,6 +14,7 @@
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeHandle } from "../cluster/node-handle.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { Corruption } from "../storage/simulated-storage.ts";
@@ -26,8 +27,11 @@ export interface FaultPlan {
 
 export type PartitionKind = "split" | "isolate" | "bridge";
 
-/** The ways in which one node can fail. A node that lags receives its messages late. */
-export const OUTAGE_KINDS = ["crash", "stop", "pause", "cut", "lag", "slow-disk"] as const;
+/**
+ * The ways in which one node can fail. A node that drains finishes its requests before it stops,
+ * and one that lags receives its messages late.
+ */
+export const OUTAGE_KINDS = ["crash", "stop", "drain", "pause", "cut", "lag", "slow-disk"] as const;
 
 export type OutageKind = (typeof OUTAGE_KINDS)[number];
 
@@ -119,6 +123,8 @@ export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as cons
 
 export type DiskSwap = (typeof DISK_SWAPS)[number];
 
+const DRAIN_MS_MAX = 5_000;
+const FLUSH_MS = 20;
 const RESUME_RETRY_MS = 500;
 const RESTORE_KINDS: readonly RestartKind[] = ["restored", "copied"];
 
@@ -139,6 +145,7 @@ export class Nemesis {
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
   #hasOutage = false;
+  #isDraining = false;
   #isStopped = false;
 
   constructor(sim: Simulation, random: Random, options: NemesisOptions) {
@@ -195,6 +202,7 @@ export class Nemesis {
   stop(): void {
     this.#isStopped = true;
     const sim = this.#sim;
+    if (this.#isDraining) sim.runUntil(() => !this.#isDraining, { within: 2 * DRAIN_MS_MAX });
     sim.network.heal();
     for (const id of sim.nodes) {
       const node = sim.node(id);
@@ -280,19 +288,38 @@ export class Nemesis {
     const sim = this.#sim;
     if (this.#hasOutage || !sim.areAllUp) return;
     // A new node counts as a replica only after its first refill.
-    if (sim.nodes.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
+    if (sim.members.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
     this.#hasOutage = true;
-    const end = this.#startOutage(random, random.pick(kinds), durationMs);
-    this.#later(durationMs, () => {
-      end();
-      this.#hasOutage = false;
-    });
+    const [kind, node] = [random.pick(kinds), sim.node(random.pick(sim.members))];
+    const start = (): void => {
+      const end = this.#startOutage(random, node, kind, durationMs);
+      this.#later(durationMs, () => {
+        end();
+        this.#hasOutage = false;
+      });
+    };
+    if (kind === "drain") this.#drain(node, start);
+    else start();
+  }
+
+  /** Waits until the node has finished its requests, and its last messages have arrived. */
+  #drain(node: NodeHandle, done: () => void): void {
+    const sim = this.#sim;
+    const until = sim.now + DRAIN_MS_MAX;
+    const poll = (wasIdle: boolean): void => {
+      const isIdle = sim.openRequests(node.id) === 0;
+      if (!(isIdle && wasIdle) && sim.now < until) return sim.after(FLUSH_MS, () => poll(isIdle));
+      this.#isDraining = false;
+      done();
+    };
+    this.#isDraining = true;
+    node.leave();
+    poll(false);
   }
 
   /** Returns the function that ends the outage. */
-  #startOutage(random: Random, kind: OutageKind, durationMs: number): () => void {
+  #startOutage(random: Random, node: NodeHandle, kind: OutageKind, durationMs: number): () => void {
     const sim = this.#sim;
-    const node = sim.node(random.pick(sim.nodes));
     switch (kind) {
       case "crash": {
         const crashScope = random.chance(this.#options.powerLossRate) ? "machine" : "process";
@@ -300,7 +327,8 @@ export class Nemesis {
         return () => node.isDown && node.restart();
       }
       case "stop":
-        node.stop();
+      case "drain":
+        if (node.isUp) node.stop();
         return () => node.isDown && node.restart();
       case "pause":
         node.pause();
