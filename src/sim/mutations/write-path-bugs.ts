@@ -1,10 +1,11 @@
-/** Injected bugs in the phases of a write. Each makes a lagging coordinator trust its own row. */
+/** Injected bugs in the phases of a write. Each makes a coordinator trust its own row. */
 import { keyExpiryOf } from "../../core/model/causality/register.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
 import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
+import { Handover } from "../../core/replication/handover/handover.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
-import { withCommands, withOutages } from "../runner/command-run.ts";
+import { withCommands, withOutages, withPlannedOperations } from "../runner/command-run.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
@@ -59,6 +60,15 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
           };
         }),
       provoke: onLaggingCoordinators,
+    },
+  ],
+  [
+    "handover-skipped",
+    {
+      description: "a node that returns coordinates its keys while another node still does",
+      checker: "sequences",
+      apply: () => patchMethod(Handover.prototype, "holds", () => () => true),
+      provoke: (base) => withCommands(withPlannedOperations(base), { teams: [4, 4], thinkMsMean: 5, commandsMax: 2_000 }),
     },
   ],
 ]);
