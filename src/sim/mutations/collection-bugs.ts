@@ -6,9 +6,8 @@ import { PartOrder } from "../../core/model/crdt/part-order.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { LoadedCollection } from "../../core/replication/collections/loaded-collection.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
-import { withCommands } from "../runner/command-run.ts";
-import type { RunOptions } from "../runner/swarm.ts";
-import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod, type Undo, patchGetter } from "./patch.ts";
 
 export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
@@ -26,7 +25,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             );
           };
         }),
-      provoke,
+      provoke: onLaggingCoordinators,
     },
   ],
   [
@@ -35,7 +34,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       description: "a delete of a large collection covers only its header",
       checker: "collections",
       apply: () => writeOnlyHeader(({ operation }) => operation === "delete"),
-      provoke,
+      provoke: onHealthyCluster,
     },
   ],
   [
@@ -48,7 +47,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
           const { stored, dataType } = this;
           return stored.chunkParts || (dataType === undefined ? 0 : stored.countOf(dataType));
         }),
-      provoke,
+      provoke: onHealthyCluster,
     },
   ],
   [
@@ -64,7 +63,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             return isList ? original.call(this, this.size - 1 - rank) : path;
           };
         }),
-      provoke: withCommands,
+      provoke: onHealthyCluster,
     },
   ],
   [
@@ -76,7 +75,7 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
         writeOnlyHeader(({ operation, value }) => {
           return operation === "mutate" && decodeMutation(value)?.steps[0]?.kind === "pop";
         }),
-      provoke,
+      provoke: onHealthyCluster,
     },
   ],
 ]);
@@ -91,9 +90,4 @@ function writeOnlyHeader(isAffected: (request: ClientRequest) => boolean): Undo 
       return header.length > 0 ? { ...commit, changes: header } : commit;
     };
   });
-}
-
-function provoke(base: RunOptions): RunOptions {
-  const nemesis = { ...base.nemesis, partitions: ISOLATION, dataLossNodes: 0 };
-  return withCommands({ ...base, nemesis });
 }

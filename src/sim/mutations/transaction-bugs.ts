@@ -2,11 +2,11 @@
 import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
 import { Draft } from "../../core/replication/coordinator/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
-import { onLaggingCoordinators } from "./write-path-bugs.ts";
+import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "../../core/replication/coordinator/batch-plan.ts";
 import { PreparedRange } from "../../core/replication/coordinator/prepared-range.ts";
-import { withCommands, withOutages } from "../runner/command-run.ts";
+import { withCommands } from "../runner/command-run.ts";
 
 export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -15,7 +15,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       description: "a script commits although another write has changed a key that it read",
       checker: "script-isolation",
       apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
-      provoke: withCommands,
+      provoke: (base) => withCommands(onHealthyCluster(base), { teams: [8], shapes: ["slot"] }),
     },
   ],
   [
@@ -24,7 +24,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       description: "an atomic batch commits although one of its checks has failed",
       checker: "sequences",
       apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
-      provoke: withOutages,
+      provoke: onHealthyCluster,
     },
   ],
   [
@@ -53,7 +53,7 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
             return original.call(this, written.slice(1));
           };
         }),
-      provoke: withCommands,
+      provoke: onHealthyCluster,
     },
   ],
 ]);

@@ -6,6 +6,7 @@ import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
 import { Handover } from "../../core/replication/handover/handover.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import { withCommands, withOutages, withPlannedOperations } from "../runner/command-run.ts";
+import { NO_FAULTS } from "../runner/nemesis.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
@@ -68,21 +69,33 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       description: "a node that returns coordinates its keys while another node still does",
       checker: "sequences",
       apply: () => patchMethod(Handover.prototype, "holds", () => () => true),
-      provoke: (base) => withCommands(withPlannedOperations(base), { teams: [4, 4], thinkMsMean: 5, commandsMax: 2_000 }),
+      provoke: (base) => {
+        const busy = { teams: [8], thinkMsMean: 5, expiryRate: 0 };
+        const run = withCommands(withPlannedOperations(withModel(base)), busy);
+        const network = { ...run.simulation.network, delayMs: 5, delayMsMean: 5 };
+        const outages = { intervalMsMean: 50, durationMsMax: 100, kinds: ["drain"] } as const;
+        const simulation = { ...run.simulation, nodes: 3, members: 3, network };
+        return { ...run, simulation, nemesis: { ...NO_FAULTS, outages } };
+      },
     },
   ],
 ]);
 
 /** Nodes often return after they have missed writes, which neither hints nor reads repair. */
 export function onLaggingCoordinators(base: RunOptions): RunOptions {
-  const commands = { teams: [1, 1, 1, 1, 1, 1], thinkMsMean: 100, expiryRate: 0 };
+  const commands = { teams: [1, 1, 1, 1, 1, 1], thinkMsMean: 100, commandsMax: 500, expiryRate: 0 };
   const { simulation, nemesis, ...others } = withCommands(withOutages(withModel(base)), commands);
   const config = { ...simulation.config, readRepair: false, hintDeliveryDelayMs: 30_000 };
   const outages = { intervalMsMean: 200, durationMsMax: 500, kinds: ["drain"] } as const;
   return {
     ...others,
-    safetyMs: 7_000,
+    safetyMs: 5_000,
     simulation: { ...simulation, nodes: 3, config, network: {}, connections: {}, disk: {} },
     nemesis: { ...nemesis, outages },
   };
+}
+
+/** For a bug that needs no fault, because every command then succeeds and is checked. */
+export function onHealthyCluster(base: RunOptions): RunOptions {
+  return { ...onLaggingCoordinators(base), nemesis: NO_FAULTS };
 }
