@@ -95,7 +95,15 @@ test("cli: sim --blocking checks blocking pops", async () => {
 
 for (const flag of ["--outages", "--planned"]) {
   test(`cli: sim ${flag} compares replies with a single server`, async () => {
-    const { code, stdout } = await gramme(["sim", flag, "--seed", "2", "--duration", "2s", "--json"]);
+    const { code, stdout } = await gramme([
+      "sim",
+      flag,
+      "--seed",
+      "2",
+      "--duration",
+      "2s",
+      "--json",
+    ]);
     assert.equal(code, 0);
     const { checked, skipped } = JSON.parse(stdout) as Record<string, Record<string, number>>;
     assert.ok(checked!["sequences"]! > skipped!["sequences"]!);

@@ -20,13 +20,11 @@ const SEEDS_MAX = 100;
  */
 const FIRST_SEEDS: Readonly<Record<string, number>> = {
   "gc-ignores-replicas": 11,
-  "index-ignores-commit-log": 11,
   "index-lacks-copied-rows": 94,
   "no-speculative-reads": 11,
   "range-short-read": 14,
   "refill-ends-early": 18,
   "stale-load-cached": 30,
-  "unique-ignores-proposals": 9,
   "unlimited-retry-budget": 8,
 };
 

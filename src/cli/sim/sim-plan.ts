@@ -25,7 +25,11 @@ export function kindsOf(seed: number, { kinds }: SimPlan): readonly RunKind[] {
 
 export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   const { nodes, durationMs, injected } = plan;
-  let options = drawRunOf(seed, kindsOf(seed, plan), injected === undefined ? drawRun : drawVariedRun);
+  let options = drawRunOf(
+    seed,
+    kindsOf(seed, plan),
+    injected === undefined ? drawRun : drawVariedRun,
+  );
   const provoke = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
   if (provoke !== undefined) options = provoke(options);
   if (nodes !== undefined) options = withNodes(options, nodes);

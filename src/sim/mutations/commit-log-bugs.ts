@@ -62,7 +62,9 @@ function expiryNotAgreed(): Undo {
 }
 
 function logNotMoved(): Undo {
-  return patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now));
+  return withOwnClocks(
+    patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now)),
+  );
 }
 
 function logRecoverySkipped(): Undo {
@@ -110,10 +112,11 @@ function onExpiringValues(base: RunOptions): RunOptions {
 
 function onMovingLogs(base: RunOptions): RunOptions {
   const { simulation, ...others } = withLinearizable(frequentRebalances(base));
-  // With more replicas, those that stay would usually still have the log.
+  // With more replicas, those that stay would usually still have the log. A new log takes its
+  // fencing tokens from the clock, so they go back on a node whose clock is behind.
   return {
     ...others,
-    simulation: { ...simulation, replicas: 1 },
+    simulation: { ...simulation, replicas: 1, wall: { offsetMsMax: 600_000 } },
   };
 }
 

@@ -6,8 +6,9 @@ import { PreparedKeys } from "../../core/replication/coordinator/prepare.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
 import { LocalIndexes } from "../../core/replication/secondary-index/local-indexes.ts";
 import { drawElasticRun } from "../runner/elastic-run.ts";
+import { NO_FAULTS } from "../runner/nemesis.ts";
 import { withIndexes } from "../runner/index-run.ts";
-import { withLinearizable } from "../runner/command-run.ts";
+import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll } from "./patch.ts";
@@ -65,7 +66,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
       description: "a member lists no linearizable write that is still in its commit log",
       checker: "index-queries",
       apply: () => patchMethod(CommitLogs.prototype, "unmergedRows", () => () => []),
-      provoke: (base) => withIndexes(withLinearizable(base)),
+      provoke: onSlowLog,
     },
   ],
   [
@@ -74,10 +75,24 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
       description: "the check of a unique index misses the writes that wait for their log",
       checker: "unique-indexes",
       apply: () => patchMethod(PreparedKeys.prototype, "addHolder", () => () => {}),
-      provoke: (base) => withIndexes(withLinearizable(base)),
+      provoke: onSlowLog,
     },
   ],
 ]);
+
+/** Many puts of documents wait for a commit log, whose entries reach the other replicas late. */
+function onSlowLog(base: RunOptions): RunOptions {
+  const { simulation, workload, ...others } = withCommands(withLinearizable(base), { teams: [] });
+  const network = { delayMs: 20, delayMsMean: 20 };
+  const buckets = { linearizable: { sharded: false } };
+  const puts = { clients: 6, thinkMsMean: 100, gets: 0, puts: 2, deletes: 1, expiryRate: 0 };
+  return withIndexes({
+    ...others,
+    simulation: { ...simulation, nodes: 3, replicas: 3, network, buckets, disk: {} },
+    workload: { ...workload, ...puts, keys: 20, operationsMax: 600, timeoutMs: [0] },
+    nemesis: NO_FAULTS,
+  });
+}
 
 function withIsolation(base: RunOptions): RunOptions {
   return withIndexes({ ...base, nemesis: { ...base.nemesis, partitions: ISOLATION } });

@@ -122,7 +122,11 @@ export function conflictsOf(kind: RunKind): readonly RunKind[] {
 }
 
 /** Returns the options of a seed with the given kinds. */
-export function drawRunOf(seed: number, kinds: readonly RunKind[], draw: (seed: number) => RunOptions = drawRun): RunOptions {
+export function drawRunOf(
+  seed: number,
+  kinds: readonly RunKind[],
+  draw: (seed: number) => RunOptions = drawRun,
+): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
   return ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
 }
