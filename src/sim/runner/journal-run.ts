@@ -36,7 +36,11 @@ export class JournalWorkload {
     const consumers = Object.keys(sim.settings.buckets).map((bucket) => {
       return new FeedConsumer(sim, random.fork(bucket), bucket);
     });
-    const backup = new ContinuousBackup(sim, random.fork("backup"), random.integer(safetyMs / 3));
+    const backup = new ContinuousBackup(
+      sim,
+      random.fork("backup"),
+      random.integer(Math.ceil(safetyMs / 3)),
+    );
     // The other workloads start once the feeds are open.
     const areOpen = (): boolean => consumers.every(({ record }) => record.openedAt < Infinity);
     sim.runUntil(areOpen, { within: OPEN_WITHIN_MS });
