@@ -411,3 +411,20 @@ test("tombstones: a delayed replay of an anti-entropy round resurrects nothing",
   sim.runFor(3_000);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });
+
+test("tombstones: a node with a new disk coordinates only after it has stored the GC epoch", () => {
+  const sim = cluster();
+  putAndDelete(sim);
+  assert.ok(collectsAll(sim));
+  const node = sim.node("n1");
+  node.crash();
+  node.restart("new-identity");
+  node.slowDisk(100);
+  const client = sim.client("writer", { node: "n1" });
+  const puts = Array.from({ length: 60 }, (_, index) => {
+    sim.runFor(10);
+    return client.put(`k${index}`, "v").entry;
+  });
+  sim.runFor(3_000);
+  assert.deepEqual(new Set(puts.map(({ status }) => status)), new Set(["ok"]));
+});

@@ -1,6 +1,7 @@
 /**
  * Holds back requests while the node does not know the cluster's layout (see `LayoutFreshness`).
- * They would otherwise run with the wrong mode, TTL or partition.
+ * They would otherwise run with the wrong mode, TTL or partition. It also holds them while a node
+ * that has missed GC epochs stores the current one, because its peers would reject its writes.
  *
  *     request ──▶ layout known? ──yes───────────────────▶ run
  *                      └─no──▶ held ──layout arrives────▶ run, in the order of arrival
@@ -19,6 +20,7 @@ export interface LayoutGateDeps {
   readonly config: NodeConfig;
   readonly deadlines: DeadlineWheel;
   readonly layouts: { readonly mayServe: boolean; readonly waitReason: string };
+  readonly isGcEpochBehind: () => boolean;
   /** Whether the limit on requests in flight admits one more. */
   readonly hasCapacity: (now: Instant, timeoutMs: number) => boolean;
   /** Called before a request is held, because it then counts as open. */
@@ -37,6 +39,7 @@ interface Held {
 
 /** The rest of the timeout is left for the request to run, or for its refusal to arrive. */
 const HOLD_SHARE = 3 / 4;
+const GC_EPOCH_REASON = "the node is waiting for its disk to store the GC epoch of the cluster";
 
 export class LayoutGate {
   readonly #deps: LayoutGateDeps;
@@ -50,7 +53,7 @@ export class LayoutGate {
 
   /** A new request must not overtake a held one. */
   get isOpen(): boolean {
-    return this.#held.size === 0 && this.#deps.layouts.mayServe;
+    return this.#held.size === 0 && this.#mayServe;
   }
 
   get heldRequests(): number {
@@ -74,15 +77,19 @@ export class LayoutGate {
 
   /** Call this after each input. The requests run from a timer, which reads the wall clock. */
   update(now: Instant): void {
-    if (this.#held.size === 0 || this.#isReleasing || !this.#deps.layouts.mayServe) return;
+    if (this.#held.size === 0 || this.#isReleasing || !this.#mayServe) return;
     this.#isReleasing = true;
     this.#deps.deadlines.defer(now, { onDeadline: (at) => this.#release(at) });
   }
 
+  get #mayServe(): boolean {
+    return this.#deps.layouts.mayServe && !this.#deps.isGcEpochBehind();
+  }
+
   #release(now: Instant): void {
-    const { config, layouts, run, wallMs } = this.#deps;
+    const { config, run, wallMs } = this.#deps;
     for (const held of this.#held) {
-      if (!layouts.mayServe) break;
+      if (!this.#mayServe) break;
       const input = this.#take(held);
       const leftMs = timeoutMsOf(requestOf(input), config) - Math.ceil(now - held.at);
       if (leftMs < 1) this.#refuse(input);
@@ -102,7 +109,8 @@ export class LayoutGate {
   #refuse(input: HeldRequest): void {
     const forwarder = input.kind === "forwarded" ? input.forwarded.from : undefined;
     const code = forwarder === undefined ? "QUORUM_NOT_MET" : "UNAVAILABLE";
-    const failure = failed(code, this.#deps.layouts.waitReason, { needed: 1, got: 0 });
+    const reason = this.#deps.isGcEpochBehind() ? GC_EPOCH_REASON : this.#deps.layouts.waitReason;
+    const failure = failed(code, reason, { needed: 1, got: 0 });
     this.#deps.reject(requestOf(input), forwarder, failure);
   }
 }

@@ -858,6 +858,7 @@ export class Node {
       config,
       deadlines: this.#deadlines,
       layouts: this.#layouts.freshness,
+      isGcEpochBehind: () => this.#tombstoneGc.isGcEpochBehind,
       hasCapacity: (now, timeoutMs) => this.#coordinator.hasCapacity(now, timeoutMs),
       makeRoom: (now) => this.#coordinator.makeRoom(now),
       wallMs: () => this.#wall.ms,

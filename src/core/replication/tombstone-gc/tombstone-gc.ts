@@ -92,6 +92,11 @@ export class TombstoneGc implements Subsystem {
     return this.#gcEpochs.durable;
   }
 
+  /** Whether peers would reject new work, because the current GC epoch is not durable yet. */
+  get isGcEpochBehind(): boolean {
+    return this.#gcEpochs.durable < this.#gcEpochs.oldest;
+  }
+
   /**
    * Whether a message from this GC epoch must be rejected, because it may be old enough to contain
    * a value whose tombstone was collected. If so, the sender is notified of the current epoch. If
