@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { decodeAdmin, encodeAdmin } from "#src/core/wire/admin.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
-import { LocalCluster, put, until } from "../support/local-cluster.ts";
+import { done, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 
 const BYTES = new Uint8Array(100);
@@ -18,7 +19,10 @@ test("host: hints.list reports a node's hints, and fails for a down or unknown n
   try {
     await cluster.nodes[2]!.stop();
     await until("n3 is reported lost", () => cluster.eventsOf(0, "peer-lost").length > 0);
-    for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, BYTES);
+    for (let i = 0; i < 20; i++) {
+      const key = keyOf("test", `k${i}`);
+      await done(cluster.nodes[0]!.host, { operation: "put", key, value: BYTES, mode: "siblings" });
+    }
     const list = await client.admin(nodeId("n1"), "hints.list", {}, TIMEOUT_MS);
     assert.ok(!("kind" in list));
     const hints = list.targets.find(({ target }) => target === nodeId("n3"));

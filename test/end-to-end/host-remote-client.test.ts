@@ -150,7 +150,7 @@ test("remote client: after a lost connection a read is retried elsewhere and a w
   const key = keyCoordinatedBy(client, "n1");
   assert.equal((await done(client, { operation: "put", key, value: BYTES })).kind, "stored");
   cluster.proxies[0]!.goDead();
-  const read = done(client, { operation: "get", key, timeoutMs: 5_000 });
+  const read = done(client, { operation: "get", key, mode: "siblings", timeoutMs: 5_000 });
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
   await new Promise((resolve) => setTimeout(resolve, 20));
   cluster.proxies[0]!.cut();

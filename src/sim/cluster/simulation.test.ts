@@ -238,7 +238,7 @@ test("simulation: a node that throws goes down and is reported with its input", 
     });
   const sim = cluster({ onBug: "keep" });
   breakAll(sim);
-  sim.client("c1").put("k", "v", { node: "n2" });
+  sim.client("c1").put("k", "v", { node: "n2", w: 1 });
   assert.deepEqual(
     sim.exceptions.map(({ node, input, error }) => [node, input, error.message]),
     [["n2", "request put overwrite/k", "broken"]],
@@ -247,7 +247,7 @@ test("simulation: a node that throws goes down and is reported with its input", 
 
   const strict = cluster();
   breakAll(strict);
-  assert.throws(() => strict.client("c1").put("k", "v", { node: "n2" }), /broken/);
+  assert.throws(() => strict.client("c1").put("k", "v", { node: "n2", w: 1 }), /broken/);
 });
 
 test("simulation: runUntil returns true when its condition holds and false on timeout", () => {

@@ -5,8 +5,8 @@
  *     the others are silent for half of the timeout ──────▶ the request runs: an unplanned failover
  *     one responds, but its open writes do not end ───────▶ OVERLOADED
  *
- * A read or a linearizable request cannot conflict with another coordinator. It waits only briefly,
- * and not for an unresponsive replica.
+ * A read or a linearizable request cannot conflict with another coordinator. It waits only briefly
+ * for a silent replica, and runs after half of its time in any case.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -44,7 +44,7 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
     const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
     const runAt = canConflict(admitted.request)
       ? silentSince + Math.max(patienceMs, requestTimeoutMs * SILENCE_RATIO_MIN)
-      : Math.min(silentSince, this.#since) + Math.min(patienceMs, fallbackDelayMs);
+      : Math.min(silentSince + fallbackDelayMs, this.#since + patienceMs);
     if (now >= runAt) {
       return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
     }
