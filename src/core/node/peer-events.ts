@@ -20,13 +20,16 @@ export interface PeerEventDeps {
   readonly subsystems: readonly Subsystem[];
 }
 
-/** A removed node may still exchange these messages, so that it can learn of its removal. */
+/** A removed node may still learn of its removal, and finish the requests of its clients. */
 const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
   "hello",
   "goodbye",
   "membership",
   "layout-request",
   "layout-response",
+  "forward-request",
+  "ping",
+  "handover",
 ] as const);
 
 /** The ID of the pings sent on shutdown. No request uses it. */

@@ -45,6 +45,8 @@ import type { NodeEvent } from "../runtime/events.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";
 import { expiryOf, laneOf, OutboundLanes } from "./outbound-lanes.ts";
 
+const REMOVAL_GRACE_MS = 2_000;
+
 /** The services that a peer connection needs from the local node. */
 export interface PeerDelegate {
   readonly id: NodeId;
@@ -230,6 +232,17 @@ export class Peer implements FrameHandler, DialDelegate {
       this.#lanes.flushEssential(performance.now(), connection.writer);
     }
     connection?.end(reason);
+  }
+
+  /** Disconnects once the peer has had time to finish the requests that it forwards. */
+  removeAsMember(): void {
+    const [reason, connection] = ["no longer a member", this.#connection];
+    if (!this.#isMember || connection === undefined) return this.disconnect(reason);
+    this.#isMember = false;
+    this.#dialer.cancel(reason);
+    setTimeout(() => {
+      if (!this.#isMember && this.#connection === connection) this.disconnect(reason);
+    }, REMOVAL_GRACE_MS).unref();
   }
 
   abort(reason: string): void {

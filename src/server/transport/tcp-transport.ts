@@ -217,7 +217,7 @@ export class TcpTransport
       if (layout.node(peer.id) !== undefined) continue;
       // This is the last chance to inform the peer of its removal.
       peer.send(layoutResponse(layout));
-      peer.disconnect("no longer a member");
+      peer.removeAsMember();
     }
   }
 
