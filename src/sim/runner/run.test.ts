@@ -4,7 +4,7 @@ import type { CheckerFactory } from "../cluster/checker.ts";
 import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";
 import { COVERAGE_SEEDS_MIN, sweep } from "./sweep.ts";
-import { drawRun } from "./swarm.ts";
+import { drawRun, drawVariedRun } from "./swarm.ts";
 
 /** A checker that reports every delete sent to n2. */
 const noDeletionsAtN2: CheckerFactory = () => ({
@@ -41,14 +41,14 @@ test("run: checkers do not affect the trace", () => {
 
 test("run: a violation produces a safety verdict with the checker's id", () => {
   const seed = seedWithDeletions();
-  const result = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
+  const result = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
   assert.equal(result.verdict, "safety");
   assert.equal(result.findings[0]?.checker, "X1");
 });
 
 test("run: a node exception takes precedence over other findings", () => {
   const seed = seedWithDeletions();
-  const result = runSeed(seed, drawRun(seed), {
+  const result = runSeed(seed, drawVariedRun(seed), {
     checkers: [noDeletionsAtN2],
     prepare: (sim) =>
       sim.observe({
@@ -98,8 +98,9 @@ test("sweep: totals its runs and skips the coverage check for a short sweep", ()
 
 test("shrink: keeps only the steps that the failure needs", () => {
   const seed = seedWithDeletions();
-  const before = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
-  const shrinking = shrink(seed, { checkers: [noDeletionsAtN2], runsMax: 300 });
+  const before = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
+  const { options } = before;
+  const shrinking = shrink(seed, { options, checkers: [noDeletionsAtN2], runsMax: 300 });
   let attempts = 0;
   for (;;) {
     const next = shrinking.next();
@@ -125,9 +126,9 @@ test("shrink: rejects a seed that does not fail", () => {
 /** Returns the first suitable seed whose clients delete through n2. */
 function seedWithDeletions(): number {
   for (let seed = 1; ; seed++) {
-    const { workload, nemesis } = drawRun(seed);
+    const { workload, nemesis } = drawVariedRun(seed);
     if (workload.deletes < 1 || nemesis.dataLossNodes > 0) continue;
-    const { findings } = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
+    const { findings } = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
     if (findings.some(({ checker }) => checker === "X1")) return seed;
   }
 }
