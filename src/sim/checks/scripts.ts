@@ -5,15 +5,22 @@
  * - `counters`: the final sum has every acknowledged increment, and none that has failed. One that
  *   was applied twice looks like the next bit.
  * - `script-atomicity`: the final state has both the increment and the log entry of a script, or
- *   neither. A script with an unknown outcome is skipped if a node that had it has lost data.
+ *   neither. A script with an unknown outcome is skipped after a loss of data, unless it was never
+ *   sent, or a replica has acknowledged it and kept its rows.
  * - `script-isolation`: of two acknowledged increments, one has seen the other, and a script sees
  *   all of another one or nothing. This applies to commands that had the same coordinator, and
  *   skips a pair if a replica has lost rows in between.
  */
-import type { CheckerFactory } from "../cluster/checker.ts";
+import { partPath } from "../../core/model/crdt/data-type.ts";
+import { headerKeyOf } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type Message, unbatched } from "../../core/node/messages.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
+import type { CheckerFactory, RunView } from "../cluster/checker.ts";
 import { keyIn } from "../cluster/clients.ts";
 import { type CommandEntry, COUNTER, LOG, stepsOf, writesOf } from "../cluster/commands.ts";
 import { CommandChecker } from "./command-checker.ts";
+import { deltaOf } from "./stored-records.ts";
 
 export const counters: CheckerFactory = (run) => new CounterChecker(run);
 export const scriptAtomicity: CheckerFactory = (run) => new AtomicityChecker(run);
@@ -80,19 +87,53 @@ class CounterChecker extends TallyChecker {
 class AtomicityChecker extends TallyChecker {
   readonly id = "script-atomicity";
   readonly rule = "a script ends whole or absent";
+  /** The write that first had each entry of a log, as its coordinator and its ID. */
+  readonly #writes: Map<string, string> = new Map();
+  /** The nodes that have acknowledged each of those writes. */
+  readonly #holders: Map<string, NodeId[]> = new Map();
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onSend: (from, to, message) => {
+        for (const each of unbatched(message)) this.#onSend(from, to, each);
+      },
+    });
+  }
+
+  #onSend(from: NodeId, to: NodeId, message: Message): void {
+    if (message.kind === "write-ack") this.#holders.get(`${to} ${message.id}`)?.push(from);
+    if ((message.kind !== "write" && message.kind !== "hint") || message.more.length === 0) return;
+    for (const { key, delta } of rowsOf(message)) {
+      for (const { path } of headerKeyOf(key).endsWith(LOG) ? deltaOf(delta).dots : []) {
+        if (this.#writes.has(headerKeyOf(key) + path)) continue;
+        this.#writes.set(headerKeyOf(key) + path, `${from} ${message.id}`);
+        this.#holders.set(`${from} ${message.id}`, []);
+      }
+    }
+  }
+
+  #mayBeLost(names: Tally["keys"], { entry: { call }, bit }: Increment): boolean {
+    const keys = names.map((name) => keyIn(call.mode, name));
+    const write = this.#writes.get(keys[1]! + partPath("set", `${bit}`));
+    const isLater = (at: number): boolean => at >= call.invokedAt;
+    const keepsRows = (node: NodeId): boolean => {
+      const times = keys.flatMap((key) => this.losses.durableLossTimes(key, node));
+      return this.run.replicas(keys[0]!).includes(node) && !times.some(isLater);
+    };
+    if (write === undefined || this.#holders.get(write)!.some(keepsRows)) return false;
+    return keys.some((key) => this.losses.lossTimesAnywhere(key).some(isLater));
+  }
 
   protected check({ keys, increments, final }: Tally): void {
     if (final === undefined) return;
-    for (const { entry, bit } of increments) {
+    for (const increment of increments) {
+      const { entry, bit } = increment;
       const { command, status, call } = entry;
       if (command.kind !== "script") continue;
       const isSafe = status === "ok" || call.mode === "linearizable";
-      const mayBeLost = keys.some((key) => {
-        return this.losses
-          .lossTimesAnywhere(keyIn(call.mode, key))
-          .some((at) => at >= call.invokedAt);
-      });
-      if (!this.counts(isSafe || !mayBeLost) || isWhole(final, bit)) continue;
+      if (!this.counts(isSafe || !this.#mayBeLost(keys, increment)) || isWhole(final, bit))
+        continue;
       this.violations.push(`${keys[0]}: the final state has only a part of script ${bit}`);
     }
   }
