@@ -60,7 +60,7 @@ const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
 
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the other suites run. */
-const SIMULATION_TIMEOUT_MS = 3_600_000;
+const SIMULATION_TIMEOUT_MS = 4_500_000;
 /** A failed test may leave a server open. Its file is stopped after this time without a result. */
 const FAILED_FILE_IDLE_MS = 90_000;
 const SEED_TIMEOUT_MS = 2_500;

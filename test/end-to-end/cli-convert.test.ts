@@ -68,7 +68,11 @@ for (const other of ["lmdb", "rocksdb"] as const) {
     assert.equal(locked.code, 5);
     assert.match(locked.stderr, /in use by/);
     // A slow n2 may have hints too, which are delivered during the test.
-    const hints = KEYS.length;
+    const layout = cluster.nodes[0]!.host.layout();
+    const hints = KEYS.filter(
+      (key) => typeof key === "string" && layout.ownersOf(keyOf("b", key))[0] === "n1",
+    ).length;
+    assert.ok(hints > 0);
     assert.ok(cluster.nodes[0]!.status().hints >= hints);
     const session = keyOf("b", "session");
     const row = Uint8Array.from(cluster.nodes[0]!.host.row(session) as Uint8Array);

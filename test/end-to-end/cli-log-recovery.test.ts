@@ -1,8 +1,11 @@
 /**
  * Tests `gramme log-recovery` after a majority of replicas lose their state. The cluster has five
- * in-memory nodes, two of which restart together.
+ * nodes, two of which restart together with empty disks.
  */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { connect, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
@@ -22,6 +25,7 @@ const WAITS_WITHIN_MS = 30_000;
 
 test("log-recovery: force requires --yes and keeps the surviving values", async () => {
   const cluster = await LocalCluster.start({ count: 5 });
+  const root = mkdtempSync(join(tmpdir(), "gramme-log-recovery-"));
   const store = await connect(cluster.addresses);
   const at = ["--node", cluster.addresses[0]!, "--timeout", "2000"];
   const nodes = async (): Promise<readonly RecoveryDocument[]> => {
@@ -38,7 +42,8 @@ test("log-recovery: force requires --yes and keeps the surviving values", async 
     assert.equal((JSON.parse(listed.stdout) as { nodes: unknown[] }).nodes.length, 5);
 
     for (const index of LOST) await cluster.nodes[index]!.stop();
-    for (const index of LOST) await cluster.startNode(index);
+    // Nodes without a data directory would not wait for an operator.
+    for (const index of LOST) await cluster.startNode(index, { dataDir: join(root, `${index}`) });
     await cluster.connected();
     let result: readonly RecoveryDocument[] = [];
     const areWaiting = (): boolean =>
@@ -69,5 +74,6 @@ test("log-recovery: force requires --yes and keeps the surviving values", async 
   } finally {
     await store.close();
     await cluster.stop();
+    rmSync(root, { recursive: true });
   }
 });

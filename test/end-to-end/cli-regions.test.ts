@@ -98,8 +98,9 @@ test("regions: clients use their own region, and another one while it is down", 
   await assert.rejects(connect(seed, { region: "ap" }), /has no region ap.*eu, us/s);
   const store = await connect(seed, { region: "us" });
   t.after(() => store.close());
-  for (let i = 0; i < 30; i++) await store.put(`${i}`, "value");
+  for (let i = 0; i < 30; i++) await store.put(`${i}`, "value", { w: "local-quorum" });
   assert.deepEqual(await writes(), [false, false, true, true]);
+  await store.put("1", "value");
   for (const id of ["n2", "n3"]) await dev.killNode(id);
   assert.equal(await store.get("1", { r: 1 }), "value");
 });

@@ -116,7 +116,7 @@ test("cli: an unreachable cluster exits with 3, also with --json", async () => {
 let cachedPages: Promise<Map<string, string>> | undefined;
 
 test("cli: every duration flag of every command takes a unit", async () => {
-  const unitless = /<(ms|seconds|minutes|hours|days)>|(ms|seconds|minutes|hours|days) </;
+  const unitless = /<(ms|seconds|minutes|hours|days)>|-(ms|seconds|minutes|hours|days) </;
   const duration = /(timeout|ttl|wait|interval|duration|delay|warm-up|period|age|window) </;
   let count = 0;
   for (const [command, page] of await (cachedPages ??= helpPages())) {

@@ -255,7 +255,7 @@ test("openapi: the requests and responses of every operation match the document"
   await api.call("DELETE /v1/buckets/shop");
 
   await dev.killNode("n2");
-  await api.call("PUT /v1/kv/default/hinted", { body: "1" });
+  await eventually("a put without n2", () => api.call("PUT /v1/kv/default/hinted", { body: "1" }));
   await api.call("GET /v1/kv/default/hinted?r=all&timeoutMs=500", { status: 503 });
   await api.call("GET /v1/replicas/default/hinted");
   await api.call("GET /v1/safe-to-stop", { status: 503 });

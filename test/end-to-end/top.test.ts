@@ -157,7 +157,7 @@ test("top: a slow request names the replica or the script that has delayed it", 
   await eventually("the paused node is named", async () => {
     nodes[2]!.kill("SIGSTOP");
     await Promise.all([
-      request("kv/default/paused?r=all"),
+      request("kv/default/paused?r=all&mode=siblings"),
       sleep(400).then(() => nodes[2]!.kill("SIGCONT")),
     ]);
     const [{ node, spent } = assert.fail()] = await slowRequestsOf("paused");
