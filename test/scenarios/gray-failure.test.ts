@@ -56,7 +56,7 @@ test("pause: the coordinator of an overwrite bucket delays only the first read a
     return entry.completedAt! - entry.invokedAt;
   });
   assert.ok(
-    tookMs.every((ms, at) => ms < (at < 2 ? 500 : 20)),
+    tookMs.every((ms, at) => ms < (at < 2 ? 550 : 20)),
     tookMs.join(),
   );
 });

@@ -97,7 +97,7 @@ test("last copy: a write in flight during the declaration has an unknown outcome
   const sim = new Simulation({ seed: 1, nodes: 5, members: 3 });
   sim.runFor(2_000);
   for (const node of ["n1", "n2"]) sim.node(node).crash();
-  const { entry } = sim.client("writer", { node: "n3" }).put("k", "v", { w: 2 });
+  const { entry } = sim.client("writer", { node: "n3" }).put("k", "v", { w: 2, mode: "siblings" });
   sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
   assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
   assert.equal(entry.code, "OUTCOME_UNKNOWN");

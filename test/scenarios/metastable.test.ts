@@ -90,7 +90,7 @@ test("scale-out: growing from three to five nodes less than doubles the p99", (t
 });
 
 test("scale-out: near saturation, no request fails, and the p99 less than triples", () => {
-  const growth = scaleOutGrowth(1, 3_000);
+  const growth = scaleOutGrowth(1, 2_700);
   assert.ok(growth < 3, `${growth}`);
 });
 

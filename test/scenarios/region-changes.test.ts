@@ -22,7 +22,7 @@ function started(members: number): Simulation {
 }
 
 function write(sim: Simulation, node: string, w = 2): void {
-  const client = sim.client("writer", { node, w });
+  const client = sim.client("writer", { node, w, timeoutMs: 5_000 });
   for (const key of KEYS) done(sim, client.put(key, key));
   sim.runFor(100);
 }

@@ -653,7 +653,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
       if (stall !== undefined) return stall;
     }
-    if (lacksRole && admitted.skipsHandover !== true) return new HandoverWait(this, admitted);
+    if (lacksRole && this.#shouldClaim(admitted)) return new HandoverWait(this, admitted);
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
     const plan = this.#planFor(admitted);
@@ -722,6 +722,15 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const replicas = coordinatorsOf(admitted);
     const earlier = replicas.slice(0, Math.max(0, replicas.indexOf(this.self)));
     return successor !== undefined && earlier.includes(successor) && !earlier.includes(forwarder);
+  }
+
+  /** A read leaves the role with a coordinator that is only late, which may be overloaded. */
+  #shouldClaim(admitted: AdmittedRequest): boolean {
+    const { liveness, self } = this;
+    const { request, skipsHandover } = admitted;
+    if (skipsHandover === true) return false;
+    if (request.mode === "linearizable" || !isReadOnly(request.operation)) return true;
+    return coordinatorsOf(admitted).find((id) => id === self || liveness.isConnected(id)) === self;
   }
 
   #isFirstResponsive(admitted: AdmittedRequest): boolean {

@@ -169,11 +169,10 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     };
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (!isChanged(partition) || !layout.isHolder(self, partition)) continue;
-      const [earlier, current] = [before.holders(partition).all, layout.holders(partition).all];
-      const added = earlier.includes(self)
-        ? current.filter((node) => !earlier.includes(node))
-        : [...earlier, ...current];
-      for (const role of rolesOf(partition)) this.#require(this.#role(role, before), added);
+      // A node that stays learns of a new holder from its claim.
+      const nodes = [...before.holders(partition).all, ...layout.holders(partition).all];
+      const needed = before.isHolder(self, partition) ? [] : nodes;
+      for (const role of rolesOf(partition)) this.#require(this.#role(role, before), needed);
     }
     this.#claimPreferred(now, [...this.#peers.keys()], isChanged);
   }
