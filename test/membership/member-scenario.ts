@@ -17,7 +17,7 @@ const FAULT_COUNT = 8;
 const RECOVERY_MS = 65_000;
 const PARTITIONED_MS = 30_000;
 /** The number of members that start at once in a run that tests packet size limits. */
-const MASS_START_COUNT = 64;
+const MASS_START_COUNT = 96;
 
 export function runMemberScenario(seed: number): readonly MemberFinding[] {
   const random = new Random(seed);

@@ -129,7 +129,9 @@ function isElected({ voters, votersSince, epoch }: Layout): boolean {
 /** Writes a new key, alternating between n1 and n2 as the coordinator. */
 function write(sim: Simulation): void {
   const { length } = sim.history;
-  sim.client("c1", { node: `n${1 + (length % 2)}`, w: 2 }).put(`k${length}`, `v${length}`);
+  sim
+    .client("c1", { node: `n${1 + (length % 2)}`, w: 2, mode: "siblings" })
+    .put(`k${length}`, `v${length}`);
   sim.runFor(10);
 }
 

@@ -130,8 +130,9 @@ class CollectionsChecker extends CommandChecker {
       if (!names.includes(name!)) return `lacks ${part}`;
       const isMisplaced = all.some((later) => {
         const at = names.indexOf(later.name!);
-        if (!later.end || !later.isCertain || at < 0 || !this.#sees(later.entry, entry))
+        if (!later.end || !later.isCertain || at < 0 || !this.#sees(later.entry, entry)) {
           return false;
+        }
         return later.end !== (at < names.indexOf(name!) ? "first" : "last");
       });
       return isIntact && isMisplaced ? `misplaces ${part}` : [];

@@ -63,8 +63,9 @@ class HintDurabilityChecker extends BaseChecker {
       const isDirect =
         this.run.holders(key).owners.includes(target) && this.run.config.hintExpiryMs === 0;
       const losses = this.#losses.durableLossTimes(key, isDirect ? target : undefined);
-      if (this.counts(losses.every((at) => at < before!.storedAt)))
+      if (this.counts(losses.every((at) => at < before!.storedAt))) {
         this.#check(node, key, target, before!.hint);
+      }
     }
     if (hint === undefined) nodeHints.delete(key);
     else {

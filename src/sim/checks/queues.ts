@@ -59,8 +59,9 @@ class QueuesChecker extends CommandChecker {
         for (const value of entry.status === "fail" ? [] : pushed) {
           const isKept = received.delete(value) || stored.has(value);
           if (entry.status !== "ok" || this.evictedAt.has(key)) continue;
-          if (this.counts(lostAt < entry.invokedAt) && !isKept)
+          if (this.counts(lostAt < entry.invokedAt) && !isKept) {
             this.violations.push(`${key}: ${value} was lost`);
+          }
         }
       }
       for (const value of received) this.violations.push(`${key}: ${value} was never pushed`);

@@ -134,8 +134,9 @@ class RangesChecker extends BaseChecker {
       // An entry without values is left to a get, which `regular-reads` checks.
       const values = returned.get(key);
       const isIntact = values?.length !== 0 && this.#acknowledged.lossCount(key) === lossCount;
-      for (const write of writes)
+      for (const write of writes) {
         if (this.counts(isIntact)) this.#checkWrite(read, write, values ?? []);
+      }
     }
   }
 

@@ -132,8 +132,9 @@ class AtomicityChecker extends TallyChecker {
       const { command, status, call } = entry;
       if (command.kind !== "script") continue;
       const isSafe = status === "ok" || call.mode === "linearizable";
-      if (!this.counts(isSafe || !this.#mayBeLost(keys, increment)) || isWhole(final, bit))
+      if (!this.counts(isSafe || !this.#mayBeLost(keys, increment)) || isWhole(final, bit)) {
         continue;
+      }
       this.violations.push(`${keys[0]}: the final state has only a part of script ${bit}`);
     }
   }

@@ -120,8 +120,9 @@ export class BlockingWorkload {
     // An operator stops a node that has left the cluster.
     for (const node of sim.nodes) if (!sim.members.includes(node)) this.#disconnect(node);
     const problems = this.#drain();
-    if (problems.length === 0)
+    if (problems.length === 0) {
       problems.push(...this.#lists.flatMap((key) => this.#probe(key) ?? []));
+    }
     this.#isStopped = true;
     for (const gateway of this.#gateways.values()) {
       for (const wait of gateway.waits) this.#timeOut(wait);

@@ -203,8 +203,9 @@ export class CommandGenerator {
 
   #drawChanges(type: ValueType): readonly Step[] {
     const random = this.#random;
-    if (type === "stream")
+    if (type === "stream") {
       return this.#several(() => ({ kind: "append", value: this.#drawValue() }));
+    }
     if (type === "list") {
       const end = random.pick(["first", "last"] as const);
       return this.#several(() => ({ kind: "push", end, value: this.#drawValue() }));
@@ -278,8 +279,9 @@ export class CommandGenerator {
     if (draw === 0) return { kind: "summary" };
     if (draw > 4 || type === "list") return { kind: "range", range: this.#drawSpan(type) };
     if (draw === 1) return { kind: "page", cursor: 0, count: NAMES.length + 1 };
-    if (draw === 2)
+    if (draw === 2) {
       return { kind: "sample", count: random.between(1, 5), seed: random.integer(1_000) };
+    }
     return { kind: "rank", name: this.#drawName() };
   }
 

@@ -586,8 +586,9 @@ class Run {
     for (const key of headers.slice(0, REPAIRS_PER_ROUND)) {
       const read = { operation: "query", key, value, forwarded: true } as const;
       for (const node of sim.replicas(key)) {
-        for (const r of ["all", "one"] as const)
+        for (const r of ["all", "one"] as const) {
           this.#reader.send(clientRequest({ ...read, r }), node);
+        }
       }
     }
   }

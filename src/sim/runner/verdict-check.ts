@@ -53,18 +53,23 @@ class VerdictCheck {
   readonly #sim: Simulation;
   readonly #nodes: NodeId[];
   readonly #clients: readonly [plain: CommandClient, linearizable: CommandClient];
+  /** The verdict does not know the mode of a key, so it assumes that any replica coordinates. */
+  readonly #fragileClient: CommandClient;
   readonly #findings: string[] = [];
 
   constructor(sim: Simulation, random: Random) {
     this.#sim = sim;
     this.#nodes = [...sim.members];
     random.shuffle(this.#nodes);
+    this.#fragileClient = new CommandClient(sim, "siblings");
     this.#clients = [new CommandClient(sim), new CommandClient(sim, "linearizable")];
   }
 
   run(faults: readonly VerdictFault[]): readonly string[] {
     const sim = this.#sim;
-    this.#clients[0].run({ kind: "put", key: FRAGILE, value: "v" }, this.#nodes[0]!, { w: "all" });
+    this.#fragileClient.run({ kind: "put", key: FRAGILE, value: "v" }, this.#nodes[0]!, {
+      w: "all",
+    });
     this.#compare("before the faults");
     sim.runFor(1_000);
     for (const [at, fault] of faults.entries()) this.#inject(fault, at);
@@ -80,7 +85,7 @@ class VerdictCheck {
   #inject(fault: VerdictFault, at: number): void {
     const sim = this.#sim;
     const [id, last] = [this.#nodes[at]!, this.#nodes.at(-1)!];
-    const key = this.#clients[0].keyOf(FRAGILE);
+    const key = this.#fragileClient.keyOf(FRAGILE);
     const copies = sim.replicas(key).filter((each) => sim.node(each).isUp);
     switch (fault) {
       case "crash":
@@ -124,7 +129,7 @@ class VerdictCheck {
       if (isWrong) report(`in partition ${partition}, ${failure ?? "every probe succeeds"}`);
     }
     const isDamaged = before.problems.some(({ code }) => code === "keys-damaged");
-    const partition = layout.partitioner.of(this.#clients[0].keyOf(FRAGILE));
+    const partition = layout.partitioner.of(this.#fragileClient.keyOf(FRAGILE));
     if (isReadable === isDamaged && !before.unavailablePartitions.includes(partition)) {
       report(`the key ${FRAGILE} is ${isReadable ? "readable" : "unreadable"}`);
     }
@@ -174,7 +179,7 @@ class VerdictCheck {
   #readsFragileKey(): boolean {
     const read = { kind: "get", key: FRAGILE } as const;
     return this.#entries()
-      .map((id) => this.#clients[0].run(read, id, { r: "quorum" })?.status === "ok")
+      .map((id) => this.#fragileClient.run(read, id, { r: "quorum" })?.status === "ok")
       .every(Boolean);
   }
 
