@@ -19,12 +19,13 @@ const SEEDS_MAX = 100;
  * change to the protocol, the search goes on from there.
  */
 const FIRST_SEEDS: Readonly<Record<string, number>> = {
+  "expiry-not-agreed": 12,
+  "feed-skips-any-members": 18,
   "gc-ignores-replicas": 11,
-  "index-lacks-copied-rows": 94,
-  "no-speculative-reads": 11,
-  "range-short-read": 14,
-  "refill-ends-early": 18,
-  "stale-load-cached": 30,
+  "gc-reuses-epochs": 15,
+  "no-speculative-reads": 57,
+  "range-short-read": 25,
+  "refill-ends-early": 50,
   "unlimited-retry-budget": 8,
 };
 

@@ -10,6 +10,7 @@ import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { Node } from "../../core/node/node.ts";
 import { LogWriter } from "../../core/storage/log/log-writer.ts";
 import { RowCache } from "../../core/storage/row-cache.ts";
+import { withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { LogStorage } from "../storage/log-storage.ts";
 import { ModelStorage } from "../storage/model-storage.ts";
@@ -200,9 +201,9 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
     "stale-load-cached",
     {
       description: "a row changes while it is being loaded, and the old row is cached",
-      checker: "lost-writes",
+      checker: "serializability",
       apply: staleLoadCached,
-      provoke: slowReads,
+      provoke: (base) => slowReads(withLinearizable(base)),
     },
   ],
   [
