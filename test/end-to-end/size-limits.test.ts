@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { GrammeError, text } from "gramme";
-import { startCluster } from "../end-to-end/api-cluster.ts";
+import { startCluster } from "./api-cluster.ts";
 import { eventually } from "../support/eventually.ts";
 
 const cluster = await startCluster();
