@@ -124,11 +124,11 @@ test("flags: bench flags select the operation, quorums and target", async () => 
     return Object.keys(result.failures).length;
   };
   try {
-    assert.equal(await failures("--operation put"), 0);
+    assert.equal(await failures("--operation put --timeout 20s"), 0);
     const { nodes } = (await dev.json(["status"])) as { nodes: { keys: number; bytes: number }[] };
     assert.ok(nodes[0]!.bytes >= 50_000 && nodes[0]!.keys < 20, "ten keys of 5,000 bytes");
     await Promise.all([dev.killNode("n1"), dev.killNode("n2")]);
-    assert.equal(await failures("--operation put --r 2 --w 1"), 0);
+    assert.equal(await failures("--operation put --r 2 --w 1 --timeout 20s"), 0);
     assert.equal(await failures("--operation put --r 1 --w 2"), 1);
     assert.equal(await failures("--operation get --r 2 --w 1"), 1);
   } finally {

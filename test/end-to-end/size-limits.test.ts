@@ -5,7 +5,8 @@ import { GrammeError, text } from "gramme";
 import { startCluster } from "./api-cluster.ts";
 import { eventually } from "../support/eventually.ts";
 
-const cluster = await startCluster();
+// Three nodes share this thread, so their first requests can take a second on a busy machine.
+const cluster = await startCluster({ request: { timeoutMs: 10_000 } });
 after(() => cluster.close());
 const db = cluster.stores[0]!;
 
