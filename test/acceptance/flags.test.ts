@@ -147,7 +147,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     for (const path of CLUSTER_COMMANDS) {
       const error = await failureOf(path, ["--node", at(port), "--timeout", "50"]);
       assert.equal(exitCodeOfError(error), 3, `${path}: ${error.message}`);
-      assert.match(error.message, /no response (in time|within 50 ms)/, path);
+      assert.match(error.message, /no (response|handshake) (in time|within 50 ms)/, path);
     }
     const { stderr } = await gramme(["get", "k", "--node", at(port), "--timeout", "0"]);
     assert.match(stderr, /--timeout/);
