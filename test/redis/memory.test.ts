@@ -55,6 +55,11 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
   const replies = await node.run(keys.map((key) => `SET ${key} ${"x".repeat(15_000)}`));
   assert.equal(replies[0], "+OK");
   assert.match(replies.at(-1)!, /^-OOM .*--max-memory/);
+  // The last two entries of the commit log count too, so small writes must replace the large ones.
+  for (let reply = "+OK", index = 0; reply === "+OK"; index++) {
+    for (const seconds of [900, 800]) await node.run([`EXPIRE k1 ${seconds}`]);
+    reply = (await node.run([`SET rest${index} ${"x".repeat(15_000)}`]))[0]!;
+  }
   assert.match((await node.run(["HSET h c 3"]))[0]!, /^-OOM /);
   assert.deepEqual(await node.run(["STRLEN k0", "HDEL h a", "EXPIRE k0 99"]), [
     ":15000",
