@@ -179,6 +179,8 @@ export class Gateways {
     this.#shutdownDelayMs = all.http.shutdownDelayMs;
     this.#http = await openHttp(this.#log, all, valueBytesMax, metrics);
     this.#grpc = await openGrpc(this.#log, all.grpc, all, valueBytesMax);
+    // Loading code blocks the event loop, which would delay the requests of a running node.
+    if (this.#redisSettings.length > 0) await import("../../gateway/redis/resp-server.ts");
   }
 
   /** Returns the metrics of this process, or none without an HTTP gateway. */
