@@ -37,6 +37,7 @@
  * The `epoch` of a request is its partition epoch: the layout epoch in which the key's partition
  * last changed. A digest is a 64-bit hash of a record's versions.
  */
+import { copyTransient } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Outcome } from "./outcomes.ts";
@@ -433,7 +434,11 @@ export interface Forwarded extends Pick<ForwardRequest, "request" | "digest"> {
 }
 
 export function forwarded(from: NodeId, { request, digest }: ForwardRequest): Forwarded {
-  const copy = { ...request, value: request.value.slice(), context: request.context.slice() };
+  const copy = {
+    ...request,
+    value: copyTransient(request.value),
+    context: request.context.slice(),
+  };
   return { from, request: copy, digest };
 }
 

@@ -83,10 +83,7 @@ export interface ClientRequest {
   readonly forwarded: boolean;
   /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;
-  /**
-   * The caller ignores the context of a successful get or put, so the node need not seal it. This
-   * is not sent on the wire.
-   */
+  /** The caller ignores the context and version in the response, so the node may omit them. */
   readonly ignoresContext: boolean;
 }
 

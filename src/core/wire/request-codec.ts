@@ -9,7 +9,8 @@
  *     ttlMs (varint) and traceparent (blob) follow timeoutMs if their flags are set
  *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
- *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, the others zero
+ *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
+ *             context, the others zero
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
  * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
@@ -47,6 +48,7 @@ const FORWARDED = 1;
 const SESSION = 2;
 const EXPIRES = 4;
 const TRACED = 8;
+const IGNORES_CONTEXT = 16;
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
@@ -85,7 +87,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const context = readBytes(reader);
   const value = readRest(reader);
   if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags > (FORWARDED | SESSION | EXPIRES | TRACED)) return undefined;
+  if (flags > (FORWARDED | SESSION | EXPIRES | TRACED | IGNORES_CONTEXT)) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   return {
     id,
@@ -104,13 +106,15 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     ttlMs,
     forwarded: (flags & FORWARDED) !== 0,
     traceparent,
-    ignoresContext: false,
+    ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
   };
 }
 
-function flagsOf({ forwarded, session, ttlMs, traceparent }: ClientRequest): number {
+function flagsOf(request: ClientRequest): number {
+  const { forwarded, session, ignoresContext, ttlMs, traceparent } = request;
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
-  return (forwarded ? FORWARDED : 0) | (session ? SESSION : 0) | fields;
+  const options = (session ? SESSION : 0) | (ignoresContext ? IGNORES_CONTEXT : 0);
+  return (forwarded ? FORWARDED : 0) | options | fields;
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

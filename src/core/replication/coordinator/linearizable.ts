@@ -167,12 +167,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (bitCount(mask) < needed) {
       return term.confirm(admitted.deadlineAt, (at) => this.#begin(at, term));
     }
-    const readSets = [{ mask, needed, primaries: needed }];
-    const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
-    const reading =
-      mask === all && needed === admitted.readNeeded
-        ? admitted
-        : { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
+    const isUsual = mask === all && needed === admitted.readNeeded;
+    const reading = isUsual ? admitted : withReadQuorum(admitted, mask, needed);
     const onReady = (at: Instant, failure: Failed | undefined): void => {
       if (failure === undefined) this.proceed(at);
       else this.#onReadFailed(at, failure);
@@ -377,6 +373,12 @@ export function checkLinearizable(request: ClientRequest): Failed | undefined {
   if (operation !== "put" || context.length === 0) return undefined;
   const detail = "a linearizable bucket has no siblings, so a put takes no context; use ifVersion";
   return failed("INVALID_REQUEST", detail);
+}
+
+function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number): AdmittedRequest {
+  const readSets = [{ mask, needed, primaries: needed }];
+  const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
+  return { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
 }
 
 function isExpired(record: CausalRecord, wallMs: number): boolean {

@@ -275,8 +275,10 @@ export class PreparedKeys {
 
   /** Whether this node or a replica has chunks of a key whose header has lost its marker. */
   hasUnmarkedChunks(key: Key): boolean {
-    const { partition } = this.#admitted.rowId;
-    return this.#key(key).open.hasChunks || this.#env.collections.hasUnmarkedChunks(partition, key);
+    const prepared = this.#key(key);
+    if (prepared.open.hasChunks) return true;
+    if (prepared.isLarge === false) return false;
+    return this.#env.collections.hasUnmarkedChunks(this.#admitted.rowId.partition, key);
   }
 
   /** Whether the index of a large collection has everything that this node knows of its header. */
@@ -321,7 +323,7 @@ export class PreparedKeys {
     if (this.#isClosed) return;
     this.#isClosed = true;
     for (const read of this.#reads) read.retire(now);
-    this.#reads.clear();
+    if (this.isReading) this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
     this.#entries?.forEach((_, id) => this.#env.openKeys.releaseEntry(id));

@@ -154,12 +154,10 @@ export class ValuePlan implements Plan {
       changes: [{ key: request.key, delta, isMinted: true }],
       isOverwrite: isValidated && writeNeeded > 1,
       onQuorum: (receipt, { hasConflict }) => {
-        const outcome = {
-          kind: "stored",
-          context: contextFor(env, request, delta.context),
-          receipt,
-          version: versionOfDots(delta),
-        } as const;
+        const context = contextFor(env, request, delta.context);
+        const outcome: Outcome = request.ignoresContext
+          ? { kind: "stored", context, receipt }
+          : { kind: "stored", context, receipt, version: versionOfDots(delta) };
         if (!hasConflict) return outcome;
         this.#conflict = { dot: delta.dots[0]!, outcome };
         return "again";
