@@ -11,15 +11,12 @@ import type { StoreCall, CommandSpec } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import { ErrorReply, type RespReply } from "./resp/reply.ts";
 import type { RedisSession } from "./session/session.ts";
-import { bytesOf, ReplySize } from "./resp/reply-size.ts";
+import { bytesOf, ReplySize, retainableReply } from "./resp/reply-size.ts";
 import { isNoPermission } from "./session/program-session.ts";
 
 /** The connection to which replies are written. */
 export interface ReplySink {
-  /**
-   * While this is false, replies wait in the queue, where a value that is already stored in this
-   * process needs no extra memory.
-   */
+  /** While this is false, replies wait in the queue. */
   readonly isWritable: boolean;
   writeReply(reply: RespReply): void;
   /** Called after replies have left the queue. */
@@ -42,10 +39,12 @@ class QueuedReply implements ResultHandler<RespReply> {
   next: QueuedReply | undefined = undefined;
   /** The size of the arguments until the reply is ready, and then the size of the reply. */
   heldBytes = 0;
+  /** Whether the reply keeps no larger buffer alive than `heldBytes` counts. */
+  #isRetained = false;
   /** The size of the rows that the command loads, until the reply is ready. */
   expectedBytes = 0;
   readonly #queue: ReplyQueue;
-  readonly #call: StoreCall | undefined;
+  #call: StoreCall | undefined;
 
   constructor(
     queue: ReplyQueue,
@@ -82,6 +81,14 @@ class QueuedReply implements ResultHandler<RespReply> {
       this.#queue.session.recordRefusal("lacks a grant for a key or channel", this.command?.name);
     }
     this.#queue.onReady(this);
+  }
+
+  /** Call this if the reply has to wait for a slow reader. */
+  retain(): void {
+    if (this.reply === undefined || this.#isRetained) return;
+    this.#isRetained = true;
+    this.reply = retainableReply(this.reply);
+    this.#call = undefined;
   }
 
   reject(error: unknown): void {
@@ -124,6 +131,7 @@ export class ReplyQueue {
     this.#charge(ready, bytesOf(ready.reply!), 0);
     if (ready.isStoreCall) return this.#sink.flushLater();
     if (ready === this.#first) return this.flush();
+    if (!this.#sink.isWritable) ready.retain();
     this.#sink.onHeld();
   }
 
@@ -141,8 +149,13 @@ export class ReplyQueue {
     }
     this.#first = queued;
     if (queued === undefined) this.#last = undefined;
+    else if (!this.#sink.isWritable) this.#retainReady();
     if (this.length < length) this.#sink.onDequeued();
     else this.#sink.onHeld();
+  }
+
+  #retainReady(): void {
+    for (let queued = this.#first; queued !== undefined; queued = queued.next) queued.retain();
   }
 
   #charge(queued: QueuedReply, heldBytes: number, expectedBytes: number): void {
