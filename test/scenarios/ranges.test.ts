@@ -14,6 +14,7 @@ import {
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const ALL: RangeQuery = { from: "", to: RANGE_END, reverse: false, limit: 100 };
 
@@ -142,4 +143,18 @@ test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejec
   ];
   sim.runFor(100);
   for (const { entry } of rejected) assert.equal(entry.code, "INVALID_REQUEST");
+});
+
+test("ranges: a page that a client has seen is on a quorum", () => {
+  const sim = clusterWith(2);
+  const [first, second] = sim.replicas(keyIn("overwrite", nameOf(0)));
+  dropMessages(sim, ({ kind }) => kind === "read-repair" || kind === "anti-entropy");
+  const deliver = dropMessages(sim, ({ kind }) => kind === "write");
+  for (const index of [1, 2]) sim.client(`w${index}`).put(nameOf(index), "new", { node: first! });
+  sim.runFor(5_000);
+  deliver();
+  assert.deepEqual(pagesOf(sim, ALL, { node: first! }), [["v0", "new", "new"]]);
+  sim.node(first!).crash();
+  sim.runFor(500);
+  assert.deepEqual(pagesOf(sim, ALL, { node: second! }), [["v0", "new", "new"]]);
 });

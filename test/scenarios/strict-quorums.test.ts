@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { answered } from "../support/answered.ts";
 
@@ -52,4 +53,25 @@ test("quorums: a strict write stores a hint for a replica that is down, which re
   sim.node(down!).restart();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
   assert.ok(sim.converged);
+});
+
+test("quorums: an increment fails while one replica refills and another is down", () => {
+  const sim = cluster();
+  const client = new CommandClient(sim);
+  const [stale, emptied, down] = sim.replicas(client.keyOf("k"));
+  const increment = {
+    kind: "mutate",
+    key: "k",
+    type: "text",
+    steps: [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }],
+  } as const;
+  sim.runFor(2_000);
+  sim.node(stale!).crash();
+  sim.runFor(500);
+  assert.equal(client.run(increment, emptied!)?.status, "ok");
+  for (const node of [emptied!, down!]) sim.node(node).crash();
+  sim.node(stale!).restart();
+  sim.node(emptied!).restart("lost");
+  sim.runFor(1_000);
+  assert.equal(client.run(increment, stale!)?.status, "fail");
 });

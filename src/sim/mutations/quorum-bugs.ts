@@ -11,10 +11,7 @@ import {
 } from "../../core/replication/coordinator/operation.ts";
 import { WriteOperation } from "../../core/replication/coordinator/write.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
-import {
-  MonotonicGetOperation,
-  WriteBack,
-} from "../../core/replication/coordinator/monotonic-get.ts";
+import { MonotonicRead, WriteBack } from "../../core/replication/coordinator/monotonic-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -129,13 +126,13 @@ function writeBackNotAwaited(): Undo {
 
 /** A session read skips the check that a majority holds its result. */
 function sessionsUnchecked(): Undo {
-  const read = MonotonicGetOperation.prototype as unknown as SessionInternals;
+  const read = MonotonicRead.prototype as unknown as SessionInternals;
   return patchMethod(
     read,
     "onQuorum",
     () =>
       function (this: SessionInternals, now) {
-        Object.getPrototypeOf(MonotonicGetOperation.prototype).onQuorum.call(this, now);
+        Object.getPrototypeOf(MonotonicRead.prototype).onQuorum.call(this, now);
       },
   );
 }

@@ -1,6 +1,6 @@
 /**
  * Applies a declared bucket's settings to a request. The node that receives it from the client does
- * so, and its coordinator does so again, because a forwarder may have missed a change.
+ * so to route it, but forwards the original, because that node may have missed a change.
  */
 import { type BucketSettings, DECLARED_MODES } from "../../model/ring/catalogue.ts";
 import { bucketOf } from "../../model/ring/key.ts";

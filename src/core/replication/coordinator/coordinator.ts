@@ -77,7 +77,7 @@ import { type Key, kindOf } from "../../model/ring/key.ts";
 import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { getOperationFor } from "./monotonic-get.ts";
+import { GetOperation } from "./get.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
@@ -667,7 +667,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
       return new CollectionRead(this, admitted);
     }
-    return getOperationFor(this, admitted);
+    return new GetOperation(this, admitted);
   }
 
   #planFor(admitted: AdmittedRequest): Plan {
@@ -761,6 +761,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return {
       id: this.#operations.nextId(),
       request,
+      received,
       rowId: { partition, key },
       // Copied field by field for speed: after a spread, each further field makes the object grow.
       replicas: replicaSet.replicas,

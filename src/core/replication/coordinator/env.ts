@@ -154,11 +154,6 @@ export interface LocalReplica {
     put: ClientRequest,
     waiter: { readonly to: NodeId; readonly id: number },
   ): Uint8Array | undefined;
-  apply(
-    rowId: RowId,
-    delta: CausalRecord,
-    waiter: { readonly to: NodeId; readonly id: number },
-  ): RejectReason | undefined;
   readonly wasRejected: boolean;
   storeRows(
     partition: number,

@@ -48,7 +48,7 @@ import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { roleOf } from "../../protocol/coordinator-role.ts";
 import { hasLocalRole } from "./handover-wait.ts";
-import { getOperationFor } from "./monotonic-get.ts";
+import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
@@ -277,7 +277,7 @@ export class CoordinatorFastPath {
       put.resume(now, acked, fast.relays, fast.hasResponded);
       return put;
     }
-    const get = getOperationFor(this.#env, admitted);
+    const get = new GetOperation(this.#env, admitted);
     this.#open.replace(get);
     get.resume(now, { record, digest: fast.digest, acked, awaited });
     return get;

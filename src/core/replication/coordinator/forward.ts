@@ -382,7 +382,7 @@ export class ForwardOperation extends CoordinatorOperation {
   #forward(now: Instant, replica: number): void {
     this.#current = replica;
     this.#sentAt = now;
-    const { id, replicas, request, rowId, deadlineAt } = this.admitted;
+    const { id, replicas, request, received = request, rowId, deadlineAt } = this.admitted;
     const target = replicas[replica]!;
     const { effects, liveness, deadlines } = this.env;
     deadlines.set(this.deadline, Math.min(deadlineAt, now + this.#responseTimeoutMs(now, target)));
@@ -394,7 +394,7 @@ export class ForwardOperation extends CoordinatorOperation {
       wallMs: request.wallMs,
       forwarded: true,
     };
-    effects.send(target, forwardRequest(withEnvelope(request, envelope), this.#digest()));
+    effects.send(target, forwardRequest(withEnvelope(received, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
     if (this.#isOrdered) this.#pingSkipped(replica);
   }

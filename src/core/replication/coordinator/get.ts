@@ -10,11 +10,11 @@ import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { isCollectionQuery } from "./local-rows.ts";
 import type { AdmittedRequest } from "./operation.ts";
-import { ReadOperation } from "./read-operation.ts";
+import { isMonotonic, MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
 import { queryOutcome, valueOutcome } from "./read-outcomes.ts";
 import { RecordRead, type StartedRead } from "./record-read.ts";
 
-export class GetOperation extends ReadOperation<CausalRecord> {
+export class GetOperation extends MonotonicRead<CausalRecord> {
   readonly #read: RecordRead;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -27,6 +27,14 @@ export class GetOperation extends ReadOperation<CausalRecord> {
   resume(now: Instant, started: StartedRead): void {
     this.#read.resume(started);
     this.awaitReplicas(now, this.admitted.startedAt);
+  }
+
+  protected isIncomplete(now: Instant, record: CausalRecord): boolean {
+    return isMonotonic(this.admitted) && this.mustRepeat(now, this.admitted.rowId.key, record);
+  }
+
+  protected unstored(result: CausalRecord): UnstoredResult<CausalRecord> {
+    return { result, rows: [{ key: this.admitted.rowId.key, delta: encodeRecord(result) }] };
   }
 
   /** `stored` is a bitmask of the replicas that store exactly this record. */

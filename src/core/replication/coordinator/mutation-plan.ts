@@ -32,7 +32,7 @@ import {
 } from "../../model/crdt/row-router.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
-import type { ClientRequest } from "../../protocol/requests.ts";
+import { type ClientRequest, isOrderedMode } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { type DraftKey, removalRowsOf, Draft, COMMIT_ROWS_MAX } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
@@ -59,9 +59,12 @@ export class MutationPlan implements Plan {
   /** The chunks that the latest commit empties, if it is not the last one. */
   #removed: readonly RowChange[] | undefined = undefined;
 
-  constructor({ request, rowId }: AdmittedRequest) {
+  constructor({ request, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
     const mutation = (this.#rest = mutationOf(request));
-    const needsQuorum = mutation?.steps.length === 0 || !mutation?.steps.every(isAddition);
+    // A refilling replica would acknowledge the commit, although the reply may repeat a number.
+    const isStrict = isOrderedMode(request.mode) && readNeeded > 1 && writePrimaries >= readNeeded;
+    const needsQuorum =
+      isStrict || mutation?.steps.length === 0 || !mutation?.steps.every(isAddition);
     this.#reads = mutation === undefined ? NO_READS : { keys: [rowId.key], needsQuorum };
   }
 

@@ -41,6 +41,8 @@ export interface RegionRoute {
 export interface AdmittedRequest {
   readonly id: number;
   readonly request: ClientRequest;
+  /** The request without its bucket's defaults, which a forwarder leaves to the coordinator. */
+  readonly received?: ClientRequest;
   readonly rowId: RowId;
   /** The key's replicas, in preference order. They serve reads and coordinate. */
   readonly replicas: readonly NodeId[];

@@ -9,7 +9,8 @@ import { siblingsOf } from "../../model/causality/register.ts";
 import { valueVersionOf } from "../../model/crdt/key-version.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type ReplicationMessage, readRepair } from "../../protocol/messages.ts";
+import { ATOMIC_ITEMS_MAX } from "../../protocol/atomic-batch.ts";
+import { type ReplicationMessage, type RowDelta, readRepair } from "../../protocol/messages.ts";
 import { type LocalPage, RangePage } from "../../protocol/range-page.ts";
 import {
   decodeRangeQuery,
@@ -23,11 +24,11 @@ import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs } from "./operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
-import { ReadOperation } from "./read-operation.ts";
+import { MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
 import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
 
-export class RangeOperation extends ReadOperation<RangePage> {
+export class RangeOperation extends MonotonicRead<RangePage> {
   readonly #limit: number;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -37,12 +38,34 @@ export class RangeOperation extends ReadOperation<RangePage> {
     this.#limit = query.limit;
   }
 
+  protected isIncomplete(now: Instant, { rows }: RangePage): boolean {
+    const { key } = this.admitted.rowId;
+    return rows.some(({ suffix, record }) => this.mustRepeat(now, (key + suffix) as Key, record));
+  }
+
+  /** The page ends early if its write-back would not fit into one write. */
+  protected unstored(page: RangePage): UnstoredResult<RangePage> {
+    const missing = new Set(this.quorumRead.responses().flatMap((each) => each.missingFrom(page)));
+    const rows: RowDelta[] = [];
+    let bytesLeft = Math.min(RANGE_BYTES_MAX, this.env.config.recordBytesMax / 2);
+    for (const [at, row] of page.rows.entries()) {
+      if (row.isDamaged || !missing.has(row)) continue;
+      const [key, delta] = [
+        (this.admitted.rowId.key + row.suffix) as Key,
+        encodeRecord(row.record),
+      ];
+      bytesLeft -= key.length + delta.length;
+      if (rows.length === ATOMIC_ITEMS_MAX || (bytesLeft < 0 && rows.length > 0)) {
+        return { result: new RangePage(page.reverse, page.rows.slice(0, at), true), rows };
+      }
+      rows.push({ key, delta });
+    }
+    return { result: page, rows };
+  }
+
   protected succeed(now: Instant, page: RangePage, stored: number): void {
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
     const { env, admitted } = this;
-    for (const { suffix, record } of page.rows) {
-      if (this.mustRepeat(now, (admitted.rowId.key + suffix) as Key, record)) return;
-    }
     this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
     this.quorumRead.startReadRepair(now, 0);
   }

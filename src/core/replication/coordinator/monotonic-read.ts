@@ -16,28 +16,37 @@
  * lose it. Records that are written back are durable.
  */
 import type { Instant } from "../../base/instant.ts";
-import { encodeRecord } from "../../model/causality/record-codec.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
-import { write, type RejectReason } from "../../protocol/messages.ts";
+import { write, type RejectReason, type RowDelta } from "../../protocol/messages.ts";
 import { failed, type FailureCode } from "../../protocol/outcomes.ts";
 import { isOrderedMode } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { GetOperation } from "./get.ts";
+import type { Mergeable } from "./quorum-read.ts";
+import { ReadOperation } from "./read-operation.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { type QuorumTracker } from "./quorum.ts";
 
-export function getOperationFor(env: CoordinatorEnv, admitted: AdmittedRequest): GetOperation {
-  const { request, readNeeded, readPrimaries } = admitted;
-  const isStrict = readNeeded > 1 && readPrimaries === readNeeded;
-  return request.session || (isStrict && isOrderedMode(request.mode))
-    ? new MonotonicGetOperation(env, admitted)
-    : new GetOperation(env, admitted);
+/** The result of a read, and those of its rows that a replica may lack. */
+export interface UnstoredResult<T> {
+  readonly result: T;
+  readonly rows: readonly RowDelta[];
 }
 
-export class MonotonicGetOperation extends GetOperation {
+export function isMonotonic({ request, readNeeded, readPrimaries }: AdmittedRequest): boolean {
+  const isStrict = readNeeded > 1 && readPrimaries === readNeeded;
+  return request.session || (isStrict && isOrderedMode(request.mode));
+}
+
+/** The base of gets and ranges. It skips the write-back for a request that needs none. */
+export abstract class MonotonicRead<T extends Mergeable<T>> extends ReadOperation<T> {
   #hasFullReplica = false;
   #writeBack: WriteBack | undefined = undefined;
+  /** Responses that arrive during the write-back do not change it. */
+  #result: T | undefined = undefined;
+
+  /** Calls `mustRepeat` for each row. */
+  protected abstract isIncomplete(now: Instant, merged: T): boolean;
+  protected abstract unstored(merged: T): UnstoredResult<T>;
 
   override onWriteAck(now: Instant, replica: number): void {
     this.#writeBack?.onWriteAck(now, replica);
@@ -75,17 +84,15 @@ export class MonotonicGetOperation extends GetOperation {
   }
 
   protected override onQuorum(now: Instant): void {
-    const { key } = this.admitted.rowId;
-    if (this.#writeBack === undefined && this.mustRepeat(now, key, this.quorumRead.merged())) {
-      return;
-    }
+    if (this.#writeBack === undefined && this.isIncomplete(now, this.quorumRead.merged())) return;
+    if (!isMonotonic(this.admitted)) return super.onQuorum(now);
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;
-    const { tracker, record } = writeBack;
+    const { tracker } = writeBack;
     // A full cluster must stay readable, so that its users can find what to delete.
     const isExcused =
       tracker.isImpossible && this.#hasFullReplica && !this.admitted.request.session;
-    if (tracker.isMet || isExcused) this.succeed(now, record, tracker.acked);
+    if (tracker.isMet || isExcused) this.succeed(now, this.#result!, tracker.acked);
     else if (tracker.isImpossible) {
       this.fail(now, "too few replicas are available to store the result of the read");
     }
@@ -114,11 +121,13 @@ export class MonotonicGetOperation extends GetOperation {
         ? bitCount(stored) >= writeNeeded
         : regions !== undefined &&
           quorumSets.every(({ mask, needed }) => bitCount(stored & mask) >= needed);
-    if (isStored) {
+    const unstored = isStored ? undefined : this.unstored(merged);
+    if (unstored === undefined || unstored.rows.length === 0) {
       this.succeed(now, merged, stored);
       return undefined;
     }
-    const writeBack = new WriteBack(env, admitted, merged, now);
+    this.#result = unstored.result;
+    const writeBack = new WriteBack(env, admitted, unstored.rows, now);
     const { fallbackDelayMs } = env.config;
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
     writeBack.start(now, stored, quorumRead.tracker.acked);
@@ -157,26 +166,28 @@ function withReadQuorum(admitted: AdmittedRequest): AdmittedRequest {
 
 export class WriteBack {
   readonly tracker: QuorumTracker;
-  /** The result of the read. Responses that arrive during the write-back do not change it. */
-  readonly record: CausalRecord;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
-  readonly #encoded: Uint8Array;
+  readonly #rows: readonly RowDelta[];
   readonly #startedAt: Instant;
   /** A bitmask of the replicas to which the record was sent. */
   #sent = 0;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, record: CausalRecord, now: Instant) {
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    rows: readonly RowDelta[],
+    now: Instant,
+  ) {
     // Every acknowledgment must come from a primary replica.
     const quorumSets = admitted.quorumSets?.map((quorumSet) => ({
       ...quorumSet,
       primaries: quorumSet.needed,
     }));
     this.tracker = writeTracker({ ...admitted, quorumSets, writePrimaries: admitted.writeNeeded });
-    this.record = record;
     this.#env = env;
     this.#admitted = admitted;
-    this.#encoded = encodeRecord(record);
+    this.#rows = rows;
     this.#startedAt = now;
   }
 
@@ -238,13 +249,14 @@ export class WriteBack {
     this.#sent |= 1 << replica;
     effects.emit({ kind: "read-written-back", key: rowId.key, target });
     if (target === self) {
-      const rejection = localReplica.apply(rowId, this.record, { to: self, id });
+      const rejection = localReplica.receiveRows(rowId.partition, this.#rows, { to: self, id });
       if (rejection !== undefined) this.onLost(now, replica);
       return;
     }
     liveness.onRequestSent(target);
     const left = remainingMs(this.#admitted, now);
-    effects.send(target, write(id, epoch, gcEpoch, left, rowId.key, this.#encoded));
+    const { key, delta } = this.#rows[0]!;
+    effects.send(target, write(id, epoch, gcEpoch, left, key, delta, this.#rows.slice(1)));
   }
 
   #onReply(now: Instant, replica: number): void {
