@@ -273,3 +273,36 @@ test("host: a standalone node picks a free port and reports it", async () => {
   await put(node.host, "a", BYTES);
   await node.stop();
 });
+
+test("host: a node reports the partitions whose replicas were all down at once", async (t) => {
+  const cluster = await LocalCluster.start({ count: 3, settings: { replicas: 2 } });
+  t.after(() => cluster.stop());
+  const restart = async (...indexes: number[]): Promise<number> => {
+    for (const index of indexes) await cluster.nodes[index]!.stop();
+    await until("the connections are closed", () => {
+      const { peers } = cluster.nodes[0]!.status();
+      return peers.filter(({ state }) => state !== "connected").length === indexes.length;
+    });
+    for (const index of indexes) await cluster.startNode(index);
+    await cluster.connected();
+    return cluster.eventsOf(0, "partitions-lost").length;
+  };
+  assert.deepEqual([await restart(1), await restart(2), await restart(1, 2)], [0, 0, 1]);
+});
+
+test("host: a node without a data directory returns after a boot whose clock was ahead", async (t) => {
+  const cluster = await LocalCluster.start();
+  t.after(() => cluster.stop());
+  for (const index of [0, 2]) {
+    await cluster.nodes[index]!.stop();
+    const aheadMs = Date.now() + 3_600_000;
+    const clock = t.mock.method(Date, "now", () => aheadMs);
+    await cluster.startNode(index);
+    clock.mock.restore();
+    await cluster.connected();
+    await cluster.nodes[index]!.stop();
+    await cluster.startNode(index);
+    await cluster.connected();
+    assert.ok(cluster.nodes[index]!.host.generation > aheadMs);
+  }
+});

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { EPOCH_WALL_MS } from "#src/sim/cluster/wall-clock.ts";
 import { answered, done } from "../support/answered.ts";
@@ -133,23 +134,46 @@ test("clocks: nodes that are wrong one after the other are no majority", () => {
   for (const node of sim.nodes) assert.ok(sim.latestWallMs(node) < EPOCH_WALL_MS + HOUR_MS);
 });
 
-test("clocks: two starting nodes that disagree remove nothing, until the third one decides", () => {
+test("clocks: two starting nodes that disagree serve nothing, until the third one decides", () => {
+  for (const jumpMs of [DAYS_MS, -DAYS_MS]) {
+    const sim = started(3);
+    const [node, second, third] = sim.nodes as [NodeId, NodeId, NodeId];
+    write(sim, node);
+    for (const each of sim.nodes) sim.node(each).crash();
+    sim.node(node).jumpClock(jumpMs);
+    for (const each of [node, second]) sim.node(each).restart();
+    sim.runFor(5_000);
+    assert.deepEqual(reported(sim), [node, second]);
+    const codes = KEYS.flatMap((key) => [
+      sim.client(`r${key}`).get(key, { node, retries: 0 }),
+      sim.client(`w${key}`).put(key, "v", { node, retries: 0, ttlMs: HOUR_MS }),
+    ]).map((operation) => answered(sim, operation).entry.code);
+    sim.node(third).restart();
+    sim.runFor(5_000);
+    assert.deepEqual(reported(sim), [node]);
+    expectKeys(sim, node);
+    assert.deepEqual(new Set(codes), new Set(["QUORUM_NOT_MET"]));
+  }
+});
+
+test("clocks: a node that starts alone removes no key that has expired by its clock", () => {
   const sim = started(3);
-  const [node, second, third] = sim.nodes as [NodeId, NodeId, NodeId];
-  write(sim, node);
-  for (const each of sim.nodes) sim.node(each).crash();
+  const [node, client] = [sim.nodes[0]!, new CommandClient(sim)];
+  client.run({ kind: "put", key: "k", value: "1", ttlMs: HOUR_MS }, node, { w: "all" });
+  sim.node(node).crash();
+  sim.network.partition([node]);
   sim.node(node).jumpClock(DAYS_MS);
-  for (const each of [node, second]) sim.node(each).restart();
-  sim.runFor(5_000);
-  assert.deepEqual(reported(sim), [node, second]);
-  const results = KEYS.map((key) => {
-    const get = sim.client(key).get(key, { mode: "linearizable", node, retries: 0 });
-    const { code, returned } = answered(sim, get).entry;
-    return code ?? returned!.join();
-  });
-  assert.deepEqual(new Set(results), new Set(["UNAVAILABLE", "v"]));
-  sim.node(third).restart();
-  sim.runFor(5_000);
-  assert.deepEqual(reported(sim), [node]);
-  expectKeys(sim, node);
+  sim.node(node).restart();
+  sim.runFor(3_000);
+  const result = client.run(
+    {
+      kind: "mutate",
+      key: "k",
+      type: "text",
+      steps: [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }],
+    },
+    node,
+    { r: "one", w: "one" },
+  );
+  assert.equal(result?.status, "fail");
 });

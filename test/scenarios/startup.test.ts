@@ -198,3 +198,29 @@ test("startup: a removed member neither starts nor adds itself, unless its check
   t.after(patchGetter(MembershipCheck.prototype, "isConfirmed", () => true));
   assert.equal(startsAfterRemoval(), true);
 });
+
+test("startup: the coordinator ignores a TTL and a quorum that only the forwarder still has", () => {
+  const { sim, forwarder, replicas } = withForwarder();
+  sim.changeBucket("overwrite", { ttlMs: TTL_MS, w: "one" }, "n1");
+  sim.runFor(2_000);
+  dropLayouts(sim, forwarder);
+  sim.changeBucket("overwrite", { ttlMs: null, w: "all" }, replicas[0]!);
+  sim.runFor(500);
+  const put = finish(sim, sim.client("c1").put("k", "v", { node: forwarder }));
+  assert.equal(put.receipt?.needed, 3);
+  assert.deepEqual(valuesAfterTtl(sim), ["v"]);
+});
+
+test("startup: half of the nodes serve only if one of them has been in the cluster", () => {
+  for (const [empty, code] of [
+    [["n3", "n4"], "QUORUM_NOT_MET"],
+    [["n4"], undefined],
+  ] as const) {
+    const sim = started(4);
+    for (const node of empty) sim.node(node).crash();
+    sim.network.partition(["n3", "n4"]);
+    for (const node of empty) sim.node(node).restart("new-identity");
+    sim.runFor(15_000);
+    assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: "n4", w: 1 })).code, code);
+  }
+});

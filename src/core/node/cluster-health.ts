@@ -106,6 +106,7 @@ class Assessment {
     this.#checkDamage();
     this.#checkLinks();
     this.#checkHints();
+    this.#checkQuorumKinds();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
     const problems = [...this.#problems.values()].sort((one, other) => rank(one) - rank(other));
@@ -198,8 +199,10 @@ class Assessment {
     });
     if (unreadable.length === 0) return;
     const nodes = unreadable.flatMap(({ ids }) => ids).sort();
+    // While a link is down, that depends on the coordinator, and so on the mode of the request.
+    const verb = links.down.length > 0 ? "can fail" : "fail";
     const message =
-      `Reads of ${formatCount(unreadable.length, "key")} fail, because the copies on ` +
+      `Reads of ${formatCount(unreadable.length, "key")} ${verb}, because the copies on ` +
       `${formatNames(nodes)} are damaged.`;
     this.#add("keys-damaged", "", nodes, message, 0);
   }
@@ -248,6 +251,14 @@ class Assessment {
       const message = `${nodeName(target)} has yet to receive ${formatCount(count, "hint")}.`;
       this.#add("hints-waiting", target, [target], message);
     }
+  }
+
+  #checkQuorumKinds(): void {
+    const { running } = this.#replicas;
+    const sloppy = running.filter((each) => each.sloppyQuorums).map(({ id }) => nodeOf(id));
+    if (sloppy.length === 0 || sloppy.length === running.length) return;
+    const message = `--sloppy-quorums is set only on ${formatNames([...new Set(sloppy)].sort())}.`;
+    this.#add("quorums-differ", "", sloppy, message);
   }
 
   #checkMember(id: string): void {

@@ -22,6 +22,7 @@ export interface CoreCondition {
   /** The levels of the requests that set none. */
   readonly r: DefaultLevel;
   readonly w: DefaultLevel;
+  readonly sloppyQuorums: boolean;
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -71,6 +72,7 @@ export interface NodeCondition extends CoreCondition {
 export const HEALTHY: Omit<NodeCondition, "id"> = {
   r: "quorum",
   w: "quorum",
+  sloppyQuorums: false,
   disconnected: [],
   full: null,
   isDiskSlow: false,

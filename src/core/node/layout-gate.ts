@@ -1,7 +1,8 @@
 /**
  * Holds back requests while the node does not know the cluster's layout (see `LayoutFreshness`).
  * They would otherwise run with the wrong mode, TTL or partition. It also holds them while a node
- * that has missed GC epochs stores the current one, because its peers would reject its writes.
+ * that has missed GC epochs stores the current one, because its peers would reject its writes,
+ * and while its peers contradict its clock, because TTLs and timestamps could be wrong.
  *
  *     request ──▶ layout known? ──yes───────────────────▶ run
  *                      └─no──▶ held ──layout arrives────▶ run, in the order of arrival
@@ -20,6 +21,7 @@ export interface LayoutGateDeps {
   readonly config: NodeConfig;
   readonly deadlines: DeadlineWheel;
   readonly layouts: { readonly mayServe: boolean; readonly waitReason: string };
+  readonly clocks: { readonly waitReason: string | undefined };
   readonly isGcEpochBehind: () => boolean;
   /** Whether the limit on requests in flight admits one more. */
   readonly hasCapacity: (now: Instant, timeoutMs: number) => boolean;
@@ -83,7 +85,8 @@ export class LayoutGate {
   }
 
   get #mayServe(): boolean {
-    return this.#deps.layouts.mayServe && !this.#deps.isGcEpochBehind();
+    const { layouts, clocks, isGcEpochBehind } = this.#deps;
+    return layouts.mayServe && clocks.waitReason === undefined && !isGcEpochBehind();
   }
 
   #release(now: Instant): void {
@@ -109,7 +112,8 @@ export class LayoutGate {
   #refuse(input: HeldRequest): void {
     const forwarder = input.kind === "forwarded" ? input.forwarded.from : undefined;
     const code = forwarder === undefined ? "QUORUM_NOT_MET" : "UNAVAILABLE";
-    const reason = this.#deps.isGcEpochBehind() ? GC_EPOCH_REASON : this.#deps.layouts.waitReason;
+    const { layouts, clocks, isGcEpochBehind } = this.#deps;
+    const reason = clocks.waitReason ?? (isGcEpochBehind() ? GC_EPOCH_REASON : layouts.waitReason);
     const failure = failed(code, reason, { needed: 1, got: 0 });
     this.#deps.reject(requestOf(input), forwarder, failure);
   }

@@ -111,7 +111,7 @@ import { partitionsWhere } from "./quorums.ts";
 
 export class Node {
   readonly id: NodeId;
-  readonly generation: number;
+  generation: number;
   /** Schedules all background work, including that of the host. */
   readonly background: BackgroundScheduler;
   readonly #effects: Effects<Message, CoreEvent>;
@@ -284,6 +284,12 @@ export class Node {
   /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
   leave(now: Instant): void {
     this.#peerEvents.leave(now);
+  }
+
+  /** Only for a node that stores no generation, and has no data yet. */
+  raiseGeneration(now: Instant, generation: number): void {
+    this.generation = generation;
+    this.#membership.raiseGeneration(now, generation);
   }
 
   /**
@@ -561,6 +567,7 @@ export class Node {
       id,
       r: this.#deps.config.r,
       w: this.#deps.config.w,
+      sloppyQuorums: this.#deps.config.sloppyQuorums,
       disconnected: layout.nodes.flatMap((peer) =>
         peer.id === id || this.isConnected(peer.id) ? [] : [peer.id],
       ),
@@ -703,6 +710,11 @@ export class Node {
   get layoutWaitReason(): string | undefined {
     const { freshness } = this.#layouts;
     return freshness.isKnown ? undefined : freshness.waitReason;
+  }
+
+  /** The same for a node whose clock its peers contradict. */
+  get clockWaitReason(): string | undefined {
+    return this.#clocks.waitReason;
   }
 
   get isLayoutBehind(): boolean {
@@ -858,6 +870,7 @@ export class Node {
       config,
       deadlines: this.#deadlines,
       layouts: this.#layouts.freshness,
+      clocks: this.#clocks,
       isGcEpochBehind: () => this.#tombstoneGc.isGcEpochBehind,
       hasCapacity: (now, timeoutMs) => this.#coordinator.hasCapacity(now, timeoutMs),
       makeRoom: (now) => this.#coordinator.makeRoom(now),

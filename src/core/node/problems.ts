@@ -25,6 +25,7 @@ export type ProblemCode =
   | "logs-recovering"
   | "rows-damaged"
   | "clock-wrong"
+  | "quorums-differ"
   | "disk-slow"
   | "write-stall"
   | "certificate-expired"
@@ -99,6 +100,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "logs-recovering": kind("warning", "LogsRecovering", "See gramme log-recovery status."),
   "rows-damaged": kind("warning", "RowsDamaged", "Run gramme repair, and check the disk."),
   "clock-wrong": kind("warning", "ClockWrong", "Check the time synchronization of the machine."),
+  "quorums-differ": kind("warning", "QuorumsDiffer", "Start all nodes with the flag, or none."),
   "disk-slow": kind("warning", "DiskSlow", "Check the disk and its I/O limits."),
   "write-stall": kind("warning", "WriteStall", "Write less, or add nodes."),
   "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),

@@ -13,6 +13,7 @@ import type { Socket } from "node:net";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
+import type { GatewayHost } from "./session/keyspace.ts";
 import { retainable } from "../../core/base/bytes.ts";
 import {
   type SocketEnv,
@@ -85,6 +86,7 @@ const SUBSCRIBE_MODE_ERROR = new ErrorReply(
 );
 /** The commands that do not depend on the settings of any bucket. `AUTH` can select one. */
 const STARTUP_COMMANDS = /^(?:ping|info|quit|client\|.*)$/;
+const STARTUP_POLL_MS = 20;
 const NO_REPLY = new PushReply([]);
 const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
 
@@ -118,8 +120,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #isSocketWritable: () => boolean;
   /** Whether `session.afterReply` is running. */
   #isSettling = false;
-  /** Set while the next command waits for the node to learn the layout. */
-  #endLayoutWait: (() => void) | undefined = undefined;
+  /** Set while the next command waits for the node to learn the layout or the time. */
+  #startupTimer: NodeJS.Timeout | undefined = undefined;
   #isBlocked = false;
   #isAdmitted = false;
   #isServing = false;
@@ -203,7 +205,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   onClose(): void {
-    this.#endLayoutWait?.();
+    clearInterval(this.#startupTimer);
     this.#account.close();
     this.#session.isClosing = true;
     this.#session.server.blocked.unblock(this.#session);
@@ -302,7 +304,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.#enqueueReply(next);
       return true;
     }
-    if (this.#waitsForLayout(next) || !this.#canStart(next)) {
+    if (this.#waitsForStartup(next) || !this.#canStart(next)) {
       if (this.#waiting === undefined) this.#waitingBytes = bytesOfArgs(next);
       this.#waiting = next;
       return false;
@@ -351,24 +353,19 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
    * A command that waits too long also ends its connection. The commands after a refused `SELECT`
    * or `MULTI` would otherwise run in the wrong database, or outside of their transaction.
    */
-  #waitsForLayout({ command }: Invocation<RedisCommand>): boolean {
+  #waitsForStartup({ command }: Invocation<RedisCommand>): boolean {
     const { host } = this.#session.server;
-    const reason = host.node.layoutWaitReason;
-    if (reason === undefined || STARTUP_COMMANDS.test(command.name)) return false;
-    if (this.#endLayoutWait !== undefined) return true;
-    const timer = setTimeout(() => {
+    if (waitReasonOf(host) === undefined || STARTUP_COMMANDS.test(command.name)) return false;
+    const endsAt = performance.now() + host.requestTimeoutMs;
+    this.#startupTimer ??= setInterval(() => {
+      const reason = waitReasonOf(host);
+      if (reason !== undefined && performance.now() < endsAt) return;
+      clearInterval(this.#startupTimer);
+      this.#startupTimer = undefined;
+      if (reason === undefined) return this.#deps.socketEnv.tick.addInput(this.#onInput);
       this.#enqueueReply(new ErrorReply(`LOADING ${reason}; connect again, or use another node`));
       this.drain();
-    }, host.requestTimeoutMs);
-    const stopListening = host.onEvent(({ kind }) => {
-      if (kind !== "layout-known") return;
-      this.#endLayoutWait?.();
-      this.#deps.socketEnv.tick.addInput(this.#onInput);
-    });
-    this.#endLayoutWait = () => {
-      clearTimeout(timer);
-      stopListening();
-    };
+    }, STARTUP_POLL_MS);
     return true;
   }
 
@@ -520,4 +517,8 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
   if (target === undefined) return undefined;
   session.redirectedAt = performance.now();
   return new ErrorReply(`MOVED ${slot} ${formatAddress(target)}`);
+}
+
+function waitReasonOf({ node }: GatewayHost): string | undefined {
+  return node.layoutWaitReason ?? node.clockWaitReason;
 }

@@ -150,7 +150,8 @@ export class BulkDataService {
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
-    if (request.kind !== "pubsub-request" && this.#host.node.layoutWaitReason !== undefined) {
+    const { layoutWaitReason, clockWaitReason } = this.#host.node;
+    if (request.kind !== "pubsub-request" && (layoutWaitReason ?? clockWaitReason) !== undefined) {
       return this.#reject(request, requester, "busy");
     }
     if (request.kind === "versions-request") {

@@ -32,6 +32,7 @@ import type { NodeEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
 import { collectionBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
 import type { NodeLog } from "../runtime/node-log.ts";
+import { watchLostPartitions } from "./lost-partitions.ts";
 
 export interface CreatedNode {
   readonly host: Host;
@@ -57,7 +58,10 @@ export function createNode(
 ): CreatedNode {
   const { host, advertise } = createHost(settings, env, port, storage, layout);
   if (env.onEvent !== undefined) host.onEveryEvent(env.onEvent);
-  if (storage !== undefined) watchBoot(host, storage);
+  if (storage === undefined) {
+    watchGeneration(host);
+    watchLostPartitions(host);
+  } else watchBoot(host, storage);
   return { host, advertise, storage };
 }
 
@@ -120,6 +124,21 @@ function watchBoot(host: Host, storage: NodeStorage): void {
           "with a new identity",
       );
     });
+  });
+}
+
+/**
+ * Without a data directory, the generation is the time of the start, so a wrong clock can put it
+ * below that of an earlier boot. A node that already has data has been replaced instead.
+ */
+function watchGeneration(host: Host): void {
+  const stopListening = host.onEvent((event) => {
+    if (event.kind === "partitions-refilled") stopListening();
+    if (event.kind !== "connection-rejected") return;
+    const known = detectNewerBoot(event, host.id, host.generation)?.generation ?? 0;
+    if (known <= host.generation) return;
+    stopListening();
+    host.input((node, now) => node.raiseGeneration(now, known + 1));
   });
 }
 

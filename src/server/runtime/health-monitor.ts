@@ -67,6 +67,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
   r: LEVEL,
   w: LEVEL,
+  sloppyQuorums: v.boolean(),
   disconnected: NAMES,
   full: v.nullable(v.picklist(["disk", "memory"])),
   isDiskSlow: v.boolean(),

@@ -163,6 +163,7 @@ export type NodeQueries = Pick<
   | "isStaleDataHandedOver"
   | "layoutReport"
   | "layoutWaitReason"
+  | "clockWaitReason"
   | "load"
   | "openRequests"
   | "wall"
@@ -234,7 +235,6 @@ export interface Transport {
  */
 export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask {
   readonly id: NodeId;
-  readonly generation: number;
   readonly startedAt: number = performance.now();
   readonly log: NodeLog;
   readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
@@ -310,7 +310,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.id = deps.id;
     this.log = deps.log;
     this.slowRequests = new SlowRequests(deps.id);
-    this.generation = deps.generation;
     this.#tick = deps.tick;
     this.#tick.first = this;
     this.#drainMs = deps.drainMs;
@@ -413,6 +412,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** The node's reports. Their clock is `performance.now()`. Use `input` for everything else. */
   get node(): NodeQueries {
     return this.#node;
+  }
+
+  get generation(): number {
+    return this.#node.generation;
   }
 
   /** Returns the node's wall time. Use it in place of `Date.now()` for anything that is stored. */

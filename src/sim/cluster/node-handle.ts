@@ -133,6 +133,10 @@ export class NodeHandle {
     return this.#deps.host.awaitsLayout;
   }
 
+  get awaitsTime(): boolean {
+    return this.#deps.host.awaitsTime;
+  }
+
   get latestWallMs(): number {
     return this.#deps.host.latestWallMs;
   }

@@ -256,6 +256,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.layoutWaitReason !== undefined;
   }
 
+  get awaitsTime(): boolean {
+    return this.#node?.clockWaitReason !== undefined;
+  }
+
   get hasLayoutVote(): boolean {
     return this.#node?.layoutReport().hasVote === true;
   }

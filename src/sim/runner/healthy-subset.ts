@@ -65,12 +65,14 @@ export class HealthySubset {
 
   /**
    * Removes nodes with a pending restore check, which may need the excluded nodes to finish. A new
-   * disk needs them too, to learn the layout, unless half of the nodes are left.
+   * disk needs them too, to learn the layout, unless most nodes are left. So do nodes that have
+   * started with clocks that disagree.
    */
   excludeRestoring(): void {
     this.members = this.members.filter((id) => !this.#sim.isCheckingRestore(id));
+    if (this.members.some((id) => this.#sim.node(id).awaitsTime)) this.members = [];
     const { length } = this.members;
-    if (length > 1 && 2 * length >= this.#sim.layout.nodes.length) return;
+    if (length > 1 && 2 * length > this.#sim.layout.nodes.length) return;
     this.members = this.members.filter((id) => !this.#sim.node(id).awaitsLayout);
   }
 

@@ -11,7 +11,7 @@
 import type { Instant } from "../../base/instant.ts";
 import { CLOCK_TOLERANCE_MS, type ClockReading, type WallTime } from "../../base/wall-time.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 
 export interface ClockAgreementDeps {
@@ -36,6 +36,7 @@ interface Measurement extends Bounds {
   readonly askedAt: Instant;
 }
 
+const NO_TIME = "cannot tell the time, because the clocks of the nodes that it reaches disagree";
 const ANY_TIME = Number.NEGATIVE_INFINITY;
 
 export class ClockAgreement implements Subsystem {
@@ -86,12 +87,21 @@ export class ClockAgreement implements Subsystem {
     if (this.#measurements.get(node)?.peer === peer) this.#measurements.delete(node);
   }
 
+  /** Without an agreed time, a node serves only if most clocks that it reaches are near its own. */
+  get waitReason(): string | undefined {
+    const { wall, self } = this.#deps;
+    const own = wall.ownOrigin;
+    if (wall.isAgreed || own === undefined) return undefined;
+    const far = [...this.#measurements.values()].filter((each) => isFar(own, clamp(own, each)));
+    if (2 * far.length <= this.#measurements.size) return undefined;
+    return `${nodeName(self)} ${NO_TIME}; correct the clocks, or start the other members`;
+  }
+
   /** The end of a sentence about this node's clock. Empty if it has no problem. */
   get problem(): string {
     const { isAgreed, isClockWrong, offsetMs } = this.#deps.wall;
-    if (!isAgreed && this.#majorityBounds(ANY_TIME) !== undefined) {
-      return "cannot tell the time, because the clocks of the nodes that it reaches disagree";
-    }
+    if (this.waitReason !== undefined) return NO_TIME;
+    if (!isAgreed && this.#majorityBounds(ANY_TIME) !== undefined) return NO_TIME;
     if (!isClockWrong) return "";
     const seconds = Math.round(Math.abs(offsetMs) / 1_000);
     const side = offsetMs > 0 ? "ahead of" : "behind";

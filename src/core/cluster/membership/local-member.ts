@@ -60,6 +60,10 @@ export class LocalMember {
     };
   }
 
+  raiseGeneration(generation: number): void {
+    this.#sender = { ...this.#sender, generation };
+  }
+
   leave(): void {
     this.#hasLeft = true;
   }

@@ -249,6 +249,12 @@ export class Membership implements Subsystem {
     return { state, generation, incarnation, address, sinceMs };
   }
 
+  raiseGeneration(now: Instant, generation: number): void {
+    const { self } = this.#env;
+    self.raiseGeneration(generation);
+    this.#gossiper.broadcast(now, self.update);
+  }
+
   /** Whether this generation of another node, or a later one, is marked dead or left. */
   isDown(id: NodeId, generation: number): boolean {
     const member = this.#env.members.get(id);

@@ -423,6 +423,7 @@ export class ClusterLayout implements Subsystem {
         return this.#refill.onRequest(from, message);
       case "refill-response":
         this.onPeerEpoch(now, from, message.epoch);
+        if (!message.isNewCluster) this.#freshness.onExistingCluster(now);
         this.#refill.onResponse(now, from, message);
         return this.#receiver.startRefills(now);
       case "progress-report":

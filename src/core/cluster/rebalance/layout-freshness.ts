@@ -4,12 +4,12 @@
  * connected, and have heard from enough nodes. The counts include this node.
  *
  *                            at once          after a short grace period
- *     new or restored disk   all nodes        half of the nodes, and at least two
+ *     new or restored disk   all nodes        a majority, or half of an existing cluster
  *     its own disk           a majority       none
  *
  * A node with its own disk is like one that is cut off, and serves with the settings that it has.
  * A new or restored disk has no such settings. The first peer to connect may be empty too, so the
- * others get time to connect. If half of the nodes know no later layout, the cluster is new.
+ * others get time to connect. If most of the nodes know no later layout, the cluster is new.
  *
  * A disk counts as the node's own once it has taken part in the cluster. That is remembered in rows
  * that are stamped with the node's actor ID (see `system-rows.ts`). A node takes a new actor when
@@ -55,6 +55,7 @@ export class LayoutFreshness {
   /** The peers that connected with a later epoch than this node has adopted. */
   readonly #ahead: Map<NodeId, number> = new Map();
   #isKnown: boolean;
+  #isExistingCluster = false;
   #graceEndsAt: Instant = NEVER;
   #isGraceOver = false;
   #stampAt: Instant = NEVER;
@@ -105,6 +106,12 @@ export class LayoutFreshness {
     this.advance(now);
   }
 
+  /** Call this when a peer reports that the cluster is not new. */
+  onExistingCluster(now: Instant): void {
+    this.#isExistingCluster = true;
+    this.advance(now);
+  }
+
   /** A new or restored disk keeps waiting for the peer's layout. */
   onPeerLost(now: Instant, peer: NodeId): void {
     if (this.#isKnown || this.#hasOwnDisk) this.#ahead.delete(peer);
@@ -140,7 +147,8 @@ export class LayoutFreshness {
   #checkKnown(now: Instant): void {
     const count = this.#nodes.length;
     const heard = count - this.#unheard.length;
-    const hasMinimum = this.#hasOwnDisk || (heard > 1 && 2 * heard >= count);
+    const exists = this.#isExistingCluster || this.#layout().epoch > 1;
+    const hasMinimum = this.#hasOwnDisk || (heard > 1 && 2 * heard >= count + (exists ? 0 : 1));
     const graceEndsAt = Math.min(this.#graceEndsAt, now + PEER_CONTACT_GRACE_MS);
     this.#graceEndsAt = hasMinimum ? graceEndsAt : NEVER;
     this.#isGraceOver = now >= this.#graceEndsAt;

@@ -338,8 +338,8 @@ export class Refill {
     const peers = [...this.#inventories.values()];
     // The workers of a node lose their disk together, so they count as one.
     const { size } = new Set([this.#deps.self, ...this.#inventories.keys()].map(nodeOf));
-    const isHalf = size > 1 && 2 * size >= this.#deps.layout().workers.size;
-    return isHalf && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
+    const isMost = size > 1 && 2 * size > this.#deps.layout().workers.size;
+    return isMost && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
   }
 
   #complete(now: Instant, candidates: readonly number[], without: readonly NodeId[]): void {

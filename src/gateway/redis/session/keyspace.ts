@@ -42,7 +42,6 @@ export type GatewayHost = Pick<
   | "log"
   | "wallMs"
   | "node"
-  | "onEvent"
   | "requestTimeoutMs"
 >;
 
