@@ -247,8 +247,9 @@ test("host: stopping completes open requests and fails later ones", async () => 
   await cluster.stop();
 });
 
-test("host: peers reconnect to a node that restarts at the same address", async () => {
-  const cluster = await LocalCluster.start();
+test("host: peers reconnect to a restarted node without waiting for their backoff", async () => {
+  const limits = { reconnectDelayMsMin: 60_000, reconnectDelayMsMax: 60_000 };
+  const cluster = await LocalCluster.start({ settings: { limits } });
   await put(cluster.nodes[0]!.host, "a", BYTES);
   await cluster.nodes[1]!.stop();
   await put(cluster.nodes[0]!.host, "b", BYTES);

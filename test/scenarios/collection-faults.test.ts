@@ -7,6 +7,7 @@ import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/storage/row.ts";
+import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";
@@ -254,7 +255,7 @@ test("collection faults: a majority suffices to empty a damaged chunk that has n
   const chunk = chunksOf(sim, first).at(-1)!;
   sim.node(first).stop();
   sim.node(first).restart();
-  sim.runFor(1_000);
+  sim.runFor(CONNECT_MS + 1_000);
   assert.ok(sim.node(first).damage(chunk));
   sizeOf(sim);
   assert.ok(!sim.node(first).isDamaged(chunk));

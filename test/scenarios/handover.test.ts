@@ -88,9 +88,10 @@ function eventOf(
   return { kind: "swap", expected, value: `${Number(expected ?? 0) + 1}`, isDone: true, ...times };
 }
 
-function restartEach(sim: Simulation, stopped: Set<string>): void {
+/** With `lateMs`, one peer connects to each returning node this much later than the others. */
+function restartEach(sim: Simulation, stopped: Set<string>, lateMs = 0): void {
   const pauseMs = 40 * sim.network.options.delayMs;
-  for (const id of sim.nodes) {
+  for (const [at, id] of sim.nodes.entries()) {
     stopped.add(id);
     sim.node(id).leave();
     assert.ok(sim.runUntil(() => sim.openRequests(id) === 0, { within: 2_000 }));
@@ -98,8 +99,12 @@ function restartEach(sim: Simulation, stopped: Set<string>): void {
     sim.runFor(pauseMs / 4);
     sim.node(id).stop();
     sim.runFor(pauseMs);
+    const late = sim.nodes.at(at - 1 - (sim.settings.seed % 2))!;
+    const cut = lateMs > 0 ? sim.network.partition([id], [late]) : undefined;
     sim.node(id).restart();
     stopped.delete(id);
+    sim.runFor(lateMs);
+    cut?.heal();
     sim.runFor(pauseMs);
   }
 }
@@ -122,6 +127,15 @@ for (const mode of ["overwrite", "linearizable"] as const) {
         assert.deepEqual(problemsOf({ seed, mode, nodes, delayMs }, restartEach), []);
       }
     });
+
+    test(`handover: a late connection among ${nodes} nodes changes no reply in mode ${mode}`, () => {
+      for (const [seed, lateMs] of [700, 700, 2_000, 2_000].entries()) {
+        const problems = problemsOf({ seed, mode, nodes, delayMs: 5 }, (sim, stopped) => {
+          restartEach(sim, stopped, lateMs);
+        });
+        assert.deepEqual(problems, [], `seed ${seed}`);
+      }
+    });
   }
 
   test(`handover: adding and removing nodes changes no reply in mode ${mode}`, () => {
@@ -137,6 +151,9 @@ const BUGS = {
   "grants with open writes": () => {
     return patchMethod(Coordinator.prototype, "busyRoles", () => () => new Set<number>());
   },
+  "coordinates before its peers have connected": () => {
+    return patchMethod(Handover.prototype, "isConnecting", () => () => false);
+  },
   "shows an incomplete overwrite": () => {
     return patchMethod(Coordinator.prototype, "awaitOverwrite", () => () => false);
   },
@@ -147,7 +164,8 @@ for (const [bug, apply] of Object.entries(BUGS)) {
     const undo = apply();
     try {
       const isFound = Array.from({ length: 100 }).some((_, seed) => {
-        const problems = problemsOf({ seed, mode: "overwrite", nodes: 5, delayMs: 2 }, restartEach);
+        const setup = { seed, mode: "overwrite", nodes: 5, delayMs: 2 } as const;
+        const problems = problemsOf(setup, (sim, stopped) => restartEach(sim, stopped, 700));
         return problems.some((problem) => problem.endsWith("violated"));
       });
       assert.ok(isFound);

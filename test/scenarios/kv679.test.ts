@@ -7,6 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 import { Scenario } from "../support/scenario.ts";
@@ -42,7 +43,8 @@ function dataloss_fb(): void {
   scenario.put("n1", "joe");
   scenario.connectOnly("n1", "n2");
   scenario.loseData("n1");
-  // The refill restores the first of the three dots.
+  // The refill restores the first of the three dots, and n1 stops waiting for n3 to connect.
+  scenario.sim.runFor(CONNECT_MS);
   const { context } = scenario.get("n1");
   scenario.put("n1", "anne", { context });
   scenario.connectAll();
@@ -66,6 +68,7 @@ function dataloss_fb2(): void {
   scenario.sim.runUntil(() => !scenario.sim.node("n1").awaitsLayout, { within: 1_000 });
   scenario.get("n2", two);
   scenario.connectOnly("n1", "n4");
+  scenario.sim.runFor(CONNECT_MS);
   scenario.get("n1", two);
   scenario.put("n1", "emma", two);
   scenario.connectAll();

@@ -198,10 +198,16 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#connect();
   }
 
-  /** Closes the connection to an earlier boot at the same address, which may be half open. */
+  /**
+   * Closes the connection to an earlier boot at the same address, which may be half open. Without
+   * one, it dials at once, because the peer cannot take its keys back until it is connected.
+   */
   onBootSeen({ generation, address }: HandshakeMessage): void {
     if (generation <= this.#generation || address !== this.address) return;
-    this.#connection?.destroy("the peer has restarted");
+    if (this.#connection !== undefined) return this.#connection.destroy("the peer has restarted");
+    if (!this.#isMember || this.#dialer.isDialing) return;
+    this.#dialer.reset("the peer has restarted");
+    this.#connect();
   }
 
   sendEndpoints(endpoints: readonly MemberEndpoint[]): void {

@@ -67,7 +67,7 @@ import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
 import { firstResponsive, ForwardOperation } from "./forward.ts";
-import { HandoverWait, hasLocalRole, roleOfRequest } from "./handover-wait.ts";
+import { HandoverWait, hasLocalRole, isConnecting, roleOfRequest } from "./handover-wait.ts";
 import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
@@ -643,6 +643,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       admitted.onOutcome === undefined && needsCoordinator(this.layout(), request, admitted);
     const lacksRole =
       needsRole && !this.roles.holds(roleOfRequest(admitted), hasLocalRole(request, admitted));
+    if (lacksRole && !admitted.runsHere && isConnecting(now, this, admitted)) {
+      return new ForwardOperation(this, { ...admitted, passesOn: true });
+    }
     if (lacksRole && this.#isHandedOver(now, admitted)) {
       return new ForwardOperation(this, { ...admitted, mayGoBack: true });
     }

@@ -79,12 +79,13 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    const { regions, replicas, request, timer, mayGoBack } = this.admitted;
+    const { regions, replicas, request, timer, mayGoBack, passesOn } = this.admitted;
     timer.begin(now, "forward");
     this.#tried = ~(regions?.coordinators ?? -1);
-    // A linearizable request that was forwarded here moves only onward, so it cannot circle.
-    // It goes back only after a long wait for an election, which its timeout limits.
-    if (request.forwarded && request.mode === "linearizable" && mayGoBack !== true) {
+    // A request that was forwarded here is passed only onward, so it cannot circle. It goes back
+    // only after a long wait for an election, which its timeout limits.
+    const movesOnward = passesOn === true || request.mode === "linearizable";
+    if (request.forwarded && movesOnward && mayGoBack !== true) {
       this.#tried |= (1 << replicas.indexOf(this.env.self)) - 1;
     }
     this.#tryNext(now);

@@ -13,6 +13,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { roleOf, type RoleWaiter } from "../../protocol/coordinator-role.ts";
 import { failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
+import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its remaining time. It needs the rest for replication. */
@@ -22,9 +23,11 @@ const SILENCE_RATIO_MIN = 1 / 8;
 
 export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
   #since: Instant = 0;
+  #wasAlone = false;
 
   start(now: Instant): void {
     this.#since = now;
+    this.#wasAlone = this.#isAlone;
     this.onGrant(now);
   }
 
@@ -38,13 +41,15 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
   onGrant(now: Instant): void {
     const { env, admitted } = this;
     if (now >= admitted.deadlineAt) return this.expire(now);
+    if (this.#wasAlone && !this.#isAlone) return env.restart(now, admitted.id);
     const { requestTimeoutMs, fallbackDelayMs } = env.config;
     const leftMs = admitted.deadlineAt - this.#since;
     const patienceMs = Math.min(leftMs, requestTimeoutMs) / 2;
     const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
+    const silenceMs = this.#wasAlone ? patienceMs : fallbackDelayMs;
     const runAt = canConflict(admitted.request)
       ? silentSince + Math.max(patienceMs, requestTimeoutMs * SILENCE_RATIO_MIN)
-      : Math.min(silentSince + fallbackDelayMs, this.#since + patienceMs);
+      : Math.min(silentSince + silenceMs, this.#since + patienceMs);
     if (now >= runAt) {
       return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
     }
@@ -68,6 +73,12 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
 
   onLost(): void {}
 
+  /** Whether no other replica is connected. The request is routed again once one is. */
+  get #isAlone(): boolean {
+    const { self, liveness } = this.env;
+    return this.admitted.replicas.every((node) => node === self || !liveness.isConnected(node));
+  }
+
   protected abandonPending(): void {
     this.env.roles.stopWaiting(roleOfRequest(this.admitted), this);
   }
@@ -76,6 +87,16 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
 /** Whether the request could conflict with one that another node coordinates at the same time. */
 export function canConflict({ operation, mode }: ClientRequest): boolean {
   return mode !== "linearizable" && !isReadOnly(operation);
+}
+
+/** Such a node cannot claim the role from its holder, so it passes the request on if it can. */
+export function isConnecting(
+  now: Instant,
+  env: CoordinatorEnv,
+  admitted: AdmittedRequest,
+): boolean {
+  const isLocal = hasLocalRole(admitted.request, admitted);
+  return env.roles.isConnecting(now, roleOfRequest(admitted), isLocal);
 }
 
 export function roleOfRequest({ rowId, request }: AdmittedRequest): number {

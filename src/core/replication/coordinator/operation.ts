@@ -76,7 +76,7 @@ export interface AdmittedRequest {
   readonly needsIndex?: true;
   /** Set if this node coordinates the request although it would prefer to forward it. */
   readonly runsHere?: boolean;
-  /** Set if this replica cannot lead the commit log, so that the later replicas are tried too. */
+  /** Set if this replica should not coordinate now, so that the later replicas are tried too. */
   readonly passesOn?: boolean;
   /** Set if the request may go to an earlier replica, even if it was forwarded here. */
   readonly mayGoBack?: boolean;

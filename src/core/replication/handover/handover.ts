@@ -29,6 +29,8 @@ import type { HandoverEnvelope, HandoverMessage } from "./messages.ts";
 const RESEND_MS = { min: 25, max: 1_000 };
 /** The interval of a poll or resend is this fraction of the time waited so far. */
 const BACKOFF_RATIO = 1 / 8;
+/** The time that the other replicas get to connect to a node, after its first peer has. */
+export const CONNECT_MS = 3_000;
 const ID_START_MAX: number = 2 ** 48;
 
 export interface HandoverDeps {
@@ -108,6 +110,14 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     this.#role(role).waiters.delete(waiter);
   }
 
+  isConnecting(now: Instant, role: number, isLocal: boolean): boolean {
+    if (now >= this.#firstContactAt + CONNECT_MS) return false;
+    for (const node of this.#role(role).missing.keys()) {
+      if (!this.#peers.has(node) && (!isLocal || this.#isNear(node))) return true;
+    }
+    return false;
+  }
+
   successorOf(now: Instant, role: number): NodeId | undefined {
     const successor = this.#successors.get(role);
     if (successor === undefined || !this.#isRecent(now, successor.at)) return undefined;
@@ -142,13 +152,15 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
         this.#require(state, layout.holders(partitionOf(role)).all);
       }
     }
+    const isFirstConnection = !this.#peers.has(node);
     this.#peers.set(node, new Peer());
     for (const [role, { missing }] of this.#roles) {
       if (missing.has(node) || layout.isHolder(node, partitionOf(role))) {
         missing.set(node, this.#nextId);
       }
     }
-    this.#claimPreferred(now, [node], () => true);
+    const nodes = isFirstConnection ? [...this.#peers.keys()] : [node];
+    this.#claimPreferred(now, nodes, () => true);
     this.#notify(now, [...this.#roles.keys()]);
   }
 
@@ -255,7 +267,9 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
       if (layout.localOwners(partition, layout.regionOf(self))[0] !== self) continue;
       const isFirst = layout.owners(partition)[0] === self;
       for (const role of rolesOf(partition)) {
+        if (this.isConnecting(now, role, true)) continue;
         for (const node of this.#role(role).missing.keys()) {
+          if (this.#peers.get(node)?.claimed.has(role) === true) continue;
           if (isFirst || this.#isNear(node)) claims.get(node)?.push(role);
         }
       }
