@@ -33,7 +33,7 @@ export class FinalView implements RunView {
   readonly phase: Phase = "done";
   readonly history: readonly HistoryEntry[];
   readonly commandRequests: readonly HistoryEntry[] = [];
-  readonly queueHistory: RunView["queueHistory"] = [];
+  readonly receivedElements: RunView["receivedElements"] = new Map();
   readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[];

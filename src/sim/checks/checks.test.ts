@@ -79,7 +79,7 @@ class ScriptedRun implements RunView {
   phase: Phase = "done";
   readonly history: HistoryEntry[] = [];
   readonly commandRequests: readonly HistoryEntry[] = [];
-  readonly queueHistory: RunView["queueHistory"] = [];
+  readonly receivedElements: RunView["receivedElements"] = new Map();
   readonly journalHistory: RunView["journalHistory"] = { feeds: [], archives: [] };
   readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];

@@ -3,16 +3,16 @@
  *
  *     every read      returns only parts that were written, each at most once
  *     a final read    has every acknowledged part that no command may have removed
- *     a strict read   has those too, and none that an acknowledged removal has followed
+ *     a strict read   has those too, and none that was removed, overwritten or has expired
  *     a list          has its elements in the order of their acknowledged strict pushes
  *     at the end      all replicas have the same rows, and a marker exactly if a chunk is live
  *
  * A text is a key with one part, and a pop is a read that may lack any part. The rules for strict
- * reads skip a write if a replica has lost durable rows of the key since.
+ * reads skip a write if a replica has lost durable rows of the key since. A TTL that may have
+ * passed, or a write of another type, can hide any part until a delete has followed it.
  */
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
 import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
-import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow, rowDigest } from "../../core/storage/row.ts";
 import type { CheckerFactory, RunView } from "../cluster/checker.ts";
@@ -21,6 +21,7 @@ import {
   isCommandKey,
   type KeyCommand,
   type NamedValue,
+  type Period,
   readAll,
   type Reply,
   selectorOf,
@@ -43,6 +44,26 @@ interface Change {
   readonly end?: "first" | "last";
   /** Whether the change has no condition, and was acknowledged. */
   readonly isCertain: boolean;
+}
+
+interface Write {
+  readonly entry: CommandEntry;
+  readonly type: string | undefined;
+  readonly changes: readonly Change[];
+  readonly setsTtl: boolean;
+  /** When the TTL that it sets ends. */
+  readonly expiry: Period | undefined;
+  /** Whether it has certainly set that TTL on an existing key, and done nothing else. */
+  readonly isExpire: boolean;
+}
+
+/** A read of one key, and the writes that were sent before it ended. */
+interface Read {
+  readonly key: string;
+  readonly entry: CommandEntry;
+  readonly parts: readonly NamedValue[];
+  readonly writes: readonly Write[];
+  readonly changes: readonly Change[];
 }
 
 /** Returns the keys of commands whose rows are not in their final state, with the reason. */
@@ -93,7 +114,7 @@ class CollectionsChecker extends CommandChecker {
     const writes = group.flatMap((entry) => {
       return writesOf(entry)
         .filter(([command]) => command.key === key)
-        .map(([command, reply]) => ({ entry, command, changes: changesOf(entry, command, reply) }));
+        .map(([command, reply]) => writeOf(entry, command, reply));
     });
     for (const entry of group) {
       const [command, reply] = stepsOf(entry).find(([step]) => step.key === key) ?? [];
@@ -102,12 +123,9 @@ class CollectionsChecker extends CommandChecker {
       const changes = earlier.flatMap((write) => write.changes);
       const isWhole = JSON.stringify(command) === JSON.stringify(readAll(key));
       const problems = findPhantoms(reply, changes, isWhole);
-      // An expiry removes concurrent parts too, and so does a concurrent write of another type.
-      const types = new Set(earlier.flatMap((write) => typeOf(write.command) ?? []));
-      const mayExpire = earlier.some((write) => setsTtl(write.command));
-      if (types.size <= 1 && !mayExpire && !this.mayBeEvicted(entry, key)) {
-        problems.push(...this.#findRemoved(key, entry, reply, changes));
-        if (isWhole) problems.push(...this.#findMissing(key, entry, reply, changes));
+      if (!this.mayBeEvicted(entry, key)) {
+        const read = { key, entry, parts: partsOf(reply), writes: earlier, changes };
+        problems.push(...this.#findRemoved(read), ...(isWhole ? this.#findMissing(read) : []));
       }
       for (const problem of problems) {
         this.violations.push(`${key}: the read at ${entry.call.invokedAt} ms ${problem}`);
@@ -115,22 +133,25 @@ class CollectionsChecker extends CommandChecker {
     }
   }
 
-  #findMissing(key: string, read: CommandEntry, reply: Reply, all: readonly Change[]): string[] {
-    const names = partsOf(reply).map(([name]) => name);
-    const isFinal = read.call.r === "all";
-    return all.flatMap(({ entry, kind, name, isCertain }) => {
-      if (kind !== "put" || !isCertain || !(isFinal || this.#sees(read, entry))) return [];
+  #findMissing(read: Read): string[] {
+    const { changes: all } = read;
+    const { isFinal } = read.entry;
+    const names = read.parts.map(([name]) => name);
+    const visible = read.writes.filter(({ entry }) => isFinal || this.sees(read.entry, entry));
+    const due = visible.flatMap((write) => (this.#mayBeHidden(write, read) ? [] : write.changes));
+    return due.flatMap(({ entry, kind, name, isCertain }) => {
+      if (kind !== "put" || !isCertain) return [];
       const mayBeRemoved = all.some((other) => {
         const isEarlier = other.entry.status === "ok" && other.entry.endedAt < entry.sentAt;
         return removes(other, name!) && !isEarlier;
       });
-      const isIntact = !this.hasLoss(key, entry, read);
+      const isIntact = !this.hasLoss(read.key, entry, read.entry);
       if (mayBeRemoved || !this.counts(isFinal || isIntact)) return [];
       const part = `"${name}" of the write at ${entry.call.invokedAt} ms`;
       if (!names.includes(name!)) return `lacks ${part}`;
       const isMisplaced = all.some((later) => {
         const at = names.indexOf(later.name!);
-        if (!later.end || !later.isCertain || at < 0 || !this.#sees(later.entry, entry)) {
+        if (!later.end || !later.isCertain || at < 0 || !this.sees(later.entry, entry)) {
           return false;
         }
         return later.end !== (at < names.indexOf(name!) ? "first" : "last");
@@ -139,31 +160,92 @@ class CollectionsChecker extends CommandChecker {
     });
   }
 
-  #findRemoved(key: string, read: CommandEntry, reply: Reply, all: readonly Change[]): string[] {
-    const names = new Set(all.flatMap(({ kind, name }) => (kind === "put" ? name! : [])));
-    return [...names].flatMap((name) => {
-      const related = all.filter((change) => (change.name ?? name) === name);
-      const puts = related.filter(({ kind }) => kind === "put");
-      const removal = related.find(({ kind, isCertain, entry }) => {
-        if (kind !== "remove" || !isCertain) return false;
-        // A removal covers only live dots, so it may rely on an earlier removal.
-        const before = related.filter((other) => other.entry.sentAt <= entry.endedAt);
-        if (!before.every((other) => this.#sees(read, other.entry))) return false;
-        return puts.every((put) => this.#sees(entry, put.entry));
-      });
-      if (removal === undefined) return [];
-      if (!this.counts(!puts.some(({ entry }) => this.hasLoss(key, entry, read)))) return [];
-      if (!partsOf(reply).some(([each]) => each === name)) return [];
-      return `has "${name}", which was removed at ${removal.entry.call.invokedAt} ms`;
+  /** An expiry removes concurrent parts too, and so does a concurrent write of another type. */
+  #mayBeHidden(write: Write, read: Read): boolean {
+    const hiding = read.writes.filter((other) => {
+      return (other.type ?? write.type) !== write.type || mayHaveExpired(other, read.entry);
+    });
+    if (hiding.length === 0) return false;
+    if (hiding.some(({ entry }) => this.hasLoss(read.key, entry, read.entry))) return true;
+    return !read.changes.some((change) => {
+      if (change.name !== undefined || !this.sees(write.entry, change.entry)) return false;
+      return this.#covers(change, hiding, read.writes, read);
     });
   }
 
-  /** Whether the quorum of a command overlaps that of a write that was acknowledged before it. */
-  #sees(later: CommandEntry, write: CommandEntry): boolean {
-    if (write.status !== "ok" || write.endedAt >= later.sentAt) return false;
-    const isNear = !isLocalLevel(this.run.config.w) || write.call.region === later.call.region;
-    return isNear && this.isStrict(write);
+  #findRemoved(read: Read): string[] {
+    const all = [...read.changes, ...this.#expiriesOf(read)];
+    const names = new Set(all.flatMap(({ kind, name }) => (kind === "put" ? name! : [])));
+    const isMixed = new Set(read.writes.flatMap(({ type }) => type ?? [])).size > 1;
+    const keepsSiblings = ["siblings", "merge"].includes(read.entry.call.mode);
+    return [...names].flatMap((name) => {
+      const shown = read.parts.find(([each]) => each === name)?.[1];
+      const related = all.filter((change) => (change.name ?? name) === name);
+      const puts = related.filter(({ kind }) => kind === "put");
+      const isSum = puts.some(({ value }) => value === undefined);
+      const isOverwritable = shown !== undefined && !isSum && !(name === "" && keepsSiblings);
+      const sources = isOverwritable ? puts.filter(({ value }) => value === shown) : puts;
+      const removal = related.find((change) => {
+        if (isMixed && change.name !== undefined) return false;
+        return this.#covers(change, sources, isMixed ? all : related, read);
+      });
+      if (removal === undefined || sources.length === 0) return [];
+      const isIntact = !sources.some(({ entry }) => this.hasLoss(read.key, entry, read.entry));
+      if (!this.counts(isIntact) || shown === undefined) return [];
+      return `has "${name}" = ${shown}, which was removed at ${removal.entry.call.invokedAt} ms`;
+    });
   }
+
+  /** Whether the read must see that a change has replaced all of the `earlier` writes. */
+  #covers(
+    { entry, isCertain }: Change,
+    earlier: readonly (Change | Write)[],
+    related: readonly (Change | Write)[],
+    read: Read,
+  ): boolean {
+    if (!isCertain || !earlier.every((other) => this.sees(entry, other.entry))) return false;
+    // A removal finds nothing if the key has expired on its node. A slower clock still shows it.
+    if (read.writes.some((write) => mayHaveExpired(write, entry))) return false;
+    // A removal covers only live dots, so it may rely on an earlier removal.
+    return related.every((other) => {
+      return other.entry.sentAt > entry.endedAt || this.sees(read.entry, other.entry);
+    });
+  }
+
+  /** Returns a removal for each TTL that has passed, unless another write may have ended it. */
+  #expiriesOf({ entry: read, writes }: Read): readonly Change[] {
+    return writes.flatMap((write) => {
+      const { entry, expiry, isExpire } = write;
+      if (!isExpire || expiry!.toMs >= read.period.fromMs) return [];
+      const isLast = writes.every((other) => {
+        if (other === write) return true;
+        if (this.sees(entry, other.entry)) return this.sees(read, other.entry);
+        const onlyAdds = other.changes.every(({ kind, name }) => kind === "put" && name !== "");
+        return onlyAdds && !other.setsTtl && this.sees(other.entry, entry);
+      });
+      return isLast ? ({ entry, kind: "remove", isCertain: true } as const) : [];
+    });
+  }
+}
+
+function mayHaveExpired({ entry, expiry }: Write, { endedAt, period }: CommandEntry): boolean {
+  return expiry !== undefined && entry.sentAt <= endedAt && expiry.fromMs <= period.toMs;
+}
+
+function writeOf(entry: CommandEntry, command: KeyCommand, reply: Reply | undefined): Write {
+  const steps = command.kind === "mutate" ? command.steps : [command];
+  const { fromMs, toMs } = entry.period;
+  const expiries = steps.flatMap((step) => {
+    if (step.kind === "expire-at") {
+      return step.untilMs > 0 ? { fromMs: step.untilMs, toMs: step.untilMs } : [];
+    }
+    const ms = step.kind === "expire-after" ? step.ms : "ttlMs" in step ? step.ttlMs : undefined;
+    return ms === undefined ? [] : { fromMs: fromMs + ms, toMs: toMs + ms };
+  });
+  const [expiry] = expiries.toSorted((one, other) => one.fromMs - other.fromMs);
+  const changes = changesOf(entry, command, reply);
+  const isExpire = expiry !== undefined && changes.length === 0 && (reply?.size ?? 0) > 0;
+  return { entry, type: typeOf(command), changes, setsTtl: setsTtl(command), expiry, isExpire };
 }
 
 function findPhantoms(reply: Reply, changes: readonly Change[], isWhole: boolean): string[] {

@@ -3,14 +3,22 @@ import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import type { RunView } from "../cluster/checker.ts";
 import { keyIn } from "../cluster/clients.ts";
 import { type CommandEntry, groupOf } from "../cluster/commands.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
-import { isSloppy } from "./quorum-sizes.ts";
+import {
+  isSloppy,
+  overlap,
+  type ReplicaCounts,
+  replicasRead,
+  replicasWritten,
+} from "./quorum-sizes.ts";
 
 export abstract class CommandChecker extends BaseChecker {
   protected readonly losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   /** The time from which each key may have been evicted. */
   protected readonly evictedAt: Map<Key, number> = new Map();
+  readonly #quorums: Map<HistoryEntry, readonly ReplicaCounts[] | undefined> = new Map();
 
   constructor(run: RunView) {
     super(run);
@@ -53,9 +61,34 @@ export abstract class CommandChecker extends BaseChecker {
     return times.some((at) => at >= from.invokedAt && at <= to.call.completedAt!);
   }
 
-  /** Whether only replicas can have counted toward the quorums of the command. */
-  protected isStrict({ call }: CommandEntry): boolean {
+  /** Whether the command reads and writes a majority of all replicas, without fallbacks. */
+  protected usesMajorities(entry: CommandEntry): boolean {
+    const replicas = this.run.replicas(entry.call.key).length;
+    return this.#quorumsOf(entry)?.every(([total]) => 2 * total! > replicas) === true;
+  }
+
+  /** Whether the quorums of a command overlap that of a write that was acknowledged before it. */
+  protected sees(later: CommandEntry, write: CommandEntry): boolean {
+    if (write.status !== "ok" || write.endedAt >= later.sentAt) return false;
+    const [own, written] = [this.#quorumsOf(later), this.#quorumsOf(write)];
+    if (own === undefined || written === undefined) return false;
+    return own.every((one) => {
+      return written.every((other) => overlap(this.run, write.call.key, one, other));
+    });
+  }
+
+  /**
+   * Returns the read and the write quorum, unless fallbacks may count toward them. A write needs
+   * both: it may learn of other writes from either, and stores nothing if it finds no change.
+   */
+  #quorumsOf({ call }: CommandEntry): readonly ReplicaCounts[] | undefined {
     const { run } = this;
-    return run.nodes.length === run.layout.ownersEach || !isSloppy(run, call.key, call.mode);
+    if (!this.#quorums.has(call)) {
+      const hasFallbacks = run.nodes.length > run.layout.ownersEach;
+      const isStrict = call.session || !hasFallbacks || !isSloppy(run, call.key, call.mode);
+      const quorums = isStrict ? [replicasRead(run, call), replicasWritten(run, call)] : undefined;
+      this.#quorums.set(call, quorums);
+    }
+    return this.#quorums.get(call);
   }
 }

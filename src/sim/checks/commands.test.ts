@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { keyIn } from "../cluster/clients.ts";
-import { type Command, readAll, type Reply } from "../cluster/commands.ts";
+import { type Command, readAll, type Reply, type Step } from "../cluster/commands.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import { collections } from "./collections.ts";
@@ -12,6 +12,8 @@ import { serializability } from "./serializability.ts";
 
 /** A command that overlaps was sent before the previous one had ended. */
 type Event = readonly [command: Command, result: Reply | "fail" | "info", overlaps?: true];
+
+const LEVELS = { r: "default", w: "default" };
 
 /** Checks commands that start one second apart and take 10 ms each. */
 function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
@@ -29,7 +31,14 @@ function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
         sentAt: overlaps ? at - 1 : at,
         endedAt: at,
         token: undefined,
-        call: { mode, key: keyIn(mode, "k"), invokedAt: fromMs, completedAt: toMs } as HistoryEntry,
+        isFinal: false,
+        call: {
+          ...LEVELS,
+          mode,
+          key: keyIn(mode, "k"),
+          invokedAt: fromMs,
+          completedAt: toMs,
+        } as HistoryEntry,
       });
     }
     const checker = factory(sim);
@@ -94,4 +103,37 @@ test("collections: after an unknown outcome, a key has a value that was written"
   };
   assert.deepEqual([violationsOf("old"), violationsOf("new")], [0, 0]);
   assert.deepEqual([violationsOf("other"), violationsOf()], [1, 1]);
+});
+
+const inCollections = (...events: Event[]): number => checkWith(collections)(...events).violations;
+const mutate = (step: Step): Event => [
+  { kind: "mutate", key: "k", type: "hash", steps: [step] },
+  { size: 1 },
+];
+const setField = (value: string): Event =>
+  mutate({ kind: "put", name: "f", value, when: "always" });
+const fields = (...values: string[]): Event => [
+  readAll("k"),
+  { size: values.length, parts: values.map((value) => ["f", value]) },
+];
+
+test("collections: an overwritten value does not return after an unknown outcome", () => {
+  const writes: Event[] = [setField("a"), setField("b"), [setField("c")[0], "info"]];
+  assert.deepEqual(
+    ["a", "b", "c"].map((value) => inCollections(...writes, fields(value))),
+    [1, 0, 0],
+  );
+});
+
+test("collections: a part stays until its TTL has passed, and no longer", () => {
+  const after = (ms: number, read: Event): number =>
+    inCollections(setField("a"), mutate({ kind: "expire-after", ms }), read);
+  assert.deepEqual([after(5_000, fields("a")), after(5_000, fields())], [0, 1]);
+  assert.deepEqual([after(500, fields("a")), after(500, fields())], [1, 0]);
+});
+
+test("collections: a value of another type hides no part after its delete", () => {
+  const remove: Event = [{ kind: "delete", key: "k" }, {}];
+  assert.equal(inCollections([put("text"), "info"], remove, setField("a"), fields()), 0);
+  assert.equal(inCollections([put("text"), {}], remove, setField("a"), fields()), 1);
 });

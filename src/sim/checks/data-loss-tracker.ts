@@ -116,6 +116,13 @@ export class DataLossTracker {
     });
   }
 
+  /** Returns when a replica may have lost rows of the key, durable or not. */
+  lossTimes(key: Key): readonly number[] {
+    return this.#timesOf(key, ({ node, layout }) => {
+      return node === undefined || layout.isHolder(node, this.#partitionOf(key));
+    });
+  }
+
   /** Returns when any node may have lost rows or hints of the key, durable or not. */
   lossTimesAnywhere(key: Key): readonly number[] {
     return this.#timesOf(key, () => true);

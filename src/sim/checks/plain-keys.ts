@@ -36,7 +36,9 @@ export function onPlainKeys(factory: CheckerFactory): CheckerFactory {
 function filtered(hooks: Observer): Observer {
   return {
     ...hooks,
-    onEvent: (node, event, at) => isPlain(event) && hooks.onEvent?.(node, event, at),
+    ...(hooks.onEvent && {
+      onEvent: (node, event, at) => isPlain(event) && hooks.onEvent!(node, event, at),
+    }),
     onHint: (node, write, at) => isPlain(write) && hooks.onHint?.(node, write, at),
     onRejected: (node, write) => isPlain(write) && hooks.onRejected?.(node, write),
     onPersist: (node, writes, ...rest) => hooks.onPersist?.(node, writes.filter(isPlain), ...rest),

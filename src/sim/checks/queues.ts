@@ -5,14 +5,16 @@
  * A claim moves its element, and can move it to another chunk. If only the removal has spread when
  * the claim's coordinator loses its disk, the element is lost. In a list with chunks, the rule
  * therefore applies only while no node has lost durable rows of the key. Applies to blocking runs
- * (`runner/blocking-run.ts`).
+ * (`runner/queue-workers.ts`).
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { orderedParts } from "../../core/model/crdt/stored-parts.ts";
-import { chunkPrefix, type Key, headerKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, chunkPrefix, type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { writesOf } from "../cluster/commands.ts";
 import { CommandChecker } from "./command-checker.ts";
 
 export function queues(run: RunView): Checker {
@@ -49,19 +51,25 @@ class QueuesChecker extends CommandChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    for (const key of new Set(run.queueHistory.map(({ entry }) => entry.key))) {
-      const history = run.queueHistory.filter(({ entry }) => entry.key === key);
-      const received = new Set(history.flatMap((each) => each.received ?? []));
+    const pushes = this.groups()
+      .flat()
+      .flatMap((entry) => {
+        return writesOf(entry).flatMap(([write]) => {
+          const steps = write.kind === "mutate" ? write.steps : [];
+          const key = keyIn(entry.call.mode, write.key);
+          return steps.flatMap((step) => (step.kind === "push" ? { ...step, key, entry } : []));
+        });
+      });
+    for (const [key, elements] of run.receivedElements) {
+      const received = new Set(elements);
       const stored = new Set(storedElements(run, run.replicas(key)[0]!, key).values());
-      const mayLose = this.#chunked.has(key) && history[0]!.entry.mode !== "linearizable";
+      const mayLose = this.#chunked.has(key) && bucketOf(key) !== "linearizable";
       const lostAt = Math.max(...(mayLose ? this.losses.durableLossTimes(key) : []));
-      for (const { entry, pushed } of history) {
-        for (const value of entry.status === "fail" ? [] : pushed) {
-          const isKept = received.delete(value) || stored.has(value);
-          if (entry.status !== "ok" || this.evictedAt.has(key)) continue;
-          if (this.counts(lostAt < entry.invokedAt) && !isKept) {
-            this.violations.push(`${key}: ${value} was lost`);
-          }
+      for (const { entry, value } of pushes.filter((push) => push.key === key)) {
+        const isKept = received.delete(value) || stored.has(value);
+        if (entry.status !== "ok" || this.evictedAt.has(key)) continue;
+        if (this.counts(lostAt < entry.call.invokedAt) && !isKept) {
+          this.violations.push(`${key}: ${value} was lost`);
         }
       }
       for (const value of received) this.violations.push(`${key}: ${value} was never pushed`);

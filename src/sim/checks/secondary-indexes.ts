@@ -13,10 +13,12 @@
  * `unique-indexes`: once a put is acknowledged, no other key in the scope of a unique index has its
  * value in that field, if the other put came before it or the two had the same coordinator.
  */
-import type { CausalRecord } from "../../core/model/causality/record.ts";
+import { type CausalRecord, KEY_TTL, REGISTER } from "../../core/model/causality/record.ts";
 import { bucketOf, type Key, kindOf, partitionKeyOf } from "../../core/model/ring/key.ts";
 import { formatUserKey } from "../../core/model/ring/tuple.ts";
 import type { CheckerFactory, RunView } from "../cluster/checker.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { type CommandEntry, writesOf } from "../cluster/commands.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { type IndexQueryRecord, parseDocument } from "../cluster/index-history.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -30,19 +32,20 @@ abstract class IndexChecker extends BaseChecker {
   protected readonly losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   /** The acknowledged puts of documents, by their value. */
   protected readonly puts: Map<string, HistoryEntry> = new Map();
-  /** The losses of durable rows that the key of each put had when it began. */
-  readonly #lossesBefore: Map<HistoryEntry, number> = new Map();
+  protected readonly keys: Set<Key> = new Set();
 
   constructor(run: RunView) {
     super(run);
-    this.observe({
-      onInvoke: (entry) => void this.#lossesBefore.set(entry, this.losses.durableLosses(entry.key)),
-      onReply: (entry) => {
-        const isPut = entry.status === "ok" && entry.ttlMs === 0;
-        if (isPut && parseDocument(entry.value)) this.puts.set(entry.value!, entry);
-      },
-    });
+    const add = (put: HistoryEntry): void => {
+      if (put.status !== "ok" || put.ttlMs !== 0 || !parseDocument(put.value)) return;
+      this.puts.set(put.value!, put);
+      this.keys.add(put.key);
+      this.onPut?.(put);
+    };
+    this.observe({ onReply: add, onCommand: (entry) => putsOf(entry).forEach(add) });
   }
+
+  protected onPut?(put: HistoryEntry): void;
 
   /** Returns the puts whose values no node has seen replaced. */
   protected livePuts(key: Key): readonly HistoryEntry[] {
@@ -50,13 +53,16 @@ abstract class IndexChecker extends BaseChecker {
     const hints = run.nodes.flatMap((node) => hintOf(run.hint(node, key))?.record ?? []);
     const rows = mergedRecord(run, key);
     const all = hints.reduce((record: CausalRecord, hint) => record.join(hint), rows);
-    return all.dots.flatMap((dot) => this.puts.get(valueOf(dot)) ?? []);
+    // The TTL of a key, or a concurrent part of a collection, can hide its documents.
+    if (all.dots.some(({ kind, path }) => kind === KEY_TTL || path !== "")) return [];
+    const values = all.dots.filter(({ kind }) => kind === REGISTER).map(valueOf);
+    return values.flatMap((value) => this.puts.get(value) ?? []);
   }
 
   /** Whether a majority of the replicas had the put, and at most one of them has lost data. */
   protected isOnMajority(put: HistoryEntry): boolean {
     const { receipt, key, mode, attempts } = put;
-    const losses = this.losses.durableLosses(key) - this.#lossesBefore.get(put)!;
+    const losses = countSince(put, this.losses.durableLossTimes(key));
     const replicas = this.run.replicas(key).length;
     if (losses > (replicas > 2 ? 1 : 0)) return false;
     // An earlier attempt may have stored the value under another dot, on fewer replicas.
@@ -65,6 +71,22 @@ abstract class IndexChecker extends BaseChecker {
     const isCounted = receipt!.hinted === 0 && Math.min(stored, receipt!.needed) * 2 > replicas;
     return mode === "linearizable" || isCounted;
   }
+}
+
+function countSince({ invokedAt }: HistoryEntry, times: readonly number[]): number {
+  return times.filter((at) => at >= invokedAt).length;
+}
+
+/** Describes each text that a command may have written as a put of its own. */
+function putsOf(entry: CommandEntry): readonly HistoryEntry[] {
+  return writesOf(entry).flatMap(([write]) => {
+    const key = keyIn(entry.call.mode, write.key);
+    return (write.kind === "mutate" ? write.steps : [write]).flatMap((step) => {
+      if (!("value" in step)) return [];
+      const ttlMs = "ttlMs" in step && step.ttlMs !== Infinity ? (step.ttlMs ?? 0) : 0;
+      return { ...entry.call, key, value: step.value, ttlMs };
+    });
+  });
 }
 
 class QueryChecker extends IndexChecker {
@@ -96,7 +118,7 @@ class QueryChecker extends IndexChecker {
       if (own === undefined) report(key, "returned no match for");
       else if (own < (before ?? -Infinity)) report(key, "has the wrong place for");
     }
-    for (const key of this.run.keys.filter((each) => bucketOf(each) === bucket)) {
+    for (const key of [...this.keys].filter((each) => bucketOf(each) === bucket)) {
       const live = this.livePuts(key);
       const put = live.find((each) => {
         const isBefore = each.completedAt! < invokedAt && this.isOnMajority(each);
@@ -118,24 +140,21 @@ class UniqueChecker extends IndexChecker {
   readonly id = "unique-indexes";
   readonly rule = "No two keys get the same value in a unique index.";
 
-  constructor(run: RunView) {
-    super(run);
-    this.observe({ onReply: (entry) => this.#check(entry) });
-  }
-
-  #check(put: HistoryEntry): void {
+  protected override onPut(put: HistoryEntry): void {
     const { run, losses } = this;
     const bucket = bucketOf(put.key);
     const settings = run.layout.catalogue.get(bucket);
-    if (settings?.indexes?.["byName"] === undefined || !this.puts.has(put.value ?? "")) return;
+    if (settings?.indexes?.["byName"] === undefined) return;
     // Only the newest sibling of a key is visible in these buckets.
     if (put.mode === "lww" || !this.livePuts(put.key).includes(put)) return;
     const { name } = parseDocument(put.value)!;
-    for (const key of run.keys) {
+    if (name === undefined) return;
+    const isIntact = countSince(put, losses.lossTimes(put.key)) === 0;
+    for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
       const isInScope = bucketOf(key) === bucket && (settings.sharded === false || isNear);
       if (key === put.key || !isInScope) continue;
-      if (!this.counts(!losses.anyLossSince(put) && put.attempts.length === 1)) continue;
+      if (!this.counts(isIntact && put.attempts.length === 1)) continue;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);
       if (other === undefined || !this.#mustSee(put, other)) continue;
       this.violations.push(`${put.value} and ${other.value} have the same name in ${bucket}`);
@@ -143,13 +162,13 @@ class UniqueChecker extends IndexChecker {
   }
 
   #mustSee(put: HistoryEntry, other: HistoryEntry): boolean {
-    if (this.losses.durableLossAnywhereSince(other)) return false;
+    if (countSince(other, this.losses.durableLossTimes(other.key)) > 0) return false;
     if (put.mode === "linearizable") return true;
     const isSameNode = put.receipt!.coordinator === other.receipt!.coordinator;
     const r = put.r === "default" ? this.run.config.r : put.r;
     const isAfter = other.completedAt! < put.invokedAt && this.isOnMajority(other);
     if (isAfter && (r === "quorum" || r === "all")) return true;
     const wasStored = this.run.faultCount("write-rejected") === 0 && other.attempts.length === 1;
-    return isSameNode && wasStored && !this.losses.anyLossSince(other);
+    return isSameNode && wasStored && countSince(other, this.losses.lossTimes(other.key)) === 0;
   }
 }

@@ -8,7 +8,6 @@
  * outcome, or once a replica loses its data. Checker `collections` still applies then. A key that
  * is used while the clocks disagree on its expiry is skipped from then on.
  */
-import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import {
   type CommandEntry,
@@ -36,11 +35,11 @@ class SequenceChecker extends CommandChecker {
     this.#isPlanned = isPlanned;
   }
 
-  protected override checkFinalState({ config }: RunView): void {
-    if (isLocalLevel(config.r) || isLocalLevel(config.w)) return;
+  protected override checkFinalState(): void {
     for (const group of this.groups()) {
       const { mode } = group[0]!.call;
-      if ((mode === "overwrite" || mode === "lww") && this.isStrict(group[0]!)) this.#check(group);
+      if (mode !== "overwrite" && mode !== "lww") continue;
+      if (group.every((entry) => this.usesMajorities(entry))) this.#check(group);
     }
   }
 

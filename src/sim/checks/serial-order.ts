@@ -12,6 +12,7 @@ import {
   covers,
   type KeyCommand,
   type Period,
+  QUEUE,
   type Reply,
   stepsOf,
   usesKey,
@@ -131,7 +132,10 @@ function explains(
   isExempt: (key: string) => boolean,
 ): boolean {
   const { command, reply } = entry;
-  const isKnown = (key: string): boolean => !server.unknown.has(key) && !isExempt(key);
+  // The model has no workers and no claims that expire. Checker `queues` judges their lists.
+  const isKnown = (key: string): boolean => {
+    return !server.unknown.has(key) && !isExempt(key) && !key.endsWith(QUEUE);
+  };
   if (command.kind === "range") return explainsPage(server, command, reply!, isKnown);
   const steps = stepsOf(entry);
   const now = periodOf(entry);

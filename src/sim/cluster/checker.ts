@@ -17,7 +17,6 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { RowEntry, RowRead } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
-import type { QueueEntry } from "./queue-history.ts";
 import type { CommandEntry } from "./commands.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
@@ -38,8 +37,8 @@ export interface RunView {
   readonly history: readonly HistoryEntry[];
   /** Mutations and the requests for the keys of commands, which are not in `history`. */
   readonly commandRequests: readonly HistoryEntry[];
-  /** The requests for the lists on which workers block. */
-  readonly queueHistory: readonly QueueEntry[];
+  /** The elements that blocked workers have received from each list. */
+  readonly receivedElements: ReadonlyMap<Key, readonly string[]>;
   /** The commands that have ended, in that order. */
   readonly commandHistory: readonly CommandEntry[];
   /** What the readers of the journals have received. */

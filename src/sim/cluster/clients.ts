@@ -118,6 +118,7 @@ const TIMEOUT_GRACE_MS = 250;
 export class Clients {
   /** In order of first use. */
   readonly keys: Key[] = [];
+  readonly #usedKeys: Set<Key> = new Set();
   readonly #deps: ClientsDeps;
   readonly #keys: Map<BucketMode, Map<string, Key>> = new Map();
   readonly #hosts: ReadonlyMap<string, SimulatedHost>;
@@ -227,7 +228,7 @@ export class Clients {
     const host = this.#hostFor(node);
     const options = { mode, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
-    if (!this.keys.includes(key)) this.keys.push(key);
+    this.#addKey(key);
     const started = new ClientOperation(client, entry, request, retries);
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, request);
@@ -400,9 +401,14 @@ export class Clients {
     if (key === undefined) {
       key = keyIn(mode, text);
       keys.set(text, key);
-      this.keys.push(key);
+      this.#addKey(key);
     }
     return key;
+  }
+
+  #addKey(key: Key): void {
+    if (!this.#usedKeys.has(key)) this.keys.push(key);
+    this.#usedKeys.add(key);
   }
 
   /**

@@ -42,7 +42,9 @@ import type { Answer } from "../../core/model/crdt/answer.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
-type RequestOptions = Partial<Pick<ClientRequest, "r" | "w" | "ignoresContext" | "forwarded">>;
+type RequestOptions = Partial<
+  Pick<ClientRequest, "r" | "w" | "session" | "ignoresContext" | "forwarded">
+>;
 
 const RETRIES = 3;
 const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER", "CONFLICT"]);
@@ -75,6 +77,7 @@ export class CommandClient {
     const checks = command.kind === "batch" ? (command.checks ?? []) : [];
     const checked = checks.map((name) => this.#reads.get(name)!);
     const sentAt = this.#sim.commandHistory.length;
+    const isFinal = this.#sim.phase === "liveness";
     const request = { ...this.#requestOf(command), ...options };
     const operation = this.#client.send(request, node, RETRIES);
     operation.onDone = () => {
@@ -89,6 +92,7 @@ export class CommandClient {
         checked,
         sentAt,
         endedAt: this.#sim.commandHistory.length,
+        isFinal,
         call: operation.entry,
         token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
       };
@@ -97,7 +101,7 @@ export class CommandClient {
         this.#remember(versioned, command, outcome);
         this.#reads.set(versioned, entry);
       }
-      this.#sim.commandHistory.push(entry);
+      this.#sim.reportCommand(entry);
       onDone(entry);
     };
     if (operation.isDone) operation.onDone();

@@ -7,13 +7,16 @@
  */
 import type { HistoryEntry, OperationStatus } from "./history.ts";
 
-export type ValueType = "text" | "hash" | "set" | "sorted-set" | "list" | "stream";
+export const VALUE_TYPES = ["text", "hash", "set", "sorted-set", "list", "stream"] as const;
+export type ValueType = (typeof VALUE_TYPES)[number];
 
 /** In a run, this is in the name of every key that may hold more than plain values. */
 export const COMMAND_KEY_MARK = "cmd~";
 /** The names of the two keys in a group that record its scripts end with these. */
 export const COUNTER = "counter";
 export const LOG = "log";
+/** The name of a list on which workers block ends with this. */
+export const QUEUE = "queue";
 
 export type Condition = "always" | "if-absent" | "if-present";
 
@@ -158,6 +161,8 @@ export interface CommandEntry {
   readonly sentAt: number;
   /** The number of commands that had ended before this one. */
   readonly endedAt: number;
+  /** Whether it was sent to a healed cluster whose replicas had converged. */
+  readonly isFinal: boolean;
   /** The times, levels and receipt of the request. */
   readonly call: HistoryEntry;
   /** The fencing token of a command that has succeeded in a linearizable bucket. */

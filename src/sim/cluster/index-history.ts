@@ -2,14 +2,14 @@
 import type { Instant } from "../../core/base/instant.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 
-/** A value of the random workload in such a run. */
+/** A text value in such a run. */
 export interface Document {
   /** It is unique in the run. */
   readonly id: string;
   readonly rank: number;
   readonly tags: readonly number[];
   /** The field of the unique index. */
-  readonly name: number;
+  readonly name: string | undefined;
 }
 
 /** A query that has read all of its pages. It selects the values from `start` to `end`. */
@@ -29,13 +29,21 @@ export interface IndexQueryRecord {
 
 export const FIELD_VALUES = 6;
 
-export function documentText(id: string, number: number): string {
+/** Only documents of one `family` can have the same name. Without a family, it has none. */
+export function documentText(id: string, number: number, family: string | undefined): string {
   const pick = (stride: number): number => Math.floor((number * stride) / 3) % FIELD_VALUES;
   const tags = [pick(5), pick(11), pick(13)].slice(number % 4);
-  return JSON.stringify({ id, rank: pick(7), tags, name: pick(17) } satisfies Document);
+  const name = family && `${family}.${pick(17)}`;
+  return JSON.stringify({ id, rank: pick(7), tags, name } satisfies Document);
 }
 
-/** Returns undefined for the values of other workloads. */
+/** Extends a text, or the ID of a document. */
+export function withSuffix(text: string, suffix: string): string {
+  const document = parseDocument(text);
+  return document ? JSON.stringify({ ...document, id: document.id + suffix }) : text + suffix;
+}
+
+/** Returns undefined for any other value. */
 export function parseDocument(text: string | undefined): Document | undefined {
   return text?.startsWith("{") === true && text.endsWith("}")
     ? (JSON.parse(text) as Document)

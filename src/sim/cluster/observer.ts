@@ -16,6 +16,7 @@ import type { RangeResult } from "../../core/protocol/range.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
+import type { CommandEntry } from "./commands.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { IndexQueryRecord } from "./index-history.ts";
@@ -30,6 +31,8 @@ export interface Observer {
   onRangeInvoke?(entry: HistoryEntry): void;
   /** A request for a page has ended. The result is undefined if it failed. */
   onRange?(entry: HistoryEntry, result: RangeResult | undefined): void;
+  /** A command on a group of keys has ended. */
+  onCommand?(entry: CommandEntry): void;
   /** A query of a secondary index has read its last page. */
   onIndexQuery?(query: IndexQueryRecord): void;
   /** A node has emitted an event. */

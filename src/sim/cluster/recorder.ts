@@ -16,7 +16,7 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
-import { isCommandKey } from "./commands.ts";
+import { type CommandEntry, isCommandKey } from "./commands.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { IndexQueryRecord } from "./index-history.ts";
 import type { Observer } from "./observer.ts";
@@ -60,6 +60,7 @@ export class Recorder {
     onReply: [],
     onRangeInvoke: [],
     onRange: [],
+    onCommand: [],
     onIndexQuery: [],
     onEvent: [],
     onPersist: [],
@@ -86,6 +87,7 @@ export class Recorder {
     if (observer.onReply) hooks.onReply.push(observer.onReply.bind(observer));
     if (observer.onRangeInvoke) hooks.onRangeInvoke.push(observer.onRangeInvoke.bind(observer));
     if (observer.onRange) hooks.onRange.push(observer.onRange.bind(observer));
+    if (observer.onCommand) hooks.onCommand.push(observer.onCommand.bind(observer));
     if (observer.onIndexQuery) hooks.onIndexQuery.push(observer.onIndexQuery.bind(observer));
     if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
     if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
@@ -100,6 +102,10 @@ export class Recorder {
     if (observer.onCrash) hooks.onCrash.push(observer.onCrash.bind(observer));
     if (observer.onRestart) hooks.onRestart.push(observer.onRestart.bind(observer));
     if (observer.onFault) hooks.onFault.push(observer.onFault.bind(observer));
+  }
+
+  command(entry: CommandEntry): void {
+    for (const hook of this.#hooks.onCommand) hook(entry);
   }
 
   indexQuery(query: IndexQueryRecord): void {

@@ -36,7 +36,6 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
-import type { QueueEntry } from "./queue-history.ts";
 import type { CommandEntry } from "./commands.ts";
 import { Supervisor } from "./supervisor.ts";
 import type { Phase, RunView } from "./checker.ts";
@@ -254,6 +253,12 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
+  /** Records a command that has ended, and passes it to the observers. */
+  reportCommand(entry: CommandEntry): void {
+    this.commandHistory.push(entry);
+    this.#recorder.command(entry);
+  }
+
   /** Passes a finished query of a secondary index to the observers. */
   reportIndexQuery(query: IndexQueryRecord): void {
     this.#recorder.indexQuery(query);
@@ -299,10 +304,10 @@ export class Simulation implements RunView {
     return this.settings.config;
   }
 
-  /** The requests of a collection run, which its workload records. */
-  readonly queueHistory: QueueEntry[] = [];
+  /** The elements that blocked workers have received from each list. */
+  readonly receivedElements: Map<Key, string[]> = new Map();
 
-  /** The commands of a sequential run, in order. */
+  /** The commands on groups of keys, in the order of their ends. */
   readonly commandHistory: CommandEntry[] = [];
 
   /** What the readers of the journals have received. */

@@ -3,7 +3,7 @@ import { decodeMutation, encodeMutation } from "../../core/model/crdt/mutation.t
 import { Node } from "../../core/node/node.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { KeyWatches } from "../../core/replication/key-watch/key-watches.ts";
-import { withBlocking } from "../runner/blocking-run.ts";
+import { withBlocking } from "../runner/command-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
 

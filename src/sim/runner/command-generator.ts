@@ -1,15 +1,15 @@
 /**
- * Draws commands of every kind for one group: a few keys of one partition, which scripts, batches
- * and ranges use together. The commands do not depend on the kind of bucket.
+ * Draws the commands of all clients, each time for one group of keys (`key-groups.ts`). The
+ * commands do not depend on the kind of bucket.
  *
  * Most scripts also add a bit of their own to the group's counter, and put it in the group's log.
  * These two keys show which scripts have taken effect, and what each of them has seen.
  */
 import type { Random } from "../../core/base/random.ts";
+import { plainKeyOf } from "../../core/model/ring/key.ts";
 import {
   type Command,
   type CommandEntry,
-  COMMAND_KEY_MARK,
   COUNTER,
   type KeyCommand,
   keysOf,
@@ -21,65 +21,56 @@ import {
   selectorOf,
   type Span,
   type Step,
+  VALUE_TYPES,
   type ValueType,
 } from "../cluster/commands.ts";
+import {
+  drawValue,
+  type KeyGroup,
+  LONG_MS,
+  TTLS_MS,
+  type TypedKey,
+  type Weights,
+} from "./key-groups.ts";
 
-/** Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. */
-export type GroupShape = "slot" | "tuples" | "nested";
-
-export interface GroupOptions {
-  readonly number: number;
-  readonly shape: GroupShape;
-  readonly hasTtls: boolean;
-  /** Returns the keys and prefixes that a batch can check. */
-  readonly checkable: () => readonly string[];
-  readonly clockMs: () => number;
-}
-
-const TYPES = ["text", "text", "hash", "set", "sorted-set", "list", "stream"] as const;
-const KEYS = 3;
 const NAMES = "abcdefghijkl".split("");
 const CONDITIONS = ["always", "always", "always", "if-absent", "if-present"] as const;
-/** This outlasts a run, however its clocks jump. */
-const LONG_MS = 1_000 * 3_600_000;
-const TTLS_MS = [100, 700, 2_000, 5_000, LONG_MS];
+/** The share of commands that push to the queue of a group. */
+const PUSH_RATE = 0.25;
 /** A sum of bits below this one is exact. */
 const BIT_MAX = 2 ** 50;
 
-interface Target {
-  readonly key: string;
-  readonly type: ValueType;
+interface Target extends TypedKey {
   /** The last reply showed that the key holds another type. */
   hasWrongType: boolean;
 }
 
 export class CommandGenerator {
   readonly #random: Random;
-  readonly #options: GroupOptions;
-  /** The hash tag, or the tuple with which all keys start. */
-  readonly #prefix: string;
+  readonly #group: KeyGroup;
+  readonly #clockMs: () => number;
   readonly #targets: readonly Target[];
-  readonly #mixesTypes: boolean;
+  #step = 0;
   #values = 0;
   #bit = 1;
 
-  constructor(random: Random, options: GroupOptions) {
-    const { number, shape } = options;
-    const name = `${COMMAND_KEY_MARK}${number}`;
+  constructor(random: Random, group: KeyGroup, clockMs: () => number) {
     this.#random = random;
-    this.#options = options;
-    this.#prefix = shape === "slot" ? `{${name}}` : `["${name}"]`;
-    this.#mixesTypes = random.chance(0.3);
-    this.#targets = NAMES.slice(0, KEYS).map((letter, at) => {
-      const tuple = [name, ...NAMES.slice(shape === "nested" ? 0 : at, at + 1)];
-      const key = shape === "slot" ? this.#prefix + letter : JSON.stringify(tuple);
-      return { key, type: shape === "tuples" ? "text" : random.pick(TYPES), hasWrongType: false };
-    });
+    this.#group = group;
+    this.#clockMs = clockMs;
+    this.#targets = group.keys.map((key) => ({ ...key, hasWrongType: false }));
+  }
+
+  /** Returns a key in the bucket and partition of the command. */
+  targetOf(command: Command): TypedKey {
+    const [first] = keysOf(command);
+    return this.#targets.find(({ key }) => key === first) ?? this.#targets[0]!;
   }
 
   /** Returns the commands that read all keys of the group. */
   finalReads(): readonly Command[] {
-    const tallies = this.#bit > 1 ? [COUNTER, LOG].map((name) => readAll(this.#prefix + name)) : [];
+    const tallies =
+      this.#bit > 1 ? [COUNTER, LOG].map((name) => readAll(this.#group.prefix + name)) : [];
     // Only a get shows the siblings of a text.
     const reads = this.#targets.flatMap(({ key, type }): Command[] => {
       return type === "text" ? [readAll(key), { kind: "get", key }] : [readAll(key)];
@@ -93,37 +84,59 @@ export class CommandGenerator {
     }
   }
 
-  next(): Command {
+  /** A batch can check the keys and prefixes in `checkable`. */
+  next(step: number, checkable: readonly string[]): Command {
     const random = this.#random;
-    const { shape } = this.#options;
+    const { weights, queue, hasScripts } = this.#group;
     const target = random.pick(this.#targets);
+    this.#step = step;
+    if (weights !== undefined) return this.#drawByWeight(target, weights, checkable);
+    if (queue !== undefined && random.chance(PUSH_RATE)) return this.nextPush();
     const draw = random.integer(100);
-    if (shape === "tuples") {
-      if (draw < 30) return this.#drawBatch();
-      if (draw < 55) return this.#drawPlainWrite(target.key);
-      if (draw < 70) return { kind: "get", key: target.key };
-      const limit = random.pick([1, 2, 100, 100]);
-      return { kind: "range", key: this.#prefix, reverse: random.chance(0.5), limit };
-    }
-    if (draw < 10) return this.#drawBatch();
+    if (draw < 10) return this.#drawBatch(target, checkable);
     if (draw < 17) return this.#drawPreview(target);
-    if (draw < 68 || shape === "nested" || this.#bit >= BIT_MAX) {
-      return this.#drawKeyCommand(target);
-    }
+    if (draw < 68 || !hasScripts || this.#bit >= BIT_MAX) return this.#drawKeyCommand(target);
     return draw < 77 ? this.#increment() : this.#drawScript();
+  }
+
+  /** Returns a push to the group's queue: alone, in a batch or in a script. */
+  nextPush(): Command {
+    const { key } = this.#group.queue!;
+    const push = { kind: "mutate", key, type: "list", steps: this.#drawChanges("list") } as const;
+    const draw = this.#random.integer(4);
+    if (draw < 2) return push;
+    if (draw === 2) return { kind: "batch", commands: [push] };
+    const other = this.#drawKeyCommand(this.#random.pick(this.#targets), true);
+    return { kind: "script", commands: [other, push], commits: true };
+  }
+
+  #drawByWeight(target: Target, weights: Weights, checkable: readonly string[]): Command {
+    const random = this.#random;
+    const { gets, puts, deletes, batches, ranges } = weights;
+    const { key } = target;
+    const put = this.#drawPut(key);
+    const draw = random.fraction() * (gets + puts + deletes + batches + ranges);
+    if (draw < gets) return { kind: "get", key };
+    if (draw < gets + puts) return put;
+    if (draw < gets + puts + deletes) return { kind: "delete", key };
+    if (draw < gets + puts + deletes + batches) return this.#drawBatch(target, checkable);
+    const limit = random.pick([1, 2, 100, 100]);
+    return { kind: "range", key: this.#group.prefix, reverse: random.chance(0.5), limit };
   }
 
   #increment(): Mutation {
     const step = { kind: "add", name: "", amount: this.#bit, arithmetic: "integer" } as const;
     this.#bit *= 2;
-    return { kind: "mutate", key: this.#prefix + COUNTER, type: "text", steps: [step] };
+    return { kind: "mutate", key: this.#group.prefix + COUNTER, type: "text", steps: [step] };
   }
 
   #drawScript(): Command {
     const random = this.#random;
-    const commands = [...this.#several(() => this.#drawKeyCommand(random.pick(this.#targets)))];
+    const commands = [
+      ...this.#several(() => this.#drawKeyCommand(random.pick(this.#targets), true)),
+    ];
     if (random.chance(0.8)) {
-      const key = this.#prefix + LOG;
+      const key = this.#group.prefix + LOG;
       const put = { kind: "put", name: `${this.#bit}`, value: "", when: "always" } as const;
       const entry = { kind: "mutate", key, type: "set", steps: [put] } as const;
       commands.splice(random.integer(commands.length + 1), 0, this.#increment(), entry);
@@ -132,17 +145,19 @@ export class CommandGenerator {
     return { kind: "script", commands, commits: random.chance(0.95) };
   }
 
-  #drawBatch(): Command {
+  #drawBatch(first: Target, checkable: readonly string[]): Command {
     const random = this.#random;
-    const targets = new Set(this.#several(() => random.pick(this.#targets)));
+    const related = this.#targets.filter(({ id }) => {
+      return this.#group.prefix !== "" || plainKeyOf(id) === plainKeyOf(first.id);
+    });
+    const targets = new Set([first, ...this.#several(() => random.pick(related))]);
     const commands = [...targets].flatMap((target): readonly (PlainWrite | Mutation)[] => {
-      const plainRate = target.type === "text" ? 0.5 : this.#mixesTypes ? 0.15 : 0;
-      return this.#options.shape === "tuples" || target.hasWrongType || random.chance(plainRate)
+      const plainRate = target.type === "text" ? 0.5 : this.#group.mixesTypes ? 0.15 : 0;
+      return this.#group.weights || target.hasWrongType || random.chance(plainRate)
         ? [this.#drawPlainWrite(target.key)]
         : this.#several(() => this.#drawMutation(target));
     });
-    const checkable = this.#options.checkable();
-    const names = [this.#prefix, ...this.#targets.map(({ key }) => key)];
+    const names = [this.#group.prefix, ...this.#targets.map(({ key }) => key)];
     const checks = names.filter((name) => random.chance(0.3) && checkable.includes(name));
     return { kind: "batch", commands, checks };
   }
@@ -162,17 +177,21 @@ export class CommandGenerator {
     }
   }
 
-  #drawPlainWrite(key: string): PlainWrite {
-    const random = this.#random;
-    if (random.chance(0.25)) return { kind: "delete", key };
-    const put = { kind: "put", key, value: this.#drawValue() } as const;
-    return this.#drawsTtl(0.3) ? { ...put, ttlMs: random.pick(TTLS_MS) } : put;
+  #drawPlainWrite(key: string, isInScript = false): PlainWrite {
+    return this.#random.chance(0.25) ? { kind: "delete", key } : this.#drawPut(key, isInScript);
   }
 
-  #drawKeyCommand(target: Target): KeyCommand {
+  #drawPut(key: string, isInScript = false): PlainWrite {
+    const put = { kind: "put", key, value: this.#group.drawText(this.#step, !isInScript) } as const;
+    const ttlMs = this.#group.drawTtl();
+    return ttlMs > 0 ? { ...put, ttlMs } : put;
+  }
+
+  #drawKeyCommand(target: Target, isInScript = false): KeyCommand {
     const random = this.#random;
     const { key } = target;
-    const type = this.#mixesTypes && random.chance(0.1) ? random.pick(TYPES) : target.type;
+    const type =
+      this.#group.mixesTypes && random.chance(0.1) ? random.pick(VALUE_TYPES) : target.type;
     const draw = random.integer(100);
     if (draw < 3 || (target.hasWrongType && draw < 70)) return { kind: "delete", key };
     if (draw < 22 && !this.#drawsTtl(0.5)) return readAll(key);
@@ -180,7 +199,7 @@ export class CommandGenerator {
     if (type === "text") {
       if (draw < 32) return { kind: "get", key };
       if (draw < 40) return { kind: "query", key, type };
-      if (draw < 68) return this.#drawPlainWrite(key);
+      if (draw < 68) return this.#drawPlainWrite(key, isInScript);
     } else if (draw < 40) {
       if (type === "stream") return readAll(key);
       const isNamed = type !== "list" && random.chance(0.4);
@@ -213,7 +232,7 @@ export class CommandGenerator {
     if (type !== "set" && random.chance(type === "text" ? 0.5 : 0.25)) return [this.#drawAdd(type)];
     if (type === "text") {
       const ttlMs = random.pick(this.#drawsTtl(0.3) ? TTLS_MS : [undefined, Infinity]);
-      return [{ kind: "replace", value: this.#drawValue(), ttlMs }];
+      return [{ kind: "replace", value: this.#group.drawText(this.#step, false), ttlMs }];
     }
     const when = random.pick(CONDITIONS);
     const only = random.pick(["greater", "less", undefined, undefined, undefined] as const);
@@ -261,7 +280,7 @@ export class CommandGenerator {
   }
 
   #drawsTtl(probability: number): boolean {
-    return this.#options.hasTtls && this.#random.chance(probability);
+    return this.#group.hasTtls === true && this.#random.chance(probability);
   }
 
   #drawExpiry(): Step {
@@ -270,7 +289,7 @@ export class CommandGenerator {
     const draw = random.integer(10);
     if (draw < 2) return { kind: "expire-at", untilMs: 0 };
     if (draw < 6) return { kind: "expire-after", ms };
-    return { kind: "expire-at", untilMs: this.#options.clockMs() + ms };
+    return { kind: "expire-at", untilMs: this.#clockMs() + ms };
   }
 
   #drawSelector(type: ValueType): PartSelection {
@@ -315,9 +334,9 @@ export class CommandGenerator {
     return this.#random.between(-4, 12) / 2;
   }
 
-  /** Every value is unique in its group, and most are numbers that can be incremented. */
+  /** The value of every part is unique in its group. */
   #drawValue(): string {
-    return `${this.#random.chance(0.2) ? "v" : ""}${++this.#values * 1_000}`;
+    return drawValue(this.#random, ++this.#values);
   }
 
   #several<Item>(draw: () => Item): readonly Item[] {

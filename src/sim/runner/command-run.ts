@@ -1,7 +1,7 @@
-/** The options of runs with commands (`command-workload.ts`): their buckets and their faults. */
+/** The options of runs with commands (`workload.ts`): their buckets and their faults. */
 import { Random } from "../../core/base/random.ts";
 import { RELIABLE_NETWORK } from "../cluster/network.ts";
-import type { CommandOptions } from "./command-workload.ts";
+import type { CommandOptions } from "./workload-options.ts";
 import { NO_FAULTS, OUTAGE_KINDS } from "./nemesis.ts";
 import { minWriteQuorum, type RunOptions, withDefaultSettings, withModel } from "./swarm.ts";
 
@@ -56,6 +56,10 @@ export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions>
     workload: { ...workload, w, operationsMax },
     nemesis: { ...nemesis, dataLossNodes },
   };
+}
+
+export function withBlocking(drawn: RunOptions): RunOptions {
+  return { ...withCommands(drawn), hasBlocking: true };
 }
 
 /**

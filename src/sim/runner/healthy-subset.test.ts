@@ -4,7 +4,7 @@ import { Random } from "../../core/base/random.ts";
 import { keyIn } from "../cluster/clients.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import { Simulation } from "../cluster/simulation.ts";
-import type { WorkloadKey } from "./workload.ts";
+import type { WorkloadKey } from "./key-groups.ts";
 
 const TARGET: WorkloadKey = { key: "k", mode: "overwrite", id: keyIn("overwrite", "k") };
 

@@ -22,7 +22,7 @@ import type { ProbeGoal } from "./liveness-probe.ts";
 import { isSloppy } from "../checks/quorum-sizes.ts";
 import { recordOf } from "../checks/stored-records.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import type { WorkloadKey } from "./workload.ts";
+import type { WorkloadKey } from "./key-groups.ts";
 
 /** The ways in which an excluded node is unavailable. */
 const OUTAGE_KINDS = ["crash", "crash-silent", "pause", "cut", "cut-one-way"] as const;

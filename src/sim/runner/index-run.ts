@@ -1,6 +1,6 @@
 /**
- * Adds secondary indexes to a run of any kind, for `gramme sim --indexes`. The random workload then
- * writes JSON documents, and readers page through the indexes with the production `IndexPage`.
+ * Adds secondary indexes to a run of any kind, for `gramme sim --indexes`. The clients then
+ * write JSON documents, and readers page through the indexes with the production `IndexPage`.
  *
  *     byRank   declared from the start
  *     byTags   on an array; added and removed again and again, so that queries meet its backfill
@@ -20,7 +20,7 @@ import type { Client } from "../cluster/client.ts";
 import { FIELD_VALUES, type IndexQueryRecord } from "../cluster/index-history.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
-import type { WorkloadOptions } from "./workload.ts";
+import type { WorkloadOptions } from "./workload-options.ts";
 
 const KEYS_MIN = 8;
 const TAGS = { byTags: { paths: ["tags"] } };
@@ -54,7 +54,7 @@ export function withIndexes(drawn: RunOptions): RunOptions {
   };
 }
 
-export class IndexWorkload {
+export class IndexClient {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #modes: readonly BucketMode[];
@@ -120,8 +120,9 @@ export class IndexWorkload {
 
   #query(bucket: BucketMode, field: IndexQueryRecord["field"], done: () => void): void {
     const [sim, random] = [this.#sim, this.#random];
-    const start = random.chance(0.5) ? 0 : random.integer(FIELD_VALUES);
-    const end = random.chance(0.5) ? FIELD_VALUES : start + 1 + random.integer(2);
+    const isFinal = sim.phase !== "safety";
+    const start = isFinal || random.chance(0.5) ? 0 : random.integer(FIELD_VALUES);
+    const end = isFinal || random.chance(0.5) ? FIELD_VALUES : start + 1 + random.integer(2);
     const reverse = random.chance(0.5);
     const record: IndexQueryRecord = {
       bucket,

@@ -28,7 +28,7 @@ export function withJournal(drawn: RunOptions): RunOptions {
   return { ...drawn, hasJournal: true, simulation: { ...simulation, buckets, log } };
 }
 
-export class JournalWorkload {
+export class JournalReaders {
   readonly #sim: Simulation;
   readonly #clients: readonly (FeedConsumer | ContinuousBackup)[];
 
@@ -41,7 +41,7 @@ export class JournalWorkload {
       random.fork("backup"),
       random.integer(Math.ceil(safetyMs / 3)),
     );
-    // The other workloads start once the feeds are open.
+    // The clients start once the feeds are open.
     const areOpen = (): boolean => consumers.every(({ record }) => record.openedAt < Infinity);
     sim.runUntil(areOpen, { within: OPEN_WITHIN_MS });
     sim.journalHistory.feeds.push(...consumers.map(({ record }) => record));

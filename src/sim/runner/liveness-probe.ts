@@ -12,7 +12,7 @@ import type { Instant } from "../../core/base/instant.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import type { WorkloadKey } from "./workload.ts";
+import type { WorkloadKey } from "./key-groups.ts";
 
 export type ProbeGoal = "read" | "read-write" | "write";
 

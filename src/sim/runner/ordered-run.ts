@@ -12,11 +12,14 @@ import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
-import { RandomWorkload, type WorkloadKey, type WorkloadOptions } from "./workload.ts";
+import { plainKeysOf, type WorkloadKey } from "./key-groups.ts";
+import type { WorkloadOptions } from "./workload-options.ts";
 
 const KEYS = 16;
 const FIRST_PARTS = 2;
 const DELETES_PER_PUT_MIN = 0.5;
+/** About a quarter of these are batches. */
+const OPERATIONS_MIN = 400;
 const READERS = 2;
 const PAGE_LIMITS = [1, 1, 2, 3, 5, 100];
 const PAUSE_MS_MEAN = 40;
@@ -25,7 +28,9 @@ const RANGE_PAGES_MAX = 400;
 export function withOrderedKeys(drawn: RunOptions): RunOptions {
   const { workload } = drawn;
   const deletes = Math.max(workload.deletes, DELETES_PER_PUT_MIN * workload.puts);
-  return { ...drawn, workload: { ...workload, keys: KEYS, firstParts: FIRST_PARTS, deletes } };
+  const operationsMax = Math.max(workload.operationsMax, OPERATIONS_MIN);
+  const changes = { keys: KEYS, firstParts: FIRST_PARTS, deletes, operationsMax };
+  return { ...drawn, workload: { ...workload, ...changes } };
 }
 
 export function startRanges(sim: Simulation, random: Random, options: WorkloadOptions): void {
@@ -49,7 +54,7 @@ class RangeReader {
     this.#client = client;
     this.#random = random;
     this.#options = options;
-    this.#targets = RandomWorkload.targets(options);
+    this.#targets = plainKeysOf(options);
   }
 
   start(): void {

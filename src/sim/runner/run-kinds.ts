@@ -1,12 +1,12 @@
 /**
  * The kinds of run, which are the flags of `gramme sim`. Each kind changes the options that a seed
- * has drawn, for example to add a workload. A mixed run also draws its kinds from the seed, so that
+ * has drawn, for example to add commands. A mixed run also draws its kinds from the seed, so that
  * a sweep tries the features in every combination that the checkers support.
  */
 import { Random } from "../../core/base/random.ts";
-import { withBlocking } from "./blocking-run.ts";
 import { withCache } from "./cache-run.ts";
 import {
+  withBlocking,
   withCommands,
   withLinearizable,
   withOutages,

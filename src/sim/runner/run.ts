@@ -16,10 +16,9 @@
  * come from this file, not from a `Checker`: `write-availability` is a write without a context that
  * the subset failed to serve, and `recovery` covers the other liveness failures, except that
  * uncollected tombstones are reported under checker `leaks`. `wake-ups` comes from
- * `blocking-run.ts`.
+ * `queue-workers.ts`.
  */
-import { BlockingWorkload } from "./blocking-run.ts";
-import { CommandWorkload } from "./command-workload.ts";
+import { QueueWorkers } from "./queue-workers.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
@@ -32,9 +31,8 @@ import { isCommandKey } from "../cluster/commands.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
-import { startBatches } from "./batch-workload.ts";
-import { IndexWorkload } from "./index-run.ts";
-import { JournalWorkload } from "./journal-run.ts";
+import { IndexClient } from "./index-run.ts";
+import { JournalReaders } from "./journal-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { RegionOutage } from "./region-outage.ts";
 import { HealthySubset } from "./healthy-subset.ts";
@@ -46,7 +44,7 @@ import type { EventName } from "../cluster/recorder.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
-import type { WorkloadKey } from "./workload.ts";
+import { plainKeysOf, type WorkloadKey } from "./key-groups.ts";
 import { RandomWorkload } from "./workload.ts";
 import { checkVerdict } from "./verdict-check.ts";
 
@@ -144,10 +142,12 @@ class Run {
   readonly #checkers: readonly Checker[];
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
-  #commands: CommandWorkload | undefined = undefined;
+  readonly #workload: RandomWorkload;
   #outage: RegionOutage | undefined = undefined;
-  #blocking: BlockingWorkload | undefined = undefined;
-  #journals: JournalWorkload | undefined = undefined;
+  #blocking: QueueWorkers | undefined = undefined;
+  #journals: JournalReaders | undefined = undefined;
+  /** No message that is sent from this time on is late. */
+  #healedAt = 0;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
@@ -158,6 +158,11 @@ class Run {
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
     this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
+    this.#workload = new RandomWorkload(
+      this.#sim,
+      new Random(seed).fork("workload"),
+      options.workload,
+    );
     const checkers = checkersFor({
       ...options,
       isLinearizable: this.#isLinearizableRun,
@@ -175,10 +180,9 @@ class Run {
 
   result(): RunResult {
     const random = new Random(this.#seed);
-    const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     if (this.#options.hasJournal === true) {
-      this.#journals = new JournalWorkload(
+      this.#journals = new JournalReaders(
         this.#sim,
         random.fork("journals"),
         this.#options.safetyMs,
@@ -186,21 +190,21 @@ class Run {
     }
     if (this.#isOrderedRun) {
       startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
-      startBatches(this.#sim, random.fork("batches"), this.#options.workload);
     }
-    this.#startCommands(random);
+    if (this.#options.hasBlocking === true) {
+      this.#blocking = new QueueWorkers(this.#sim, random.fork("blocking"), this.#options.safetyMs);
+    }
     const indexes = this.#options.workload.hasDocuments
-      ? new IndexWorkload(this.#sim, random.fork("indexes"), this.#options.workload)
+      ? new IndexClient(this.#sim, random.fork("indexes"), this.#options.workload)
       : undefined;
     indexes?.start();
-    workload.start();
+    this.#workload.start(this.#options.commands, this.#blocking);
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
     this.#runFor(safetyMs);
     const extensionMs = SAFETY_EXTENSION_MAX * safetyMs - this.#sim.now;
     this.#until(() => nemesis.hits >= hitsMin, extensionMs);
-    workload.stop();
-    this.#commands?.stop();
+    this.#workload.stop();
     indexes?.stop();
     nemesis.stop();
     const { unavailableNodes = 0 } = this.#options;
@@ -217,17 +221,7 @@ class Run {
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
     for (const detail of wrong ?? []) this.#report("safety", "health-verdict", detail);
-    return this.#summary(workload, nemesis);
-  }
-
-  #startCommands(random: Random): void {
-    const { commands, workload, hasBlocking = false, safetyMs } = this.#options;
-    if (commands === undefined) return;
-    this.#commands = new CommandWorkload(this.#sim, random.fork("commands"), commands, workload);
-    this.#commands.start();
-    if (!hasBlocking) return;
-    this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), workload.modes);
-    this.#blocking.start(safetyMs);
+    return this.#summary(nemesis);
   }
 
   get #isHealthy(): boolean {
@@ -237,6 +231,7 @@ class Run {
   #heal(): void {
     const sim = this.#sim;
     sim.phase = "liveness";
+    this.#healedAt = sim.now;
     sim.disableFaults();
     if (sim.exceptions.length > 0) return;
     this.#expectBoot();
@@ -265,7 +260,7 @@ class Run {
     this.#finishCommands();
     // Two regions remove a tombstone or an expired value at different times, and the final reads of
     // the collections can detect a damaged row.
-    const mayDiffer = (this.#outage ?? this.#commands) !== undefined;
+    const mayDiffer = (this.#outage ?? this.#options.commands) !== undefined;
     if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
     this.#expectIdle();
   }
@@ -279,8 +274,8 @@ class Run {
     const sim = this.#sim;
     if (sim.layout.regions.length < 2 || this.#findings.length > 0 || !this.#isHealthy) return;
     const outage = new RegionOutage(sim, new Random(this.#seed).fork("outage"), {
-      hasCounters: this.#commands !== undefined,
-      losesDisks: this.#commands === undefined,
+      hasCounters: this.#options.commands !== undefined,
+      losesDisks: this.#options.commands === undefined,
     });
     this.#outage = outage;
     this.#findings.push(...outage.run());
@@ -292,7 +287,8 @@ class Run {
   /** Returns the time after which all late messages have arrived and all timeouts have fired. */
   #drainMs(): number {
     const { network, connections, config } = this.#sim.settings;
-    const lateMs = this.#options.simulation.network?.lateRate === 0 ? 0 : network.lateMsMax;
+    const lateMsMax = this.#options.simulation.network?.lateRate === 0 ? 0 : network.lateMsMax;
+    const lateMs = Math.max(0, this.#healedAt + lateMsMax - this.#sim.now);
     const timeoutMs = Math.max(config.requestTimeoutMs, ...this.#options.workload.timeoutMs);
     return lateMs + (connections.timeoutMs ?? 0) + 2 * timeoutMs + 1_000;
   }
@@ -526,7 +522,7 @@ class Run {
   }
 
   get #targets(): readonly WorkloadKey[] {
-    return RandomWorkload.targets(this.#options.workload);
+    return plainKeysOf(this.#options.workload);
   }
 
   /**
@@ -555,15 +551,15 @@ class Run {
 
   /** Waits for the final state of large collections, which their checker verifies. */
   #settleCollections(): void {
-    if (this.#commands === undefined) return;
+    if (this.#options.commands === undefined) return;
     const isSettled = (): boolean => findUnsettled(this.#sim).size === 0;
     this.#until(isSettled, CONVERGE_WITHIN_MS, () => this.#readDivergentCollections());
   }
 
   #finishCommands(): void {
-    if (this.#commands === undefined || !this.#isHealthy) return;
+    if (this.#options.commands === undefined || !this.#isHealthy) return;
     this.#settleCollections();
-    for (const detail of this.#commands.finish()) this.#report("liveness", "recovery", detail);
+    for (const detail of this.#workload.finish()) this.#report("liveness", "recovery", detail);
     this.#runFor(this.#drainMs());
     this.#settleCollections();
   }
@@ -574,7 +570,7 @@ class Run {
    */
   #readDivergentCollections(): void {
     const sim = this.#sim;
-    if (this.#commands === undefined) return;
+    if (this.#options.commands === undefined) return;
     const divergent = sim.keys.filter((key) => !sim.isConverged(key));
     // A hint waits for a read if its target has a damaged chunk that no other replica stores.
     const keys = [...divergent, ...sim.hints.map(({ key }) => key), ...findUnsettled(sim).keys()];
@@ -653,7 +649,7 @@ class Run {
     }
   }
 
-  #summary({ stepsDone }: RandomWorkload, { injections, hits }: Nemesis): RunResult {
+  #summary({ injections, hits }: Nemesis): RunResult {
     const sim = this.#sim;
     const operations: Record<OperationStatus, number> = { open: 0, ok: 0, fail: 0, info: 0 };
     for (const { status } of [...sim.history, ...sim.commandRequests]) operations[status]++;
@@ -665,7 +661,7 @@ class Run {
       events: sim.events,
       virtualMs: sim.now,
       operations,
-      steps: [...stepsDone, ...(this.#commands?.stepsDone ?? [])],
+      steps: this.#workload.stepsDone,
       injections,
       hits,
       faults: sim.faults,

@@ -13,7 +13,7 @@
  *
  * It ends when nothing more can be removed or the run limit is reached.
  *
- * A client step is one get, put, delete or update of the workload.
+ * A client step is one command of the workload.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { NemesisOptions } from "./nemesis.ts";

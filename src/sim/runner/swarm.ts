@@ -14,10 +14,9 @@ import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketMode, Level } from "../../core/protocol/requests.ts";
 import { CORRUPTIONS } from "../storage/simulated-storage.ts";
 import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
-import type { CommandOptions } from "./command-workload.ts";
 import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
-import type { WorkloadOptions } from "./workload.ts";
+import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 import type { VerdictFault } from "./verdict-check.ts";
 
 /** Everything that defines a run besides its seed. `drawRun` draws these options. */

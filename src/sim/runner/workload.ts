@@ -1,252 +1,249 @@
 /**
- * The random workload: each client reads, writes and deletes in a closed loop with think time.
+ * The clients of a run. Each sends the commands of `command-generator.ts` in a closed loop with
+ * think time, and draws a node, levels and contexts for each. A step is one command of one client.
  *
- * Every value is unique in the run, so it identifies its write. Conflicts come from the choice of
- * context: none, the client's latest, an older one, or another client's. Some operations are
- * retried or use `update`, as in the client library. Each key has one bucket mode for the whole
- * run.
+ * Some clients stay on the plain keys. Their conflicts come from the choice of context: none, the
+ * client's latest, an older one, or another client's.
  *
- * A step is one get, put, delete or update by one client.
+ * The others form teams. A team works on one group of keys, and then starts a new one in any of the
+ * buckets. A team of one client sends its commands in sequence. Groups are short, so that a search
+ * for a serial order is fast, and a fault that ends a promise affects few commands.
  */
-import type { Random } from "../../core/base/random.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { Client } from "../cluster/client.ts";
-import type { ClientOperation } from "../cluster/client-operation.ts";
-import type { OperationOptions } from "../cluster/clients.ts";
-import { keyIn } from "../cluster/clients.ts";
-import { documentText } from "../cluster/index-history.ts";
+import type { Random } from "../../core/base/random.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { CommandClient } from "../cluster/command-client.ts";
+import { type Command, keysOf } from "../cluster/commands.ts";
+import { CONTEXTS_MAX, PlainClient } from "../cluster/plain-client.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import { Update } from "../cluster/update.ts";
+import { CommandGenerator } from "./command-generator.ts";
+import { drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import type { QueueWorkers } from "./queue-workers.ts";
+import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 
-export interface WorkloadOptions {
-  readonly clients: number;
-  readonly keys: number;
-  /** If set, the keys are tuples with this many different first parts. */
-  readonly firstParts?: number;
-  /** Whether the values are JSON documents, for a run with secondary indexes. */
-  readonly hasDocuments?: boolean;
-  /** Key `i` uses `modes[i % modes.length]`. */
-  readonly modes: readonly BucketMode[];
-  readonly thinkMsMean: number;
-  /** Whether steps start only at multiples of `thinkMsMean`, so that clients send together. */
-  readonly hasBursts?: boolean;
-  /** The maximum number of steps across all clients. */
-  readonly operationsMax: number;
-  /** The relative weights of gets, puts and deletes. */
-  readonly gets: number;
-  readonly puts: number;
-  readonly deletes: number;
-  /**
-   * The probability that a write has a context. The next two rates make it old or another client's.
-   */
-  readonly contextRate: number;
-  readonly oldContextRate: number;
-  readonly foreignContextRate: number;
-  /** Drawn for each request. Repeat a level to give it more weight. */
-  readonly r: readonly Level[];
-  readonly w: readonly Level[];
-  /** The probability that a request goes to a replica of the key instead of a random node. */
-  readonly replicaRate: number;
-  readonly timeoutMs: readonly number[];
-  /** The retry limits, one of which is drawn for each request. */
-  readonly retries: readonly number[];
-  /** The probability that a write is an update, which reads its own context first. */
-  readonly updateRate: number;
-  /** The probability that an operation uses a session. */
-  readonly sessionRate: number;
-  /** The fraction of puts that have a TTL, which is at most `ttlMsMax`. */
-  readonly expiryRate: number;
-  readonly ttlMsMax: number;
-  /** The numbers of the steps to draw but not perform. The shrinker sets this. */
-  readonly skipped: readonly number[];
+const COMMANDS_PER_GROUP = 60;
+/** Each unknown outcome multiplies the orders that a search must try. */
+const UNKNOWN_PER_GROUP = 3;
+/** The share of groups that use the drawn levels and sessions in place of the defaults. */
+const LEVELS_RATE = 0.5;
+const BURST_MS_MEAN = 2;
+const FINAL_READ_ATTEMPTS = 20;
+
+interface Group {
+  readonly generator: CommandGenerator;
+  readonly client: CommandClient;
+  readonly drawsLevels: boolean;
+  commandsLeft: number;
+  unknownLeft: number;
 }
 
-/** A key under its client-side name and its internal id. */
-export interface WorkloadKey {
-  readonly key: string;
-  readonly mode: BucketMode;
-  readonly id: Key;
-}
+type Send = (onDone: () => void) => void;
 
-/** The state of one client. Retries, sessions and TTLs are drawn from separate generators. */
 interface ClientLoop {
-  readonly number: number;
-  readonly client: Client;
-  readonly random: Random;
-  readonly retryRandom: Random;
-  readonly sessionRandom: Random;
-  readonly ttlRandom: Random;
-  readonly backoffRandom: Random;
-  /** The contexts received for each key, newest last. */
-  readonly contexts: Map<string, Uint8Array[]>;
-  steps: number;
-}
-
-/** The number of contexts that a client retains per key. */
-const CONTEXTS_MAX = 4;
-
-/**
- * One step of a client. It is drawn in full, so a skipped step consumes the same random numbers.
- */
-interface Step {
-  readonly operation: OperationKind;
-  readonly target: WorkloadKey;
-  readonly options: OperationOptions;
-  readonly updates: boolean;
-  /** Used only by a put. */
-  readonly ttlMs: number;
+  /** Several clients share this limit. */
+  readonly budget: { steps: number };
+  /** The number of a step does not depend on timing, or on the progress of other clients. */
+  nextStep: number;
+  readonly stride: number;
+  readonly done: number[];
+  drawWaitMs(): number;
+  /** Draws a step in full, so that a skipped step consumes the same random numbers. */
+  drawStep(step: number): Send;
 }
 
 export class RandomWorkload {
   readonly #sim: Simulation;
+  readonly #random: Random;
   readonly #options: WorkloadOptions;
-  readonly #targets: readonly WorkloadKey[];
-  readonly #loops: readonly ClientLoop[];
   readonly #skipped: ReadonlySet<number>;
-  #done = 0;
+  readonly #plainClients: PlainClient[] = [];
+  readonly #groups: Group[] = [];
+  readonly #loops: ClientLoop[] = [];
   #isStopped = false;
 
   constructor(sim: Simulation, random: Random, options: WorkloadOptions) {
     this.#sim = sim;
+    this.#random = random;
     this.#options = options;
-    this.#targets = RandomWorkload.targets(options);
     this.#skipped = new Set(options.skipped);
-    this.#loops = Array.from({ length: options.clients }, (_, number) => ({
-      number,
-      client: sim.client(`c${number + 1}`),
-      random: random.fork(`client ${number}`),
-      retryRandom: random.fork(`manners ${number}`),
-      sessionRandom: random.fork(`sessions ${number}`),
-      ttlRandom: random.fork(`lives ${number}`),
-      backoffRandom: random.fork(`backoff ${number}`),
-      contexts: new Map<string, Uint8Array[]>(),
-      steps: 0,
-    }));
   }
 
-  start(): void {
+  /** Starts the clients of the plain keys, and the teams of `commands`. */
+  start(commands?: CommandOptions, workers?: QueueWorkers): void {
+    const budget = { steps: this.#options.operationsMax };
+    for (let number = 0; number < this.#options.clients; number++) {
+      this.#loops.push(this.#plainLoop(number, budget));
+    }
+    if (commands !== undefined) this.#addTeams(commands, workers);
     for (const loop of this.#loops) this.#think(loop);
   }
 
-  /** Starts no more operations. Pending ones finish without retries. */
+  /** The numbers of the steps performed, client by client. Those of teams are negative. */
+  get stepsDone(): readonly number[] {
+    return this.#loops.flatMap(({ done }) => done);
+  }
+
+  /** Starts no more steps. Pending ones on plain keys finish without retries. */
   stop(): void {
     this.#isStopped = true;
-    for (const { client } of this.#loops) client.close();
+    for (const client of this.#plainClients) client.close();
   }
 
-  /** The numbers of the steps performed, in the format of `skipped`. */
-  get stepsDone(): readonly number[] {
-    return this.#loops.flatMap((loop) =>
-      Array.from({ length: loop.steps }, (_, step) => this.#numberOf(loop, step)).filter(
-        (number) => !this.#skipped.has(number),
-      ),
-    );
+  /** Reads the final state of every group. Returns a message if a read has failed. */
+  finish(): readonly string[] {
+    for (const group of this.#groups) {
+      const failed = group.generator.finalReads().find((read) => !this.#read(group, read));
+      if (this.#sim.exceptions.length > 0) break;
+      if (failed !== undefined) return [`the final read of ${keysOf(failed)[0]} did not succeed`];
+    }
+    return [];
   }
 
-  /** Returns all keys of the workload with their bucket modes, including unused ones. */
-  static targets({ keys, modes, firstParts }: WorkloadOptions): readonly WorkloadKey[] {
-    return Array.from({ length: keys }, (_, index) => {
-      const key = firstParts === undefined ? `k${index}` : `["p${index % firstParts}",${index}]`;
-      const mode = modes[index % modes.length]!;
-      return { key, mode, id: keyIn(mode, key) };
-    });
+  #read({ client, generator }: Group, read: Command): boolean {
+    const r = generator.targetOf(read).mode === "linearizable" ? "default" : "all";
+    for (let attempt = 0; attempt < FINAL_READ_ATTEMPTS; attempt++) {
+      const node = this.#random.pick(this.#sim.members);
+      if (client.run(read, node, { r })?.status === "ok") return true;
+    }
+    return false;
   }
 
   #think(loop: ClientLoop): void {
-    if (this.#isStopped || this.#done >= this.#options.operationsMax) return;
-    const { thinkMsMean, hasBursts = false } = this.#options;
-    let waitMs = loop.random.exponential(thinkMsMean);
-    if (hasBursts) waitMs += thinkMsMean - ((this.#sim.now + waitMs) % thinkMsMean);
-    this.#sim.after(waitMs, () => this.#runStep(loop));
+    if (this.#isStopped || loop.budget.steps <= 0) return;
+    this.#sim.after(loop.drawWaitMs(), () => this.#step(loop));
   }
 
-  #runStep(loop: ClientLoop): void {
-    if (this.#isStopped || this.#done >= this.#options.operationsMax) return;
-    const number = this.#numberOf(loop, loop.steps++);
-    const step = this.#drawStep(loop);
-    if (this.#skipped.has(number)) return this.#think(loop);
-    this.#done++;
-    const onDone = (last: ClientOperation): void => {
-      remember(loop, step.target.key, last.context);
-      this.#think(loop);
+  #step(loop: ClientLoop): void {
+    if (this.#isStopped || loop.budget.steps <= 0) return;
+    const step = loop.nextStep;
+    loop.nextStep += loop.stride;
+    const send = loop.drawStep(step);
+    if (this.#skipped.has(step)) return this.#think(loop);
+    loop.budget.steps--;
+    loop.done.push(step);
+    send(() => this.#think(loop));
+  }
+
+  #plainLoop(number: number, budget: ClientLoop["budget"]): ClientLoop {
+    const { clients, thinkMsMean, hasBursts, timeoutMs, retries, updateRate } = this.#options;
+    const fork = (purpose: string): Random => this.#random.fork(`${purpose} ${number}`);
+    const [random, retryRandom, sessionRandom] = [
+      fork("client"),
+      fork("manners"),
+      fork("sessions"),
+    ];
+    const name = `c${number + 1}`;
+    const client = new PlainClient(this.#sim, name, fork("backoff"));
+    const group = plainGroup(fork("lives"), this.#options, name);
+    const generator = new CommandGenerator(random, group, () => this.#clockMs);
+    this.#plainClients.push(client);
+    const drawWaitMs = (): number => {
+      const waitMs = random.exponential(thinkMsMean);
+      return hasBursts === true ? this.#untilBurst(waitMs, thinkMsMean) : waitMs;
     };
-    if (step.updates) return this.#update(loop, number, step, onDone);
-    const started = this.#send(loop, number, step);
-    // An immediate rejection completes the operation before `onDone` can be set.
-    if (started.isDone) onDone(started);
-    else started.onDone = () => onDone(started);
+    const drawStep = (step: number): Send => {
+      const command = generator.next(step, []);
+      const target = generator.targetOf(command);
+      const options = {
+        mode: target.mode,
+        node: this.#drawNode(random, target),
+        contexts: keysOf(command).map((key) => this.#drawContext(random, client, key)),
+        ...this.#drawLevels(random, sessionRandom),
+        timeoutMs: random.pick(timeoutMs),
+        retries: retryRandom.pick(retries),
+        isUpdate: retryRandom.chance(updateRate),
+      };
+      return (onDone) => client.send(command, options, onDone);
+    };
+    return { budget, done: [], nextStep: number, stride: clients, drawWaitMs, drawStep };
   }
 
-  /** Returns a step number that does not depend on timing or on the progress of other clients. */
-  #numberOf(loop: ClientLoop, step: number): number {
-    return step * this.#options.clients + loop.number;
+  #addTeams(commands: CommandOptions, workers: QueueWorkers | undefined): void {
+    const { teams, thinkMsMean, commandsMax, failoverRate } = commands;
+    const budget = { steps: commandsMax };
+    const stride = -teams.reduce((sum, size) => sum + size, 0);
+    let nextStep = 0;
+    for (const size of teams) {
+      let group = this.#newGroup(size, commands, workers);
+      for (let member = 0; member < size; member++) {
+        const random = this.#random.fork(`client ${--nextStep}`);
+        const drawWaitMs = (): number => {
+          const waitMs = random.exponential(thinkMsMean / 2);
+          if (size === 1) return waitMs;
+          return this.#untilBurst(waitMs, thinkMsMean) + random.exponential(BURST_MS_MEAN);
+        };
+        const drawStep = (step: number): Send => {
+          if (group.commandsLeft <= 0 || group.unknownLeft <= 0) {
+            group = this.#newGroup(size, commands, workers);
+          }
+          return this.#drawTeamStep(random, group, step, size > 1 && random.chance(failoverRate));
+        };
+        this.#loops.push({ budget, done: [], nextStep, stride, drawWaitMs, drawStep });
+      }
+    }
   }
 
-  #send({ client }: ClientLoop, number: number, step: Step): ClientOperation {
-    const { operation, options } = step;
-    const { key } = step.target;
-    if (operation === "get") return client.get(key, options);
-    if (operation === "delete") return client.delete(key, options);
-    const text = valueOf(client, number);
-    const value = this.#options.hasDocuments === true ? documentText(text, number) : text;
-    return client.put(key, value, { ...options, ttlMs: step.ttlMs });
-  }
-
-  #update(
-    { client, backoffRandom: random }: ClientLoop,
-    number: number,
-    { operation, target, options }: Step,
-    onDone: (last: ClientOperation) => void,
-  ): void {
-    // A round that starts over has stored nothing, but each round still uses a unique value.
-    const change = (round: number): string | undefined =>
-      operation === "delete" ? undefined : `${valueOf(client, number)}+${round}`;
-    new Update({
+  #newGroup(clients: number, commands: CommandOptions, workers: QueueWorkers | undefined): Group {
+    const number = this.#groups.length;
+    const random = this.#random.fork(`group ${number}`);
+    const mode = random.pick(this.#options.modes);
+    const keys = drawGroup(random, {
+      number,
+      mode,
+      shape: random.pick(commands.shapes),
+      hasTtls: random.chance(commands.expiryRate),
+      hasDocuments: this.#options.hasDocuments === true,
+      hasQueue: workers?.needsQueue === true,
+    });
+    const client = new CommandClient(this.#sim, mode);
+    const generator = new CommandGenerator(random, keys, () => this.#clockMs);
+    if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+    const group = {
+      generator,
       client,
-      key: target.key,
-      options,
-      change,
-      random,
-      clock: this.#sim,
-      onDone,
-    }).start();
-  }
-
-  #drawStep(loop: ClientLoop): Step {
-    const { random, retryRandom, sessionRandom } = loop;
-    const { r, w, timeoutMs, retries, updateRate, sessionRate } = this.#options;
-    const target = random.pick(this.#targets);
-    const operation = this.#drawOperation(random);
-    const node = this.#drawNode(random, target);
-    const context = this.#drawContext(loop, target.key);
-    const drawn: OperationOptions = {
-      node,
-      mode: target.mode,
-      r: random.pick(r),
-      w: random.pick(w),
-      timeoutMs: random.pick(timeoutMs),
-      retries: retryRandom.pick(retries),
-      session: sessionRandom.chance(sessionRate),
+      drawsLevels: random.chance(LEVELS_RATE),
+      commandsLeft: COMMANDS_PER_GROUP,
+      // In an available bucket, a write with an unknown outcome is concurrent with all later ones.
+      unknownLeft: clients === 1 ? 1 : UNKNOWN_PER_GROUP,
     };
-    const updates = retryRandom.chance(updateRate) && operation !== "get";
-    const withContext = operation !== "get" && !updates && context.length > 0;
-    const options = withContext ? { ...drawn, context } : drawn;
-    return { operation, target, options, updates, ttlMs: this.#drawTtl(loop) };
+    this.#groups.push(group);
+    return group;
   }
 
-  #drawTtl({ ttlRandom }: ClientLoop): number {
-    const { expiryRate, ttlMsMax } = this.#options;
-    const ttlMs = 1 + ttlRandom.integer(ttlMsMax);
-    return ttlRandom.chance(expiryRate) ? ttlMs : 0;
+  #drawTeamStep(random: Random, group: Group, step: number, forwarded: boolean): Send {
+    const sim = this.#sim;
+    const { generator, client, drawsLevels } = group;
+    const command = generator.next(step, client.checkable);
+    let node: string;
+    // A client soon stops using a node that does not respond.
+    do node = this.#drawNode(random, generator.targetOf(command));
+    while ((!sim.node(node).isUp || sim.node(node).isPaused) && random.chance(0.8));
+    const levels = drawsLevels && this.#drawLevels(random, random);
+    const options = { ...levels, ignoresContext: random.chance(0.5), forwarded };
+    group.commandsLeft--;
+    return (onDone) => {
+      // A request takes the fast path only if it arrives together with another one.
+      if (sim.settings.turnMsMax > 0) sim.client("bystander").get("bystander", { node });
+      client.send(command, node, options, (entry) => {
+        if (entry.status === "info") group.unknownLeft--;
+        generator.onDone(entry);
+        onDone();
+      });
+    };
   }
 
-  #drawOperation(random: Random): OperationKind {
-    const { gets, puts, deletes } = this.#options;
-    const draw = random.fraction() * (gets + puts + deletes);
-    if (draw < gets) return "get";
-    return draw < gets + puts ? "put" : "delete";
+  get #clockMs(): number {
+    return this.#sim.node(this.#sim.nodes[0]!).clockMs;
+  }
+
+  /** Extends a wait to the next multiple of the interval, so that clients send together. */
+  #untilBurst(waitMs: number, intervalMs: number): number {
+    return waitMs + (intervalMs - ((this.#sim.now + waitMs) % intervalMs));
+  }
+
+  #drawLevels(random: Random, sessionRandom: Random): Pick<ClientRequest, "r" | "w" | "session"> {
+    const { r, w, sessionRate } = this.#options;
+    return { r: random.pick(r), w: random.pick(w), session: sessionRandom.chance(sessionRate) };
   }
 
   #drawNode(random: Random, { id }: WorkloadKey): string {
@@ -262,28 +259,15 @@ export class RandomWorkload {
     return nodes[first]!;
   }
 
-  #drawContext(loop: ClientLoop, key: string): Uint8Array {
-    const { random } = loop;
+  #drawContext(random: Random, client: PlainClient, key: string): Uint8Array {
     const { contextRate, oldContextRate, foreignContextRate } = this.#options;
     const hasContext = random.chance(contextRate);
     const isForeign = random.chance(foreignContextRate);
-    const otherLoop = random.pick(this.#loops);
+    const other = random.pick(this.#plainClients);
     const isOld = random.chance(oldContextRate);
     const age = random.integer(CONTEXTS_MAX);
-    const contexts = (isForeign ? otherLoop : loop).contexts.get(key);
+    const contexts = (isForeign ? other : client).contexts.get(key);
     if (!hasContext || contexts === undefined) return EMPTY_BYTES;
     return contexts[isOld ? age % contexts.length : contexts.length - 1]!;
   }
-}
-
-/** Values vary in length, so that a truncated or padded row is detected. */
-function valueOf(client: Client, number: number): string {
-  return `${client.name}.${number}${"-".repeat(number % 7)}`;
-}
-
-function remember({ contexts }: ClientLoop, key: string, context: Uint8Array): void {
-  if (context.length === 0) return;
-  const known = contexts.get(key);
-  if (known === undefined) contexts.set(key, [context]);
-  else if (known.push(context) > CONTEXTS_MAX) known.shift();
 }

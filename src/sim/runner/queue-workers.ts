@@ -1,12 +1,12 @@
 /**
- * Runs in which workers block on lists, for `gramme sim --blocking`. They wait in the `WaitQueues`
- * of a node and claim what they pop, as the clients of the Redis gateway do.
+ * The workers that block on the queues of groups, for `gramme sim --blocking`. They wait in the
+ * `WaitQueues` of a node and claim what they pop, as the clients of the Redis gateway do.
  *
- * A later push would hide a lost wake-up, so the producer moves from list to list while the workers
- * stay. Finding `wake-ups` means that an element was left for a worker that stayed asleep.
+ * A later push would hide a lost wake-up, so the workers stay when a team leaves its group. Finding
+ * `wake-ups` means that an element was left for a worker that stayed asleep.
  */
 import type { Random } from "../../core/base/random.ts";
-import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import { utf8Decode } from "../../core/base/utf8.ts";
 import {
   CLAIM_MS,
   claimDeadlineOf,
@@ -27,15 +27,10 @@ import {
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { storedElements } from "../checks/queues.ts";
 import type { Client } from "../cluster/client.ts";
-import { keyIn } from "../cluster/clients.ts";
-import { COMMAND_KEY_MARK } from "../cluster/commands.ts";
-import type { QueueEntry } from "../cluster/queue-history.ts";
+import type { CommandEntry } from "../cluster/commands.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import { withCommands } from "./command-run.ts";
-import type { RunOptions } from "./swarm.ts";
 
 const LIST_COUNT = 8;
-const PUSHES_PER_LIST = 8;
 const WORKERS_PER_LIST = 2;
 const THINK_MS_MEAN = 100;
 const TIMEOUT_MS_MEAN = 500;
@@ -45,9 +40,8 @@ const DRAIN_WITHIN_MS = CLAIM_MS + 20_000;
 /** This is shorter than the renewal of a watch, so only the write can have woken the worker. */
 const WAKE_WITHIN_MS = 500;
 
-export function withBlocking(drawn: RunOptions): RunOptions {
-  return { ...withCommands(drawn), hasBlocking: true };
-}
+/** Pushes to a list through a node, and runs the cluster until that has ended. */
+type Push = (node: NodeId) => CommandEntry | undefined;
 
 /** The blocked workers of one node. It is discarded when the node stops. */
 interface Gateway {
@@ -63,29 +57,23 @@ interface Wait extends Waiter {
   isTimedOut: boolean;
 }
 
-export class BlockingWorkload {
+export class QueueWorkers {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #client: Client;
-  readonly #lists: readonly Key[];
+  readonly #safetyMs: number;
+  readonly #pushes: Map<Key, Push> = new Map();
   readonly #gateways: Map<NodeId, Gateway> = new Map();
   /** When a worker last started to try each list. */
   readonly #triedAt: Map<Key, number> = new Map();
-  #pushes = 0;
   #isStopped = false;
   #isPaused = false;
 
-  constructor(sim: Simulation, random: Random, modes: readonly BucketMode[]) {
+  constructor(sim: Simulation, random: Random, safetyMs: number) {
     this.#sim = sim;
     this.#random = random;
     this.#client = sim.client("queues", { bypassThrottle: true });
-    this.#lists = Array.from({ length: LIST_COUNT }, (_, at) =>
-      keyIn(modes[at % modes.length]!, `${COMMAND_KEY_MARK}queue${at}`),
-    );
-  }
-
-  start(safetyMs: number): void {
-    const sim = this.#sim;
+    this.#safetyMs = safetyMs;
     sim.observe({
       onCrash: (node) => this.#disconnect(node),
       onFault: (kind, node) => {
@@ -97,13 +85,24 @@ export class BlockingWorkload {
         this.#later(gateway, 0, () => gateway.queues.onChanged(event));
       },
     });
-    for (const [at, key] of this.#lists.entries()) {
-      const other = this.#lists[(at + 1) % this.#lists.length]!;
-      for (let count = 0; count < WORKERS_PER_LIST; count++) {
-        this.#think(this.#random.chance(0.2) ? [other, key] : [key]);
-      }
+  }
+
+  /** Whether the next group should have a queue. They are spread over the fault phase. */
+  get needsQueue(): boolean {
+    return this.#pushes.size <= LIST_COUNT * Math.min(1, this.#sim.now / this.#safetyMs) + 1;
+  }
+
+  /** Starts the workers of a list. Some also wait for the previous list. */
+  add(key: Key, push: Push): void {
+    this.#pushes.set(key, push);
+    this.#sim.receivedElements.set(key, []);
+    for (let count = 0; count < WORKERS_PER_LIST; count++) {
+      this.#think(this.#random.chance(0.2) ? this.#lists.slice(-2) : [key]);
     }
-    this.#produce(safetyMs / this.#lists.length / PUSHES_PER_LIST);
+  }
+
+  get #lists(): readonly Key[] {
+    return [...this.#pushes.keys()];
   }
 
   /** Paused workers postpone their attempts. */
@@ -156,31 +155,11 @@ export class BlockingWorkload {
       waits.every((wait) => {
         return !wait.keys.includes(key) || !wait.isRunning;
       });
-    const { entry } = this.#push(key, this.#random.pick(sim.members));
-    sim.runUntil(() => entry.status !== "open", { within: DRAIN_WITHIN_MS });
-    if (!isAsleep || entry.status !== "ok") return undefined;
+    const entry = this.#pushes.get(key)!(this.#random.pick(sim.members))?.call;
+    if (!isAsleep || entry?.status !== "ok") return undefined;
     const isTried = (): boolean => this.#triedAt.get(key)! >= entry.invokedAt;
     if (sim.runUntil(isTried, { within: WAKE_WITHIN_MS })) return undefined;
     return `the push to ${key} at ${entry.invokedAt} ms woke no worker in ${WAKE_WITHIN_MS} ms`;
-  }
-
-  #produce(pauseMsMean: number): void {
-    this.#sim.after(this.#random.exponential(pauseMsMean), () => {
-      const key = this.#lists[Math.floor(this.#pushes / PUSHES_PER_LIST)];
-      if (key === undefined || this.#sim.phase !== "safety") return;
-      this.#push(key, this.#random.pick(this.#sim.members));
-      this.#produce(pauseMsMean);
-    });
-  }
-
-  #push(key: Key, node: NodeId): QueueEntry {
-    const number = this.#pushes++;
-    const end = this.#random.pick(["first", "last"] as const);
-    const values = Array.from({ length: 1 + this.#random.integer(3) }, (_, at) => {
-      return `job${number}.${at}`;
-    });
-    const steps = values.map((text) => ({ kind: "push", end, value: utf8Encode(text) }) as const);
-    return this.#send(node, key, steps, values, () => {});
   }
 
   #think(keys: readonly Key[]): void {
@@ -234,19 +213,19 @@ export class BlockingWorkload {
       }
       // Some workers are gone before the reply, and their claim must expire.
       if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {
-        claim.received = utf8Decode(taken[1]);
+        this.#sim.receivedElements.get(key)!.push(utf8Decode(taken[1])!);
         const release = releaseStep(taken[0], claimDeadlineOf(summary));
         this.#release(gateway, key, release, this.#sim.now + CLAIM_MS);
       }
       this.#end(wait);
     };
-    const claim = this.#send(gateway.node, key, [claimStep("first", 1)], [], (outcome) => {
+    this.#send(gateway.node, key, claimStep("first", 1), (outcome) => {
       this.#later(gateway, 0, () => onOutcome(outcome));
     });
   }
 
   #release(gateway: Gateway, key: Key, step: MutationStep, until: number): void {
-    this.#send(gateway.node, key, [step], [], ({ kind }) => {
+    this.#send(gateway.node, key, step, ({ kind }) => {
       if (kind !== "failed" || this.#sim.now >= until || this.#isQuiet) return;
       this.#later(gateway, RETRY_MS, () => this.#release(gateway, key, step, until));
     });
@@ -282,18 +261,14 @@ export class BlockingWorkload {
   #send(
     node: NodeId,
     key: Key,
-    steps: readonly MutationStep[],
-    pushed: readonly string[],
+    step: MutationStep,
     onOutcome: (outcome: CallOutcome) => void,
-  ): QueueEntry {
-    const value = encodeMutation({ dataType: "list", steps });
+  ): void {
+    const value = encodeMutation({ dataType: "list", steps: [step] });
     const mode = bucketOf(key) as BucketMode;
     const request = clientRequest({ operation: "mutate", key, value, mode });
     const operation = this.#client.send(request, node);
-    const entry = { entry: operation.entry, pushed, received: undefined };
-    this.#sim.queueHistory.push(entry);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();
-    return entry;
   }
 }
