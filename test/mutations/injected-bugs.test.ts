@@ -14,24 +14,13 @@ import { drawVariedRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
 const SEEDS_MAX = 100;
-/**
- * The search for a rare bug starts at the seed that last found it. That only saves time: after a
- * change to the protocol, the search goes on from there.
- */
-const FIRST_SEEDS: Readonly<Record<string, number>> = {
-  "expiry-not-agreed": 12,
-  "feed-skips-any-members": 18,
-  "gc-ignores-replicas": 11,
-  "gc-reuses-epochs": 15,
-  "no-speculative-reads": 57,
-  "range-short-read": 25,
-  "refill-ends-early": 50,
-  "unlimited-retry-budget": 8,
-};
+/** Short runs find most bugs as often as long ones. A bug can ask for more in `provoke`. */
+const SAFETY_MS = 10_000;
+const OPERATIONS_MAX = 1_000;
 
 for (const [name, bug] of INJECTED_BUGS) {
   test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {
-    const seed = firstFound(bug, FIRST_SEEDS[name] ?? 1);
+    const seed = firstFound(bug);
     assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);
     assert.deepEqual(findingsWithout(bug, seed), []);
@@ -72,10 +61,10 @@ test("removing an injected bug restores the original behavior", () => {
   assert.equal(runSeed(1).traceHash, traceHash);
 });
 
-function firstFound(bug: InjectedBug, first: number): number | undefined {
+function firstFound(bug: InjectedBug): number | undefined {
   const undo = bug.apply();
   try {
-    for (let seed = first; seed < first + SEEDS_MAX; seed++) {
+    for (let seed = 1; seed <= SEEDS_MAX; seed++) {
       if (findingsOf(bug, seed).some(({ checker }) => checker === bug.checker)) return seed;
     }
     return undefined;
@@ -103,6 +92,8 @@ function findingsOf(bug: InjectedBug, seed: number): Findings {
 }
 
 function optionsOf({ provoke }: InjectedBug, seed: number): RunOptions {
-  const base = drawVariedRun(seed);
+  const drawn = drawVariedRun(seed);
+  const workload = { ...drawn.workload, operationsMax: OPERATIONS_MAX };
+  const base = { ...drawn, workload, safetyMs: SAFETY_MS };
   return provoke === undefined ? base : provoke(base);
 }

@@ -1,7 +1,8 @@
-/** Runs a few seeds of each special workload, and requires that its checker had work to do. */
+/** Runs a few seeds of each kind of run, and requires that its checker had work to do. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Simulation } from "#src/sim/index.ts";
+import { targetedRun } from "#src/sim/mutations/targeted-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withCommands, withLinearizable, withOutages } from "#src/sim/runner/command-run.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
@@ -9,6 +10,7 @@ import { withIndexes } from "#src/sim/runner/index-run.ts";
 import { withJournal } from "#src/sim/runner/journal-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRunOf } from "#src/sim/runner/run-kinds.ts";
 import { drawRun } from "#src/sim/runner/swarm.ts";
 import { SweepTotals } from "#src/sim/runner/sweep.ts";
 
@@ -60,6 +62,32 @@ test("indexes: queries and unique indexes pass their checkers", () => {
     assert.ok(
       results.some(({ checked }) => checked.get(id)! > 20),
       id,
+    );
+  }
+});
+
+test("indexes: queries find the documents of scripts, beside blocked workers and feeds", () => {
+  for (const kind of ["outages", "linearizable"] as const) {
+    const kinds = [kind, "blocking", "indexes", "journal"] as const;
+    const options = drawRunOf(1, kinds, (seed) => targetedRun(drawRun(seed)));
+    const scripts: string[] = [];
+    const matches: string[] = [];
+    const prepare = (sim: Simulation): void => {
+      sim.observe({
+        onCommand: ({ command }) => {
+          if (command.kind === "script") scripts.push(JSON.stringify(command));
+        },
+        onIndexQuery: ({ pages }) => matches.push(...pages.flat().map(({ value }) => value)),
+      });
+    };
+    const busy = withCommands(options, { thinkMsMean: 100, commandsMax: 500, shapes: ["slot"] });
+    const { findings, checked } = runSeed(1, busy, { prepare });
+    assert.deepEqual(findings, [], kind);
+    assert.ok(checked.get("queues")! > 0, kind);
+    const written = scripts.join();
+    assert.ok(
+      matches.some((value) => written.includes(JSON.stringify(value))),
+      kind,
     );
   }
 });

@@ -12,6 +12,7 @@ import { patchMethod, type Undo } from "./patch.ts";
 import { frequentRebalances } from "./rebalance-bugs.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
 import { withOwnClocks } from "./own-clocks.ts";
+import { briefOutages, targetedRun } from "./targeted-run.ts";
 
 function staleBallotAccepted(): Undo {
   return patchMethod(LogAcceptor.prototype, "isPreempted", () => () => false);
@@ -103,11 +104,16 @@ function onSilentPartitions(base: RunOptions): RunOptions {
 }
 
 function onExpiringValues(base: RunOptions): RunOptions {
-  const { simulation, ...others } = withCommands(onChangingLeaders(base), { expiryRate: 1 });
-  return {
-    ...others,
-    simulation: { ...simulation, wall: { offsetMsMax: 10_000, driftPpmMax: 0 } },
-  };
+  const run = targetedRun(base, {
+    simulation: { wall: { offsetMsMax: 10_000 } },
+    nemesis: briefOutages("stop", 300),
+  });
+  return withCommands(withLinearizable(run), {
+    teams: [1, 1, 1, 1, 1, 1],
+    thinkMsMean: 150,
+    expiryRate: 1,
+    shapes: ["tuples"],
+  });
 }
 
 function onMovingLogs(base: RunOptions): RunOptions {

@@ -2,9 +2,10 @@
 import { Node } from "../../core/node/node.ts";
 import { ackBatch } from "../../core/protocol/messages.ts";
 import { CoordinatorFastPath } from "../../core/replication/coordinator/fast-path.ts";
-import { withBatching } from "../runner/swarm.ts";
+import { type RunOptions, withBatching } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
+import { briefOutages, onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -13,7 +14,7 @@ export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, 
       description: "a batched acknowledgment also covers the writes before its first ID",
       checker: "ack-durability",
       apply: coverEarlierIds,
-      provoke: withBatching,
+      provoke: (base) => withBatching(onStaleReplicas(base, { workload: { clients: 16 } })),
     },
   ],
   [
@@ -22,7 +23,7 @@ export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, 
       description: "a put that leaves the fast path counts the replicas that it still awaits",
       checker: "ack-durability",
       apply: () => countAwaited(true),
-      provoke: withBatching,
+      provoke: onLossyBatches,
     },
   ],
   [
@@ -31,12 +32,26 @@ export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, 
       description: "a get that leaves the fast path counts the replicas that it still awaits",
       checker: "sessions",
       apply: () => countAwaited(false),
-      provoke: withBatching,
+      provoke: onSlowGets,
     },
   ],
 ]);
 
 const EARLIER_IDS = 8;
+
+function onLossyBatches(base: RunOptions): RunOptions {
+  const network = { lossRate: 0.3, delayMsMean: 30 };
+  return withBatching(targetedRun(base, { simulation: { nodes: 5, replicas: 5, network } }));
+}
+
+/** A coordinator that has missed writes waits long for the other replicas of a get. */
+function onSlowGets(base: RunOptions): RunOptions {
+  const simulation = { network: { delayMsMean: 10 } };
+  const workload = { clients: 10, keys: 3, deletes: 0, gets: 6 };
+  return withBatching(
+    onStaleReplicas(base, { simulation, workload, nemesis: briefOutages("stop") }),
+  );
+}
 
 function coverEarlierIds(): Undo {
   return patchMethod(Node.prototype, "receive", (original) => {

@@ -11,7 +11,8 @@ import { Replica } from "../../core/replication/replica/replica.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import { ModelIdentity } from "../storage/model-identity.ts";
 import { type Undo, patchMethod } from "./patch.ts";
-import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { onStaleReplicas } from "./targeted-run.ts";
 
 /** Nodes crash frequently, on disks so slow that some writes are always pending. */
 function crashesOnSlowDisks(base: RunOptions): RunOptions {
@@ -30,7 +31,7 @@ function crashesOnSlowDisks(base: RunOptions): RunOptions {
   };
 }
 
-/** One node repeatedly loses its data while others are isolated and fall behind. */
+/** One node repeatedly loses its data while others fall behind. */
 function frequentDataLoss(base: RunOptions): RunOptions {
   const crashes = {
     intervalMsMean: 300,
@@ -39,11 +40,8 @@ function frequentDataLoss(base: RunOptions): RunOptions {
     stopRate: 0,
     dataLossRate: 1,
   };
-  return {
-    ...base,
-    workload: { ...base.workload, w: ["quorum"] },
-    nemesis: { ...base.nemesis, crashes, partitions: ISOLATION, dataLossNodes: 1 },
-  };
+  const workload = { modes: ["siblings"], deletes: 0 } as const;
+  return onStaleReplicas(base, { workload, nemesis: { crashes, dataLossNodes: 1 } });
 }
 
 /**

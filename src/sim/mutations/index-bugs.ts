@@ -11,7 +11,7 @@ import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll } from "./patch.ts";
-import { frequentRebalances } from "./rebalance-bugs.ts";
+import { onMovingRows } from "./rebalance-bugs.ts";
 
 export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -29,7 +29,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
       description: "a member does not index the rows of repairs and transfers",
       checker: "index-queries",
       apply: omitCopiedRows,
-      provoke: onMovingRows,
+      provoke: (base) => withIndexes(onMovingRows(base)),
     },
   ],
   [
@@ -91,16 +91,6 @@ function onSlowLog(base: RunOptions): RunOptions {
     simulation: { ...simulation, nodes: 3, replicas: 3, network, buckets, disk: {} },
     workload: { ...workload, ...puts, keys: 20, operationsMax: 600, timeoutMs: [0] },
     nemesis: NO_FAULTS,
-  });
-}
-
-/** Keys are rarely written twice, and their only replica moves. */
-function onMovingRows(base: RunOptions): RunOptions {
-  const { simulation, workload, ...others } = frequentRebalances(base);
-  return withIndexes({
-    ...others,
-    simulation: { ...simulation, replicas: 1 },
-    workload: { ...workload, keys: 100, operationsMax: 200 },
   });
 }
 

@@ -5,13 +5,14 @@ import { ClusterClock } from "../../core/replication/journal/cluster-clock.ts";
 import { NO_STAMP } from "../../core/replication/journal/entry.ts";
 import { JournalHandover } from "../../core/replication/journal/handover.ts";
 import { Journals } from "../../core/replication/journal/journals.ts";
-import { drawElasticRun } from "../runner/elastic-run.ts";
 import { withJournal } from "../runner/journal-run.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchGetter, patchMethod, type Undo } from "./patch.ts";
 import { withOwnClocks } from "./own-clocks.ts";
+import { onMovingRows } from "./rebalance-bugs.ts";
+import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -20,10 +21,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
       description: "a change feed goes on however many members are unreachable",
       checker: "change-feeds",
       apply: () => patchMethod(JournalMerge.prototype, "isTooMany", () => () => false),
-      provoke: (base) => {
-        const pauses = { intervalMsMean: 1_500, durationMsMax: 15_000 };
-        return withIsolation({ ...base, nemesis: { ...base.nemesis, pauses } });
-      },
+      provoke: onPausedMembers,
     },
   ],
   [
@@ -32,7 +30,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
       description: "a change feed delivers an old entry without asking whether it is current",
       checker: "change-feeds",
       apply: () => patchMethod(ChangeFilter.prototype, "isCurrent", () => () => true),
-      provoke: withIsolation,
+      provoke: onLateWrites,
     },
   ],
   [
@@ -50,7 +48,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
       description: "a leaving member is removed together with its journals",
       checker: "change-feeds",
       apply: () => patchGetter(JournalHandover.prototype, "pendingCount", () => 0),
-      provoke: ({ simulation }) => withJournal(drawElasticRun(simulation.seed)),
+      provoke: (base) => withJournal(onMovingRows(base)),
     },
   ],
   [
@@ -78,6 +76,28 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
 
 function withIsolation(base: RunOptions): RunOptions {
   return withJournal({ ...base, nemesis: { ...base.nemesis, partitions: ISOLATION } });
+}
+
+/** Often all members that have some write are paused before one of four feeds has read it. */
+function onPausedMembers(base: RunOptions): RunOptions {
+  const modes = ["overwrite", "lww", "siblings", "merge"] as const;
+  const run = onStaleReplicas(base, {
+    simulation: { nodes: 5, network: { lossRate: 0.2 } },
+    workload: { modes, keys: 12, gets: 0, deletes: 0, contextRate: 1, thinkMsMean: 100 },
+    nemesis: { pauses: { intervalMsMean: 2_000, durationMsMax: 15_000 } },
+  });
+  return withJournal({ ...run, safetyMs: 25_000 });
+}
+
+/** Late hints bring a replica writes that the other side of a partition has replaced. */
+function onLateWrites(base: RunOptions): RunOptions {
+  const config = { sloppyQuorums: true, hintDeliveryDelayMs: 8_000, readRepair: false };
+  const run = targetedRun(base, {
+    simulation: { nodes: 5, config },
+    workload: { gets: 0, keys: 10, thinkMsMean: 300, timeoutMs: [100] },
+    nemesis: { partitions: { ...ISOLATION, kinds: ["split"], durationMsMax: 8_000 } },
+  });
+  return withJournal({ ...run, safetyMs: 25_000 });
 }
 
 function omitRepairs(): Undo {

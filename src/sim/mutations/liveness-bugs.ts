@@ -11,6 +11,7 @@ import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
+import { targetedRun } from "./targeted-run.ts";
 
 /** A node accepts any generation of a peer. */
 function staleGenerationAccepted(): Undo {
@@ -59,32 +60,20 @@ function unresponsiveFallbackNotReplaced(): Undo {
   ]);
 }
 
-/** Two of five nodes stay unavailable after the fault phase. */
-function twoNodesDown(base: RunOptions): RunOptions {
-  const { simulation } = base;
-  const config = { ...simulation.config, requestTimeoutMs: 3_000 };
-  return {
-    ...base,
-    unavailableNodes: 2,
-    simulation: { ...simulation, nodes: 5, replicas: 5, config },
-  };
+/** Two of five replicas reject the reads of most keys after the fault phase. */
+function twoDamagedReplicas(base: RunOptions): RunOptions {
+  return targetedRun(base, {
+    simulation: { nodes: 5, replicas: 5, config: { requestTimeoutMs: 6_000 } },
+    workload: { operationsMax: 100, deletes: 0 },
+    nemesis: { dataLossNodes: 2, damage: { intervalMsMean: 100, durationMsMax: 0 } },
+  });
 }
 
 /** Often only one of a key's two replicas is available, so writes need fallbacks. */
 function fewReplicasLeft(base: RunOptions): RunOptions {
-  const { simulation, workload, nemesis } = base;
-  return {
-    ...base,
-    unavailableNodes: 2,
-    simulation: {
-      ...simulation,
-      nodes: 5,
-      replicas: 2,
-      config: { ...simulation.config, sloppyQuorums: true },
-    },
-    workload: { ...workload, modes: ["overwrite"], keys: 20, w: ["quorum"] },
-    nemesis: { ...nemesis, dataLossNodes: 0, damage: undefined },
-  };
+  const connections = { timeoutMs: undefined };
+  const simulation = { nodes: 7, replicas: 2, config: { sloppyQuorums: true }, connections };
+  return { ...targetedRun(base, { simulation }), safetyMs: 500, unavailableNodes: 4 };
 }
 
 /**
@@ -127,7 +116,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a read waits for its first replicas and never queries others",
       checker: "recovery",
       apply: noSpeculativeReads,
-      provoke: twoNodesDown,
+      provoke: twoDamagedReplicas,
     },
   ],
   [

@@ -12,6 +12,7 @@ import { withOutages } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
+import { briefOutages, targetedRun } from "./targeted-run.ts";
 
 /** Many fast clients, and nodes that admit two requests at a time. */
 function overloadedNodes(base: RunOptions): RunOptions {
@@ -168,11 +169,12 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a put without a context is retried after an unknown outcome",
       checker: "replayed-values",
       apply: () => retryUnknown(isBlindOverwrite),
-      provoke: (base) => {
-        const options = retryingWriters(base);
-        const workload = { ...options.workload, modes: ["overwrite"], contextRate: 0.3 } as const;
-        return { ...options, workload };
-      },
+      provoke: (base) =>
+        targetedRun(base, {
+          simulation: { network: { delayMsMean: 10 } },
+          workload: { keys: 2, retries: [5] },
+          nemesis: briefOutages("crash", 100),
+        }),
     },
   ],
   [
@@ -190,7 +192,12 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "hedges and retries have no budget",
       checker: "retry-budgets",
       apply: unlimitedRetryBudget,
-      provoke: retryingWriters,
+      provoke: (base) => {
+        return targetedRun(base, {
+          workload: { r: ["all"], w: ["all"], retries: [5] },
+          nemesis: briefOutages("stop", 3_000),
+        });
+      },
     },
   ],
 ];

@@ -15,6 +15,7 @@ import { MonotonicRead, WriteBack } from "../../core/replication/coordinator/mon
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
+import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 /** The protected members of a coordinator operation. */
 interface OperationInternals {
@@ -142,25 +143,18 @@ function sessionsUnchecked(): Undo {
  * are off, because the loss of unsynced rows would excuse a violation.
  */
 function busySessions(base: RunOptions): RunOptions {
-  const { simulation, workload, nemesis } = base;
-  return {
-    ...base,
-    simulation: {
-      ...simulation,
-      config: { ...simulation.config, inFlightMax: 4_096 },
-      network: { ...simulation.network, delayMsMean: 5, lossRate: 0.3 },
-    },
-    workload: {
-      ...workload,
-      clients: 8,
-      keys: 2,
-      thinkMsMean: 5,
-      r: ["quorum"],
-      w: ["quorum"],
-      sessionRate: 1,
-    },
-    nemesis: { ...nemesis, crashes: undefined },
-  };
+  const network = { delayMsMean: 5, lossRate: 0.3 };
+  const workload = {
+    clients: 12,
+    keys: 2,
+    thinkMsMean: 5,
+    gets: 8,
+    deletes: 0,
+    sessionRate: 1,
+    modes: ["siblings"],
+    contextRate: 1,
+  } as const;
+  return onStaleReplicas(base, { simulation: { network }, workload });
 }
 
 export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
@@ -178,6 +172,11 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a quorum counts replies instead of distinct replicas",
       checker: "ack-durability",
       apply: duplicateAcksCounted,
+      provoke: (base) =>
+        targetedRun(base, {
+          simulation: { network: { delayMsMean: 5, duplicateRate: 0.5 } },
+          workload: { w: ["all"] },
+        }),
     },
   ],
   [

@@ -5,8 +5,9 @@ import { Replica } from "../../core/replication/replica/replica.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
+import { briefOutages, onStaleReplicas } from "./targeted-run.ts";
 
 export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -38,21 +39,10 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
   ],
 ]);
 
-/**
- * Without hints and read repair, two replicas of a read often lack different writes. Only
- * anti-entropy can then make the replicas converge, so it must run before the end of the run.
- */
+/** Two replicas of a read often lack different keys. */
 function withStaleReplicas(base: RunOptions): RunOptions {
-  const { workload, nemesis, simulation, ...others } = withOrderedKeys(base);
-  const repair = { hintedHandoff: false, readRepair: false, antiEntropyIntervalMs: 20_000 };
-  const config = { ...simulation.config, ...repair };
-  const partitions = { ...ISOLATION, intervalMsMean: 200, durationMsMax: 300 };
-  return {
-    ...others,
-    simulation: { ...simulation, nodes: 3, replicas: 3, config },
-    workload: { ...workload, modes: ["overwrite"], r: ["quorum"], w: ["quorum"], expiryRate: 0 },
-    nemesis: { ...nemesis, partitions, dataLossNodes: 0 },
-  };
+  const workload = { gets: 0, deletes: 2, thinkMsMean: 100 };
+  return withOrderedKeys(onStaleReplicas(base, { workload, nemesis: briefOutages("stop", 400) }));
 }
 
 function omitTombstones(): Undo {

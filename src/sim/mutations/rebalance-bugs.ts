@@ -10,7 +10,8 @@ import { ProgressReporter } from "../../core/cluster/rebalance/progress-reporter
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
-import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 /** During a move, any W of the old and new replicas form a write quorum. */
 function jointQuorumIgnored(): Undo {
@@ -105,21 +106,20 @@ export function frequentRebalances(base: RunOptions): RunOptions {
 
 /** One of three replicas often loses its disk, and hints do not cover for missed writes. */
 function frequentDiskLosses(base: RunOptions): RunOptions {
-  const { simulation, workload, nemesis } = base;
-  const config = { ...simulation.config, hintBytesMax: 1, hintBytesPerTargetMax: 1 };
+  const diskSwaps = { intervalMsMean: 2_000, durationMsMax: 100, kinds: ["new-identity"] } as const;
+  return onStaleReplicas(base, {
+    workload: { keys: 60, deletes: 0, modes: ["siblings"] },
+    nemesis: { dataLossNodes: 1, diskSwaps },
+  });
+}
+
+/** Keys are rarely written twice, and their only replica moves. */
+export function onMovingRows(base: RunOptions): RunOptions {
+  const { simulation, workload, ...others } = frequentRebalances(targetedRun(base));
   return {
-    ...base,
-    simulation: { ...simulation, nodes: 3, members: 3, replicas: 3, config },
-    workload: { ...workload, r: ["quorum"], w: ["quorum"], sessionRate: 0, deletes: 0, keys: 60 },
-    nemesis: {
-      ...nemesis,
-      dataLossNodes: 1,
-      damage: undefined,
-      fullDisks: undefined,
-      changes: undefined,
-      partitions: ISOLATION,
-      diskSwaps: { intervalMsMean: 1_000, durationMsMax: 100, kinds: ["new-identity"] },
-    },
+    ...others,
+    simulation: { ...simulation, replicas: 1 },
+    workload: { ...workload, keys: 100, thinkMsMean: 100 },
   };
 }
 
@@ -157,7 +157,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a new replica starts serving after a partial transfer",
       checker: "regular-reads",
       apply: transferTruncated,
-      provoke: frequentRebalances,
+      provoke: onMovingRows,
     },
   ],
   [

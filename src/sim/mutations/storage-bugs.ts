@@ -10,7 +10,7 @@ import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { Node } from "../../core/node/node.ts";
 import { LogWriter } from "../../core/storage/log/log-writer.ts";
 import { RowCache } from "../../core/storage/row-cache.ts";
-import { withLinearizable } from "../runner/command-run.ts";
+import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { LogStorage } from "../storage/log-storage.ts";
 import { ModelStorage } from "../storage/model-storage.ts";
@@ -18,6 +18,7 @@ import type { SimulatedStorage, Corruption } from "../storage/simulated-storage.
 import { ProcessDisk } from "../storage/process-disk.ts";
 import { type Undo, patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
+import { briefOutages, targetedRun } from "./targeted-run.ts";
 
 /** The number of extra bytes that are truncated along with the torn tail of a log. */
 const CUT_BYTES = 300;
@@ -150,9 +151,10 @@ function leaseBeforeDurable(): Undo {
 
 /** Reads are so slow that many rows are written while they are being loaded. */
 function slowReads(base: RunOptions): RunOptions {
-  const { simulation } = base;
-  const disk = { ...simulation.disk, readMsMean: 50 };
-  return { ...base, simulation: { ...simulation, disk } };
+  return targetedRun(base, {
+    simulation: { disk: { readMsMean: 20 } },
+    nemesis: briefOutages("stop", 300),
+  });
 }
 
 /** A load caches the row from before a write that was made meanwhile. */
@@ -203,7 +205,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a row changes while it is being loaded, and the old row is cached",
       checker: "serializability",
       apply: staleLoadCached,
-      provoke: (base) => slowReads(withLinearizable(base)),
+      provoke: (base) => withCommands(withLinearizable(slowReads(base)), { thinkMsMean: 50 }),
     },
   ],
   [

@@ -21,6 +21,7 @@ import { isolatedReplicas } from "./handoff-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { useOwnClocks } from "./own-clocks.ts";
 import { SimulatedHost } from "../cluster/simulated-host.ts";
+import { briefOutages, onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 /** Delayed messages from an old GC epoch are accepted. */
 function staleGcEpochAccepted(): Undo {
@@ -95,18 +96,14 @@ function restoreCheckSkipped(): Undo {
 
 /** One disk is repeatedly restored from an older copy. */
 function restoresAfterDeletes(base: RunOptions): RunOptions {
-  const frequent = frequentDeletes(base);
-  const { nemesis, workload } = frequent;
-  return {
-    ...frequent,
-    workload: { ...workload, w: ["quorum"] },
+  return targetedRun(base, {
+    workload: { keys: 60, deletes: 2 },
     nemesis: {
-      ...nemesis,
       dataLossNodes: 1,
       backups: { intervalMsMean: 3_000, durationMsMax: 0 },
       diskSwaps: { intervalMsMean: 2_000, durationMsMax: 100, kinds: ["restored", "copied"] },
     },
-  };
+  });
 }
 
 /** Values never expire. */
@@ -160,9 +157,7 @@ function frequentDeletes(base: RunOptions): RunOptions {
 
 /** A hint would deliver a missed delete, and would block its collection until then. */
 function deletesWithoutHints(base: RunOptions): RunOptions {
-  const frequent = frequentDeletes(base);
-  const config = { ...frequent.simulation.config, hintedHandoff: false };
-  return { ...frequent, simulation: { ...frequent.simulation, config } };
+  return onStaleReplicas(base, { workload: { keys: 60, gets: 0, deletes: 2 } });
 }
 
 export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
@@ -208,6 +203,14 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a version vector is pruned while a replica still holds a replaced value",
       checker: "resurrection",
       apply: prunedWithoutRound,
+      provoke: (base) => {
+        const network = { lateRate: 0.1, lateMsMin: 100, lateMsMax: 2_000 };
+        return targetedRun(base, {
+          simulation: { network, tombstoneGc: { deadEntriesMin: 1 } },
+          workload: { deletes: 0 },
+          nemesis: briefOutages("crash"),
+        });
+      },
     },
   ],
   [
