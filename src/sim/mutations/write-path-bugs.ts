@@ -1,5 +1,6 @@
 /** Injected bugs in the phases of a write. Each makes a coordinator trust its own row. */
 import { keyExpiryOf } from "../../core/model/causality/register.ts";
+import { decodeMutation } from "../../core/model/crdt/mutation.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
 import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
@@ -25,7 +26,10 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             const isSmall = write.keys.collection(now, key) === undefined;
             const row = write.keys.row(key);
             const hasNoTtl = row !== DAMAGED && keyExpiryOf(row.record) === Infinity;
-            return !reads.needsQuorum && isSmall && hasNoTtl ? NO_READS : reads;
+            const { operation, value } = write.admitted.request;
+            const steps = operation === "mutate" ? decodeMutation(value)?.steps : undefined;
+            const onlyAdds = steps?.every(({ kind }) => ["put", "add", "push"].includes(kind));
+            return onlyAdds === true && isSmall && hasNoTtl ? NO_READS : reads;
           };
         }),
       provoke: onLaggingCoordinators,
