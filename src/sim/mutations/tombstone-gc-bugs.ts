@@ -155,6 +155,15 @@ function frequentDeletes(base: RunOptions): RunOptions {
   };
 }
 
+/** Copies of a put arrive at about the time when the tombstone of its value is collected. */
+function lateCopies(base: RunOptions): RunOptions {
+  const network = { lateRate: 0.5, lateMsMin: 100, lateMsMax: 1_000 };
+  return targetedRun(base, {
+    simulation: { network },
+    workload: { keys: 60, gets: 0, deletes: 4 },
+  });
+}
+
 /** A hint would deliver a missed delete, and would block its collection until then. */
 function deletesWithoutHints(base: RunOptions): RunOptions {
   return onStaleReplicas(base, { workload: { keys: 60, gets: 0, deletes: 2 } });
@@ -167,7 +176,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a message from before a tombstone was collected is still accepted",
       checker: "resurrection",
       apply: staleGcEpochAccepted,
-      provoke: frequentDeletes,
+      provoke: lateCopies,
     },
   ],
   [
@@ -176,7 +185,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a GC round relies on epoch changes from before it started watching",
       checker: "resurrection",
       apply: gcReusesEpochs,
-      provoke: frequentDeletes,
+      provoke: lateCopies,
     },
   ],
   [
