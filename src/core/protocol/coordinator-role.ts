@@ -29,7 +29,7 @@ export interface LocalRoles {
    */
   claim(now: Instant, role: number, waiter: RoleWaiter): Instant;
   stopWaiting(role: number, waiter: RoleWaiter): void;
-  /** Whether this node has just started, and a replica that may hold the role has yet to connect. */
+  /** Whether this node has just started, and a possible holder of the role has yet to connect. */
   isConnecting(now: Instant, role: number, isLocal: boolean): boolean;
   /** Returns the peer that has just claimed the role from this node. */
   successorOf(now: Instant, role: number): NodeId | undefined;
