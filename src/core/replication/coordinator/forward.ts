@@ -26,7 +26,7 @@ import {
 } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
 import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
-import { canConflict } from "./handover-wait.ts";
+import { canConflict, hasLocalRole } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import type { CoordinatorEnv, RequestSpan } from "./env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "./operation.ts";
@@ -194,7 +194,9 @@ export class ForwardOperation extends CoordinatorOperation {
       return this.#finish(now, this.#rejection ?? none);
     }
     // An election can outlast the request. The next replica would only start another one.
-    if (this.#isDistantLeader(current)) this.env.liveness.onAbandoned(current, now - this.#sentAt);
+    const isLeader = this.admitted.request.mode === "linearizable";
+    if (isLeader && this.#isDistant(current))
+      this.env.liveness.onAbandoned(current, now - this.#sentAt);
     else this.env.liveness.onTimeout(current, now - this.#sentAt);
     const { operation } = this.admitted.request;
     const code = isReadOnly(operation) ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
@@ -225,15 +227,14 @@ export class ForwardOperation extends CoordinatorOperation {
       request,
       needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
     } = admitted;
-    // A distant leader would lose its ballot to a replica that merely has not waited for the pong.
-    const isDistantLeader = this.#isDistantLeader(target);
-    if (!needsIndex && !this.#canConflict && !isDistantLeader) return fallbackDelayMs;
+    if (!needsIndex && !this.#canConflict && !this.#isDistant(target)) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
   }
 
   /**
    * A read of an available bucket can be sent again, so it leaves a silent coordinator, once.
    * The query of a large collection stays, because another replica would load a second index.
+   * Across regions, the default timeout has no room for two attempts.
    */
   #responseTimeoutMs(now: Instant, target: NodeId): number {
     const { env, admitted } = this;
@@ -243,6 +244,8 @@ export class ForwardOperation extends CoordinatorOperation {
     if (isCollectionQuery(request) && (!this.#isLocalReplica() || isLarge(now, env, rowId))) {
       return Infinity;
     }
+    const spansRegions = admitted.regions !== undefined && !hasLocalRole(request, admitted);
+    if (spansRegions) return env.config.requestTimeoutMs;
     const expectedMs = env.config.fallbackDelayMs + 2 * env.liveness.latencyMs(target);
     return Math.min(expectedMs, this.remainingMs(now) / 2);
   }
@@ -258,10 +261,10 @@ export class ForwardOperation extends CoordinatorOperation {
     this.#tryNext(now);
   }
 
-  #isDistantLeader(target: NodeId): boolean {
-    const { env, admitted } = this;
-    if (admitted.request.mode !== "linearizable") return false;
-    return env.layout().regionOf(target) !== env.layout().regionOf(env.self);
+  /** Whether the target coordinates from another region, so that even its pong is slow. */
+  #isDistant(target: NodeId): boolean {
+    const layout = this.env.layout();
+    return layout.regionOf(target) !== layout.regionOf(this.env.self) && this.#isOrdered;
   }
 
   #onPingLost(now: Instant, replica: number): void {
@@ -276,7 +279,7 @@ export class ForwardOperation extends CoordinatorOperation {
   /**
    * Marks the replicas with a pending ping as unresponsive, so that later requests try others
    * first. A ping counts only once, because its replica may have recovered since. The wait for a
-   * distant leader is so long that it may have answered a later request.
+   * distant coordinator is so long that it may have answered a later request.
    */
   #markUnresponsive(): void {
     const overdue = this.#pinged & ~this.#passedOver;
@@ -284,7 +287,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const { replicas, startedAt } = this.admitted;
     for (const [replica, target] of replicas.entries()) {
       if ((overdue & (1 << replica)) === 0) continue;
-      if (this.#isDistantLeader(target) && liveness.isConfirmedSince(target, startedAt)) continue;
+      if (this.#isDistant(target) && liveness.isConfirmedSince(target, startedAt)) continue;
       liveness.onUnresponsive(target);
     }
     this.#passedOver |= overdue;
