@@ -114,7 +114,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const result = plan.run(now, this);
     if (result === undefined) return;
     if (result.kind === "commit") this.#propose(now, result.changes, result);
-    else this.#confirm(now, result);
+    else this.#confirm(now, result, reads);
   }
 
   /** A commit that is in the log gets its fate from the next term. */
@@ -315,7 +315,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** An outcome without a commit holds only if no other node has led the log in the meantime. */
-  #confirm(now: Instant, outcome: Outcome): void {
+  #confirm(now: Instant, outcome: Outcome, { keys, ranges = [] }: Reads): void {
     const term = this.#term!;
     if (this.#hasCommitted) return this.#finish(now, outcome);
     const { deadlineAt, timer } = this.admitted;
@@ -326,7 +326,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     };
     this.#phase = "waiting";
     timer.begin(now, "replicas");
-    if (this.keys.hasPending) {
+    // A plain range sees no pending changes, even of the keys that it has read to repair them.
+    if (this.keys.hasPending && (keys.length > 0 || ranges.length === 0)) {
       const empty = { changes: [], rows: [], onlyDeletes: true, isDependent: true };
       term.propose({ ...empty, deadlineAt, onSend: () => true, done });
     } else {
