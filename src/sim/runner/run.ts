@@ -504,12 +504,14 @@ class Run {
       return probes.every(({ isDone }) => isDone);
     };
     // Each step of a partition's move needs a new ballot, which takes long between regions.
-    const logEpochOf = ({ target: { id, mode } }: LivenessProbe): number => {
-      const isDistant = mode === "linearizable" && sim.settings.regionDelayMs > 0;
-      return isDistant ? sim.layout.epochOf(sim.layout.partitioner.of(id)) : 0;
+    // In a tiny cache, the writes also take turns with evictions, which go through the same log.
+    const logStepsOf = ({ target: { id, mode }, isDone }: LivenessProbe): number => {
+      if (mode !== "linearizable" || sim.settings.regionDelayMs === 0) return 0;
+      const isCache = sim.layout.catalogue.of(id)?.policy === "lru";
+      return sim.layout.epochOf(sim.layout.partitioner.of(id)) + Number(isCache && isDone);
     };
     const changes = (): number =>
-      probes.reduce((sum, probe) => sum + probe.feasibilityChanges + logEpochOf(probe), 0);
+      probes.reduce((sum, probe) => sum + probe.feasibilityChanges + logStepsOf(probe), 0);
     // Extend the deadline when feasibility changes. An infeasible probe may have blocked the others
     // on a node with a low in-flight limit, and a probe that a repair made feasible has only just
     // started.
