@@ -6,7 +6,7 @@ import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
-import type { Simulation } from "#src/sim/index.ts";
+import { Simulation } from "#src/sim/index.ts";
 import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
 
 const PATH = "fmember";
@@ -62,3 +62,20 @@ for (const [name, inMinority, inMajority, expected] of [
     });
   }
 }
+
+test("change feeds: a member that joined later reports a hole after it has lost its disk", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
+  const node = sim.node("n4");
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const read = { ...query, author: "", after: 1, bytesMax: 1 };
+  sim.runFor(2_000);
+  sim.changeMembers(sim.nodes, "n1", () => {});
+  sim.runFor(20_000);
+  const before = node.readJournal(read)!;
+  assert.equal(before.from, 1);
+  node.crash();
+  node.restart("new-identity");
+  sim.runFor(5_000);
+  assert.ok(node.readJournal(read)!.from >= before.upTo);
+});

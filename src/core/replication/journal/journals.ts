@@ -343,6 +343,8 @@ export class Journals implements Subsystem, DeadlineTarget {
     }
     // The hole before a new journal must reach up to the present, which is not known yet.
     if (!isOn && !this.#deps.wall.isAgreed) return;
+    // A layout from before this node joined does not show whether it has lost a journal.
+    if (!isOn && this.#deps.layout().node(this.#deps.self) === undefined) return;
     const setting = this.#deps.layout().catalogue.get(name)?.journal;
     if (head.leasedUntil < time) head.leaseMs = 0;
     const retentionMs = Math.max(setting?.retentionMs ?? 0, head.leaseMs);
