@@ -9,8 +9,9 @@
  *   sent, or a replica has acknowledged it and kept its rows.
  * - `script-isolation`: of two acknowledged increments, one has seen the other, and a script sees
  *   all of another one or nothing. This applies to commands that had the same coordinator, and
- *   skips a pair if a replica has lost rows in between.
+ *   skips a pair if a replica has lost rows in between, or a fallback has stood in for a full disk.
  */
+import { bitCount } from "../../core/base/bit-count.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import { headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -143,6 +144,15 @@ class AtomicityChecker extends TallyChecker {
 class IsolationChecker extends TallyChecker {
   readonly id = "script-isolation";
   readonly rule = "the scripts of one coordinator are isolated";
+  /** The nodes whose full disk has rejected an increment. */
+  readonly #fullNodes: Set<NodeId> = new Set();
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onRejected: (node, { key }) => void (key.endsWith(COUNTER) && this.#fullNodes.add(node)),
+    });
+  }
 
   protected check({ keys, increments }: Tally): void {
     const acknowledged = increments.filter(({ entry }) => entry.status === "ok");
@@ -160,7 +170,11 @@ class IsolationChecker extends TallyChecker {
       this.losses.lossTimesOf(coordinator, keyIn(first.mode, key)),
     );
     const isIntact = !times.some((at) => at >= from && at <= last.completedAt!);
-    if (!this.counts(first.mode === "linearizable" || isIntact)) return;
+    const isOnFallback = [first, last].some(({ receipt }) => {
+      const isSloppy = bitCount(receipt!.stored) < receipt!.needed;
+      return isSloppy && this.#fullNodes.has(coordinator);
+    });
+    if (!this.counts(first.mode === "linearizable" || (isIntact && !isOnFallback))) return;
     const pair = `${keys[0]}: ${coordinator} coordinated ${one.bit} and ${other.bit}`;
     if (!has(one, other.bit) && !has(other, one.bit)) {
       this.violations.push(`${pair}, but neither has seen the other`);
