@@ -75,6 +75,8 @@ test("change feeds: a member that joined later reports a hole after it has lost 
   const before = node.readJournal(read)!;
   assert.equal(before.from, 1);
   node.crash();
+  // The node learns the time from its first connections, and the layout only later.
+  node.slowDisk(300);
   node.restart("new-identity");
   sim.runFor(5_000);
   assert.ok(node.readJournal(read)!.from >= before.upTo);
