@@ -107,6 +107,8 @@ class EvictionChecker extends BaseChecker {
     const write = writes.find(({ key }) => key === started?.key);
     if (started?.node !== node || started.at !== this.run.now || write === undefined) return;
     this.#started = undefined;
+    // A commit log writes the tombstone later, so this row comes from an earlier entry.
+    if (bucketOf(write.key) === "linearizable" && write.row !== undefined) return;
     if (write.row === undefined || !recordOf(write.row)!.isTombstone) {
       this.violations.push(`${started.key}: ${node} evicted it without writing a tombstone`);
     }

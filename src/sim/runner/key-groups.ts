@@ -19,6 +19,13 @@ export interface WorkloadKey {
   readonly id: Key;
 }
 
+/** A key that is never written. Its gets only accompany other requests. */
+export const BYSTANDER: WorkloadKey = {
+  key: "bystander",
+  mode: "overwrite",
+  id: keyIn("overwrite", "bystander"),
+};
+
 export interface TypedKey extends WorkloadKey {
   readonly type: ValueType;
 }

@@ -44,7 +44,7 @@ import type { EventName } from "../cluster/recorder.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
-import { plainKeysOf, type WorkloadKey } from "./key-groups.ts";
+import { BYSTANDER, plainKeysOf, type WorkloadKey } from "./key-groups.ts";
 import { RandomWorkload } from "./workload.ts";
 import { checkVerdict } from "./verdict-check.ts";
 
@@ -601,7 +601,7 @@ class Run {
     const sim = this.#sim;
     this.#readDivergentCollections();
     this.#outage?.readDivergent();
-    for (const { key, mode, id } of this.#targets) {
+    for (const { key, mode, id } of [...this.#targets, BYSTANDER]) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
         this.#reader.get(key, { mode, node, r: "all" });

@@ -17,7 +17,7 @@ import { type Command, keysOf } from "../cluster/commands.ts";
 import { CONTEXTS_MAX, PlainClient } from "../cluster/plain-client.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import { CommandGenerator } from "./command-generator.ts";
-import { drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import { BYSTANDER, drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 
@@ -223,7 +223,7 @@ export class RandomWorkload {
     group.commandsLeft--;
     return (onDone) => {
       // A request takes the fast path only if it arrives together with another one.
-      if (sim.settings.turnMsMax > 0) sim.client("bystander").get("bystander", { node });
+      if (sim.settings.turnMsMax > 0) sim.client("bystander").get(BYSTANDER.key, { node });
       client.send(command, node, options, (entry) => {
         if (entry.status === "info") group.unknownLeft--;
         generator.onDone(entry);
