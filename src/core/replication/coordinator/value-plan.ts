@@ -231,7 +231,12 @@ function planDelete(
   { env, admitted }: PlannedWrite,
   item: ValueItem,
   record: CausalRecord,
-): Commit {
+): Commit | Failed {
+  // An eviction that spared the later writes would leave a part of a counter or a collection.
+  const isWholeKey = admitted.isWanted !== undefined && admitted.request.mode === "linearizable";
+  if (isWholeKey && record.dots.some((dot) => !contains(item.context!, dot, dot.n))) {
+    return failed("CONFLICT", "the key was written after it was chosen for eviction");
+  }
   const { delta, existed } = tombstoneOf(record, item.context!, env.wall.ms);
   const context = contextFor(env, admitted.request, delta.context);
   return {

@@ -7,7 +7,8 @@
  * compare their ages, because a local write must not wait for another region.
  *
  * An eviction is an ordinary delete of the versions in the local row. Its tombstone reaches the
- * other replicas like any other, and a write that this node has not seen survives it.
+ * other replicas like any other, and a write that this node has not seen survives it. In a
+ * linearizable bucket, such a write cancels the eviction.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
