@@ -9,9 +9,9 @@
  *   sent, or a replica has acknowledged it and kept its rows.
  * - `script-isolation`: of two acknowledged increments, one has seen the other, and a script sees
  *   all of another one or nothing. This applies to commands that had the same coordinator, and
- *   skips a pair if a replica has lost rows in between, or a fallback has stood in for a full disk.
+ *   skips a pair if a replica has lost rows in between. Without strict majorities, it also skips a
+ *   coordinator whose full disk has rejected its own writes.
  */
-import { bitCount } from "../../core/base/bit-count.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import { headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -170,11 +170,9 @@ class IsolationChecker extends TallyChecker {
       this.losses.lossTimesOf(coordinator, keyIn(first.mode, key)),
     );
     const isIntact = !times.some((at) => at >= from && at <= last.completedAt!);
-    const isOnFallback = [first, last].some(({ receipt }) => {
-      const isSloppy = bitCount(receipt!.stored) < receipt!.needed;
-      return isSloppy && this.#fullNodes.has(coordinator);
-    });
-    if (!this.counts(first.mode === "linearizable" || (isIntact && !isOnFallback))) return;
+    const isStrict = [one, other].every(({ entry }) => this.usesMajorities(entry));
+    const hasOwnWrites = isIntact && (isStrict || !this.#fullNodes.has(coordinator));
+    if (!this.counts(first.mode === "linearizable" || hasOwnWrites)) return;
     const pair = `${keys[0]}: ${coordinator} coordinated ${one.bit} and ${other.bit}`;
     if (!has(one, other.bit) && !has(other, one.bit)) {
       this.violations.push(`${pair}, but neither has seen the other`);
