@@ -111,7 +111,13 @@ export class RegionOutage {
       },
     });
     // Two writes at once can take the fast path.
-    this.#complete(...names.map((name) => this.#client.put(name, name, { ...LOCAL, node })));
+    const put = (name: string): ClientOperation => this.#client.put(name, name, { ...LOCAL, node });
+    const puts = names.map(put);
+    this.#complete(...puts);
+    // A tiny limit on requests in flight may admit only one of them.
+    for (const [at, name] of names.entries()) {
+      if (puts[at]!.entry.code === "OVERLOADED") this.#complete(put(name));
+    }
     sim.runFor(sim.config.requestTimeoutMs + 3 * sim.config.hintDeliveryDelayMs);
     const others = sim.layout.regions.filter((region) => region !== sim.regionOf(node));
     for (const [key, regions] of crossings) {
