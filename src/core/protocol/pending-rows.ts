@@ -7,7 +7,8 @@ import { headerKeyOf, type Key } from "../model/ring/key.ts";
 import type { RowChange } from "./row-change.ts";
 
 interface PendingRow {
-  readonly changes: Set<RowChange>;
+  /** Oldest first, which is also the usual order of their removal. */
+  readonly changes: RowChange[];
   /** The join of their deltas, unless one has been removed since it was computed. */
   joined: CausalRecord | undefined;
 }
@@ -42,7 +43,7 @@ export class PendingRows {
   joinedWith(key: Key, stored: CausalRecord): CausalRecord {
     const row = this.#keys.size === 0 ? undefined : this.#keys.get(headerKeyOf(key))?.get(key);
     if (row === undefined) return stored;
-    row.joined ??= [...row.changes].reduce((all, { delta }) => all.join(delta), EMPTY_RECORD);
+    row.joined ??= row.changes.reduce((all, { delta }) => all.join(delta), EMPTY_RECORD);
     return stored.join(row.joined);
   }
 
@@ -52,10 +53,12 @@ export class PendingRows {
       const header = headerKeyOf(key);
       let rows = this.#keys.get(header);
       if (rows === undefined) this.#keys.set(header, (rows = new Map<Key, PendingRow>()));
-      let row = rows.get(key);
-      if (row === undefined) rows.set(key, (row = { changes: new Set(), joined: undefined }));
-      row.changes.add(change);
-      row.joined = row.joined?.join(delta);
+      const row = rows.get(key);
+      if (row === undefined) rows.set(key, { changes: [change], joined: undefined });
+      else {
+        row.changes.push(change);
+        row.joined = row.joined?.join(delta);
+      }
       this.#onChanged(key, delta);
     }
   }
@@ -66,10 +69,10 @@ export class PendingRows {
       const header = headerKeyOf(change.key);
       const rows = this.#keys.get(header)!;
       const row = rows.get(change.key)!;
-      row.changes.delete(change);
       row.joined = undefined;
-      if (row.changes.size === 0) rows.delete(change.key);
-      if (rows.size === 0) this.#keys.delete(header);
+      if (row.changes.length > 1) row.changes.splice(row.changes.indexOf(change), 1);
+      else if (rows.size > 1) rows.delete(change.key);
+      else this.#keys.delete(header);
     }
   }
 

@@ -280,6 +280,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #batch: UnstampedRequest[] = [];
   /** Like `#batch`, for the requests that peers have forwarded. */
   #forwarded: Forwarded[] = [];
+  /** Votes wait for the requests of their tick, so that the log's next round includes those. */
+  readonly #votes: (readonly [from: NodeId, message: Message])[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
   #loadedTokens: number[] = [];
@@ -574,13 +576,28 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
     if (message.kind === "condition") return this.health.receive(from, message);
+    if (hasOnlyVotes(message)) this.#votes.push([from, message]);
+    else {
+      this.#receiveVotes();
+      this.#receiveNow(from, message);
+    }
+    this.#tick.schedule();
+  }
+
+  #receiveVotes(): void {
+    if (this.#votes.length === 0) return;
+    for (const [from, message] of this.#votes.splice(0)) this.#receiveNow(from, message);
+    if (!this.#gate.isEmpty) this.#tick.schedule();
+  }
+
+  #receiveNow(from: NodeId, message: Message): void {
+    if (this.#stopped !== undefined) return;
     if (comparesClocks(message)) this.wallMs();
     try {
       this.#node.receive(this.#startInput(), from, message);
     } catch (error) {
       this.#crash(error);
     }
-    this.#tick.schedule();
   }
 
   /** Records the address that a node advertised in its handshake, and its IP endpoint. */
@@ -731,6 +748,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#drainLoads();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
+    this.#receiveVotes();
     this.#drainCompletions();
     this.#checkJournals();
     this.#engine.flush();
@@ -1095,4 +1113,10 @@ function stoppedOutcome(reason: string): Failed {
 
 export class DiskFailureError extends Error {
   override readonly name = "DiskFailureError";
+}
+
+/** Such a message has no views of its receive buffer, so it can be kept. */
+function hasOnlyVotes(message: Message): boolean {
+  if (message.kind !== "commit-log") return false;
+  return message.messages.every(({ kind }) => kind === "log-accepted" || kind === "log-confirmed");
 }

@@ -222,6 +222,7 @@ export class Term implements LogTerm, DeadlineTarget {
   /** A term can be without a quorum for any length of time, while new requests keep arriving. */
   #dropExpired(now: Instant): void {
     this.#reads = this.#reads.filter(({ until }) => until >= now);
+    if (this.#reads.length > 0) this.#defer();
     const dropped: LogProposal[] = [];
     this.#queue = this.#queue.filter((proposal) => {
       const isKept = proposal.deadlineAt > now && !mayDependOn(proposal, dropped);
@@ -241,6 +242,8 @@ export class Term implements LogTerm, DeadlineTarget {
       if (this.isOver) return;
       if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
       if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
+      // Like commits, reads share the next round. Across regions, that wait would be too long.
+      if (this.#reads.length > 1 && this.#env.layout().regions.length < 2) return;
       this.#sentRound++;
       this.#sendConfirm();
       if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
@@ -351,6 +354,7 @@ export class Term implements LogTerm, DeadlineTarget {
     for (let first = this.#reads[0]; first !== undefined; first = this.#reads[0]) {
       if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
       this.#reads.shift();
+      if (this.#reads.length > 0) this.#defer();
       this.#resendMs = this.#firstResendMs;
       for (const done of first.callbacks) done(now);
     }

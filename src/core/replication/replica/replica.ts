@@ -464,8 +464,10 @@ export class Replica {
 
   /** Like `storeChosen`, for the encoded deltas of any log entry. */
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean {
-    return rows.every(({ key, delta: bytes }) => {
-      const rowId = { partition, key };
+    const rowIds = rows.map(({ key }) => ({ partition, key }));
+    this.prefetch(rowIds);
+    return rows.every(({ key, delta: bytes }, at) => {
+      const rowId = rowIds[at]!;
       if (this.#replacesRow(rowId, bytes)) {
         return this.#persist(
           rowId,
