@@ -68,7 +68,7 @@ test("change feeds: a member that joined later reports a hole after it has lost 
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
   const node = sim.node("n4");
   const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
-  const read = { ...query, author: "", after: 1, bytesMax: 1 };
+  const read = { ...query, author: "", after: 1, bytesMax: 1 } as const;
   sim.runFor(2_000);
   sim.changeMembers(sim.nodes, "n1", () => {});
   sim.runFor(20_000);
