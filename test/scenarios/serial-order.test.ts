@@ -44,8 +44,9 @@ test("linearizable: an eviction that meets an increment removes no part of its h
   client.send(add("b"), leader, {}, ({ reply }) => assert.equal(reply!.size, 1));
   sim.runFor(20);
   // These reads make the hash the oldest key again.
-  for (let at = 1; at < 200; at++)
+  for (let at = 1; at < 200; at++) {
     client.send({ kind: "get", key: `k${at}` }, leader, {}, () => {});
+  }
   sim.runFor(2_000);
   assert.equal(client.run(add("c"), leader)!.reply!.size, 2);
 });

@@ -194,9 +194,8 @@ export class ForwardOperation extends CoordinatorOperation {
       return this.#finish(now, this.#rejection ?? none);
     }
     // An election can outlast the request. The next replica would only start another one.
-    const isLeader = this.admitted.request.mode === "linearizable";
-    if (isLeader && this.#isDistant(current))
-      this.env.liveness.onAbandoned(current, now - this.#sentAt);
+    const isElecting = this.admitted.request.mode === "linearizable" && this.#isDistant(current);
+    if (isElecting) this.env.liveness.onAbandoned(current, now - this.#sentAt);
     else this.env.liveness.onTimeout(current, now - this.#sentAt);
     const { operation } = this.admitted.request;
     const code = isReadOnly(operation) ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
