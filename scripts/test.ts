@@ -55,6 +55,8 @@ const SLOWEST = [
   /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/against-redis)\./,
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];
+/** These run one by one at the end, because a node that other tests stall counts as failed. */
+const EXCLUSIVE = /^test\/linearizability\/(racing-writes|rolling-restart)\./;
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
 
@@ -128,12 +130,13 @@ process.execArgv.push("--no-concurrent-recompilation");
 // Source maps slow down the start of every process, so only selected files use them.
 if (positionals.length > 0) process.execArgv.push("--enable-source-maps");
 
-const queue = jobs.values();
+const queue = jobs.filter(({ name }) => !EXCLUSIVE.test(name)).values();
 await Promise.all(
   Array.from({ length: CONCURRENCY }, async () => {
     for (const job of queue) await runJob(job);
   }),
 );
+for (const job of jobs) if (EXCLUSIVE.test(job.name)) await runJob(job);
 for (const failure of failures) print(`failed: ${failure}`);
 const skips = counts.skipped === 0 ? "" : `, ${counts.skipped} skipped`;
 print(`${counts.passed} passed, ${counts.failed} failed${skips}`);

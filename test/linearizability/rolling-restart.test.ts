@@ -5,7 +5,7 @@ import { goProgram } from "../support/programs.ts";
 import { runSchedule } from "./run-schedule.ts";
 
 /**
- * Other tests can stall a node for the default timeout of a second, so only the full run counts
+ * A busy machine can stall a node for the default timeout of a second, so only the full run counts
  * calls that fail during such a stall. Porcupine still checks them.
  */
 const STALL_US = 900_000;
