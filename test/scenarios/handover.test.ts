@@ -129,9 +129,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     });
 
     test(`handover: a late connection among ${nodes} nodes changes no reply in mode ${mode}`, () => {
-      // After a second, a linearizable write can fail. See docs/reference/known-limitations.md.
-      const longMs = mode === "linearizable" ? 900 : 2_000;
-      for (const [seed, lateMs] of [700, 700, longMs, longMs].entries()) {
+      for (const [seed, lateMs] of [700, 700, 2_000, 2_000].entries()) {
         const problems = problemsOf({ seed, mode, nodes, delayMs: 5 }, (sim, stopped) => {
           restartEach(sim, stopped, lateMs);
         });

@@ -81,6 +81,8 @@ export interface ClientRequest {
   readonly ttlMs: number;
   /** Another node has forwarded the request, so the receiver coordinates or rejects it. */
   readonly forwarded: boolean;
+  /** A bitmask of the key's replicas that have passed a forwarded request on, or refused it. */
+  readonly declined: number;
   /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;
   /** The caller ignores the context and version in the response, so the node may omit them. */
@@ -119,6 +121,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     wallMs: init.wallMs ?? 0,
     ttlMs: init.ttlMs ?? 0,
     forwarded: init.forwarded ?? false,
+    declined: init.declined ?? 0,
     traceparent: init.traceparent ?? "",
     ignoresContext: init.ignoresContext ?? false,
   };
@@ -129,7 +132,8 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
  */
 export function withEnvelope(
   request: ClientRequest,
-  envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded">,
+  envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded"> &
+    Partial<Pick<ClientRequest, "declined">>,
 ): ClientRequest {
   return {
     id: envelope.id,
@@ -147,6 +151,7 @@ export function withEnvelope(
     wallMs: envelope.wallMs,
     ttlMs: request.ttlMs,
     forwarded: envelope.forwarded,
+    declined: envelope.declined ?? request.declined,
     traceparent: request.traceparent,
     ignoresContext: request.ignoresContext,
   };

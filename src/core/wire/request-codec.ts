@@ -6,11 +6,12 @@
  *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
  *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
  *
- *     ttlMs (varint) and traceparent (blob) follow timeoutMs if their flags are set
+ *     ttlMs (varint), traceparent (blob) and declined (varint) follow timeoutMs if their flags
+ *     are set
  *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
- *             context, the others zero
+ *             context, bit 5 declined, the others zero
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
  * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
@@ -49,6 +50,7 @@ const SESSION = 2;
 const EXPIRES = 4;
 const TRACED = 8;
 const IGNORES_CONTEXT = 16;
+const DECLINED = 32;
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
@@ -63,6 +65,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.varint(Math.ceil(request.timeoutMs));
   if (request.ttlMs !== 0) writer.varint(request.ttlMs);
   if (request.traceparent !== "") writer.binary(request.traceparent);
+  if (request.declined !== 0) writer.varint(request.declined);
   writeKey(writer, request.key);
   writer.blob(request.context);
   writer.raw(request.value);
@@ -83,11 +86,12 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const ttlMs = expires ? reader.varint() : 0;
   const isTraced = (flags & TRACED) !== 0;
   const traceparent = isTraced ? reader.binary() : "";
+  const declined = (flags & DECLINED) === 0 ? 0 : reader.varint();
   const key = readKey(reader);
   const context = readBytes(reader);
   const value = readRest(reader);
   if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags > (FORWARDED | SESSION | EXPIRES | TRACED | IGNORES_CONTEXT)) return undefined;
+  if (flags >= 2 * DECLINED || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   return {
     id,
@@ -105,6 +109,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     wallMs: 0,
     ttlMs,
     forwarded: (flags & FORWARDED) !== 0,
+    declined,
     traceparent,
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
   };
@@ -114,7 +119,7 @@ function flagsOf(request: ClientRequest): number {
   const { forwarded, session, ignoresContext, ttlMs, traceparent } = request;
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
   const options = (session ? SESSION : 0) | (ignoresContext ? IGNORES_CONTEXT : 0);
-  return (forwarded ? FORWARDED : 0) | options | fields;
+  return (forwarded ? FORWARDED : 0) | (request.declined === 0 ? 0 : DECLINED) | options | fields;
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

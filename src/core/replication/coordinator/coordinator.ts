@@ -697,7 +697,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { replicas, request, forwarder } = admitted;
     const { liveness, self } = this;
     if (admitted.runsHere === true) return false;
-    if (admitted.mayGoBack === true) return !this.#isFirstResponsive(admitted);
+    // A node that passes a request on may have skipped the coordinator, which it cannot reach.
+    if (admitted.mayGoBack === true || request.declined !== 0)
+      return !this.#isFirstResponsive(admitted);
     // A node without the key could not know that the put needs the preferred coordinator.
     const isUnrouted =
       admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);

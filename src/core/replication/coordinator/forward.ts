@@ -57,6 +57,8 @@ export class ForwardOperation extends CoordinatorOperation {
   /** The replicas whose pong was overdue or lost, and those of them that were pinged again. */
   #passedOver = 0;
   #pingedAgain = 0;
+  /** A request moves to a later replica only if this mask grows, so it cannot circle. */
+  #declined = 0;
   #current = -1;
   #sentAt: Instant = 0;
   /**
@@ -79,15 +81,10 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
-    const { regions, replicas, request, timer, mayGoBack, passesOn } = this.admitted;
+    const { regions, replicas, request, timer, passesOn } = this.admitted;
     timer.begin(now, "forward");
-    this.#tried = ~(regions?.coordinators ?? -1);
-    // A request that was forwarded here is passed only onward, so it cannot circle. It goes back
-    // only after a long wait for an election, which its timeout limits.
-    const movesOnward = passesOn === true || request.mode === "linearizable";
-    if (request.forwarded && movesOnward && mayGoBack !== true) {
-      this.#tried |= (1 << replicas.indexOf(this.env.self)) - 1;
-    }
+    this.#declined = request.declined | (passesOn ? 1 << replicas.indexOf(this.env.self) : 0);
+    this.#tried = ~(regions?.coordinators ?? -1) | this.#declined;
     this.#tryNext(now);
   }
 
@@ -124,6 +121,7 @@ export class ForwardOperation extends CoordinatorOperation {
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
       if (this.#mustWaitForCoordinator(outcome)) return this.#finish(now, outcome);
       this.#rejection = outcome;
+      if (this.#isOrdered) this.#declined |= 1 << replica;
       return this.#tryNext(now);
     }
     this.#finish(now, outcome);
@@ -396,6 +394,7 @@ export class ForwardOperation extends CoordinatorOperation {
       timeoutMs: Math.max(1, this.remainingMs(now)),
       wallMs: request.wallMs,
       forwarded: true,
+      declined: this.#declined,
     };
     effects.send(target, forwardRequest(withEnvelope(received, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
@@ -489,11 +488,13 @@ export class ForwardOperation extends CoordinatorOperation {
  */
 export function firstResponsive(
   { self, liveness }: CoordinatorEnv,
-  { request }: AdmittedRequest,
+  { request, replicas }: AdmittedRequest,
   nodes: readonly NodeId[],
 ): NodeId | undefined {
   let degraded: NodeId | undefined;
   for (const node of nodes) {
+    if (request.declined !== 0 && (request.declined & (1 << replicas.indexOf(node))) !== 0)
+      continue;
     if (node !== self && !(liveness.isConnected(node) && liveness.isResponsive(node))) continue;
     if (request.mode === "linearizable" || !liveness.isDegraded(node)) return node;
     degraded ??= node;

@@ -44,12 +44,12 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
     if (this.#wasAlone && !this.#isAlone) return env.restart(now, admitted.id);
     const { requestTimeoutMs, fallbackDelayMs } = env.config;
     const leftMs = admitted.deadlineAt - this.#since;
-    const patienceMs = Math.min(leftMs, requestTimeoutMs) / 2;
+    const waitMs = Math.min(leftMs, requestTimeoutMs) / 2;
     const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
-    const silenceMs = this.#wasAlone ? patienceMs : fallbackDelayMs;
+    const silenceMs = this.#wasAlone ? waitMs : fallbackDelayMs;
     const runAt = canConflict(admitted.request)
-      ? silentSince + Math.max(patienceMs, requestTimeoutMs * SILENCE_RATIO_MIN)
-      : Math.min(silentSince + silenceMs, this.#since + patienceMs);
+      ? silentSince + Math.max(waitMs, requestTimeoutMs * SILENCE_RATIO_MIN)
+      : Math.min(silentSince + silenceMs, this.#since + waitMs);
     if (now >= runAt) {
       return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
     }
