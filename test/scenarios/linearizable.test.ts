@@ -46,7 +46,7 @@ for (const upMs of [0, 5, 50, 2_000]) {
   });
 }
 
-test("linearizable: a put whose leader crashes at any moment has the outcome that it reports", () => {
+test("linearizable: a put whose leader crashes at any moment succeeds", () => {
   const statuses = new Set<string>();
   for (let ms = 0; ms < 8; ms += 0.5) {
     const { sim, client, ended } = started();
@@ -64,7 +64,7 @@ test("linearizable: a put whose leader crashes at any moment has the outcome tha
     sim.runFor(3_000);
     assert.deepEqual(ended(client.get("count", { node: leader })).returned, returned);
   }
-  assert.deepEqual([...statuses].sort(), ["info", "ok"]);
+  assert.deepEqual([...statuses].sort(), ["ok"]);
 });
 
 test("linearizable: a damaged row is repaired from the other replicas", () => {

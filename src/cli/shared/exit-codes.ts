@@ -78,6 +78,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "INDEX_NOT_READY":
     case "OVERLOADED":
     case "NOT_OWNER":
+    case "STALE_CALL":
     case "STALE_EPOCH":
     case "DAMAGED":
     case "UNAVAILABLE":

@@ -76,6 +76,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
+  /** How far the cluster's wall time is ahead of this machine's, once a node has objected. */
+  #clockOffsetMs = 0;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
   /**
@@ -118,6 +120,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const { layout } = this.#cache;
     assert(layout !== undefined, "a connected client must have a layout");
     return layout;
+  }
+
+  wallMs(): number {
+    return Date.now() + this.#clockOffsetMs;
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
@@ -233,7 +239,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     if (outcome.kind === "failed") {
       const { code } = outcome;
       if (code === "QUORUM_NOT_MET" || code === "OUTCOME_UNKNOWN") connection.onQuorumResult(false);
-      if (code === "UNAVAILABLE") {
+      if (code === "STALE_CALL") this.#clockOffsetMs = outcome.got - Date.now();
+      if (code === "UNAVAILABLE" && !outcome.isSettled) {
         connection.onLeaving();
         return this.#dispatch(pending, connection, performance.now());
       }

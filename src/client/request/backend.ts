@@ -19,7 +19,7 @@ export type OutcomeCallback = (outcome: CallOutcome) => void;
 export interface RequestBackend {
   /** Set by a backend that runs in virtual time. */
   readonly clock?: ClientClock;
-  /** Returns the wall time of a node in this process. Other backends leave it to `Date.now`. */
+  /** Returns the cluster's wall time, as far as it is known. The default is `Date.now`. */
   wallMs?(): number | undefined;
   /** Returns the latest known layout. A Kademlia client has none. */
   layout?(): Layout | undefined;

@@ -16,7 +16,8 @@ import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts"
 import { Retries } from "../../core/retry/retries.ts";
 import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { newCallId } from "../../core/protocol/call-id.ts";
+import { type ClientRequest, takesCallId, withCallId } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
 import { RETRIES_DEFAULT } from "./call-options.ts";
 import type { RequestBackend } from "./backend.ts";
@@ -98,7 +99,19 @@ export class Call<T> {
       if (this.#signal.aborted) return this.#caller.reject(aborted(this.#signal));
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
     }
+    this.#submitFirst();
+  }
+
+  #submitFirst(): void {
+    if (takesCallId(this.#request)) {
+      const call = newCallId(this.#wallMs, clockOf(this.#scope).random());
+      this.#request = withCallId(this.#request, call);
+    }
     this.#submit(this.#request);
+  }
+
+  get #wallMs(): number {
+    return this.#scope.backend.wallMs?.() ?? Date.now();
   }
 
   #submit(request: ClientRequest): void {
@@ -134,9 +147,9 @@ export class Call<T> {
     if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
     if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
     if (this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
-    this.#request = { ...before, mode };
+    this.#request = { ...before, mode, call: undefined };
     this.#retries = undefined;
-    this.#submit(this.#request);
+    this.#submitFirst();
     return true;
   }
 
@@ -157,7 +170,8 @@ export class Call<T> {
 
   #retry(retries: Retries): void {
     this.#cancelRetry = undefined;
-    const request = retries.next(clockOf(this.#scope).now());
+    const clock = clockOf(this.#scope);
+    const request = retries.next(clock.now(), this.#wallMs, clock.random());
     if (request === undefined || this.#scope.isClosed) return this.#fail(retries);
     this.#submit(request);
   }

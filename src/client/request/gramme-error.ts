@@ -158,6 +158,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
   NOT_OWNER: "The layout has just changed, so retry the request",
+  STALE_CALL: "Retry, and see gramme status for nodes that are slow or have a wrong clock",
   STALE_EPOCH: "The layout has just changed, so retry the request",
   CONFLICT: "Read the key again and retry with its current version, or use transaction or update",
   DAMAGED:

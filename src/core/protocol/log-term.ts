@@ -4,17 +4,30 @@
  */
 import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/ring/key.ts";
+import type { CallId } from "./call-id.ts";
 import type { RowDelta } from "./messages.ts";
 import type { RowChange } from "./row-change.ts";
 
 /** A dropped commit has had no effect and never will. */
 export type ProposalFate = "chosen" | "dropped" | "unknown";
 
+export interface StoredReply {
+  /** The fencing token of the commit. */
+  readonly token: number;
+  /** See `outcome-codec.ts`. */
+  readonly outcome: Uint8Array;
+}
+
+/** A call is absent if no chosen entry has it, and unknown if no node can tell any more. */
+export type ReplyLookup = StoredReply | "absent" | "unknown";
+
 /** The commit of one request. It has no changes if the request has only read pending ones. */
 export interface LogProposal {
   readonly changes: readonly RowChange[];
   /** The encoded changes. */
   readonly rows: readonly RowDelta[];
+  /** The encoded outcome that every other request of the call gets once this one is chosen. */
+  readonly reply: { readonly call: CallId; readonly outcome: Uint8Array } | undefined;
   readonly onlyDeletes: boolean;
   /** Whether the plan has seen pending changes. It is then dropped if an earlier proposal is. */
   readonly isDependent: boolean;
@@ -34,6 +47,8 @@ export interface LogTerm {
   readonly isOver: boolean;
   /** The fencing token of the last chosen commit. */
   readonly token: number;
+  /** No chosen call has a later time in its ID. */
+  readonly fenceMs: number;
   /** A bitmask of the holders that vote in this term. Only their rows count in a read. */
   readonly responders: number;
   /** The number of owners whose rows together have every chosen entry. */
@@ -47,6 +62,10 @@ export interface LogTerm {
    * or if another plan waits for that. `resume` is then called after the next entry, or earlier.
    */
   awaitRanges(prefixes: readonly Key[], resume: (now: Instant) => void): boolean;
+  /** Whether a proposal that is queued or in flight has a reply of the call. */
+  isProposed(call: CallId): boolean;
+  /** Returns undefined while other nodes are asked, and calls `resume` when there is news. */
+  lookUp(now: Instant, call: CallId, resume: (now: Instant) => void): ReplyLookup | undefined;
   /** The changes are pending (`pending-rows.ts`) until their fate is known. */
   propose(proposal: LogProposal): void;
   /**

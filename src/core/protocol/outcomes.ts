@@ -115,6 +115,7 @@ export const FAILURE_CODES = [
   "CROSS_PARTITION",
   "DISK_FULL",
   "UNIQUE_VIOLATION",
+  "STALE_CALL",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];
@@ -141,6 +142,8 @@ export interface Failed {
    * an atomic batch. Otherwise it is empty.
    */
   readonly context: Uint8Array;
+  /** Set if this is the stored reply of a resent call, so that none of its requests can act. */
+  readonly isSettled?: true;
 }
 
 export type Outcome =

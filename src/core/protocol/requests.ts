@@ -7,6 +7,7 @@
 import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { NamedLevel } from "../model/ring/level.ts";
+import type { CallId } from "./call-id.ts";
 
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
@@ -87,6 +88,18 @@ export interface ClientRequest {
   readonly traceparent: string;
   /** The caller ignores the context and version in the response, so the node may omit them. */
   readonly ignoresContext: boolean;
+  /** Set for a write that its caller resends after a lost response. It acts at most once. */
+  readonly call: CallId | undefined;
+}
+
+/** Whether the request is a write whose repetition the replicas can recognize by its call ID. */
+export function takesCallId({ operation, mode }: ClientRequest): boolean {
+  return mode === "linearizable" && !isReadOnly(operation);
+}
+
+/** Whether the request may be sent again although its outcome is unknown. */
+export function canResend({ operation, call }: ClientRequest): boolean {
+  return call !== undefined || isReadOnly(operation);
 }
 
 /** Whether the bucket is available, and its operations act as on one server. */
@@ -124,6 +137,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     declined: init.declined ?? 0,
     traceparent: init.traceparent ?? "",
     ignoresContext: init.ignoresContext ?? false,
+    call: init.call,
   };
 }
 
@@ -133,7 +147,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
 export function withEnvelope(
   request: ClientRequest,
   envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded"> &
-    Partial<Pick<ClientRequest, "declined">>,
+    Partial<Pick<ClientRequest, "declined" | "call">>,
 ): ClientRequest {
   return {
     id: envelope.id,
@@ -154,5 +168,11 @@ export function withEnvelope(
     declined: envelope.declined ?? request.declined,
     traceparent: request.traceparent,
     ignoresContext: request.ignoresContext,
+    call: envelope.call ?? request.call,
   };
+}
+
+export function withCallId(request: ClientRequest, call: CallId): ClientRequest {
+  const { id, timeoutMs, wallMs, forwarded } = request;
+  return withEnvelope(request, { id, timeoutMs, wallMs, forwarded, call });
 }

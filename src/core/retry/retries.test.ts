@@ -36,13 +36,13 @@ test("retries: the delay is retryAfterMs plus a jittered backoff that doubles up
 test("retries: a retry gets the remaining timeout, and none is made after the deadline", () => {
   const retries = retriesOf(clientRequest({ operation: "get", key: KEY, timeoutMs: 50 }), 5, 50);
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 20, 0.5), 5);
-  assert.equal(retries.next(25.5)?.timeoutMs, 24);
-  assert.equal(retries.next(49.5), undefined);
+  assert.equal(retries.next(25.5, 0, 0)?.timeoutMs, 24);
+  assert.equal(retries.next(49.5, 0, 0), undefined);
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 45, 0.5), undefined);
 });
 
 test("retries: without a timeout, each attempt uses the node's default", () => {
-  assert.equal(retriesOf(GET, 1).next(1e9)?.timeoutMs, 0);
+  assert.equal(retriesOf(GET, 1).next(1e9, 0, 0)?.timeoutMs, 0);
 });
 
 test("retries: a shared budget limits retries to 10% of calls, and the failure reports it", () => {

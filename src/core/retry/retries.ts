@@ -12,6 +12,9 @@
  * which limits retries to 10% of requests. One retry per call after a lost connection is exempt,
  * because a single node failure can fail far more pending requests than the budget holds.
  *
+ * A write with a call ID is resent with that ID while its outcome is unknown. After a failure that
+ * rules out any effect of the call, it starts again with a new ID.
+ *
  * A caller that waits for capacity, which is the Redis gateway, retries OVERLOADED for a limited
  * time instead. It stops reading from its clients meanwhile, so these retries need no budget.
  */
@@ -19,6 +22,7 @@ import { decodeAtomicBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
+import { type CallId, newCallId } from "../protocol/call-id.ts";
 import { COLLECTION_BUSY_DETAIL, type FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "../protocol/requests.ts";
 import type { CallFailure } from "./call-outcome.ts";
@@ -28,6 +32,8 @@ const BACKOFF_MS_MAX = 1_000;
 /** The budget allows retries for this fraction of requests, with bursts of up to `RETRY_BURST`. */
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
+/** A call ID that is refused for its time is replaced this often without counting as a retry. */
+const RENEWALS_MAX = 2;
 /** The limits for a caller that waits for capacity. A large collection can take minutes to load. */
 const CAPACITY_WAIT_MS_MAX = 10_000;
 const COLLECTION_WAIT_MS_MAX = 300_000;
@@ -44,7 +50,9 @@ export class Retries {
   readonly #budget: RatioBudget;
   readonly #waitsForCapacity: boolean;
   #firstOverloadedAt: Instant | undefined = undefined;
+  #call: CallId | undefined;
   #retriesLeft: number;
+  #renewalsLeft = RENEWALS_MAX;
   #wasLost = false;
   #isThrottled = false;
   #backoffMs = BACKOFF_MS_INITIAL;
@@ -63,6 +71,7 @@ export class Retries {
     this.#waitsForCapacity = waitsForCapacity;
     this.#budget = budget;
     this.#request = request;
+    this.#call = request.call;
     this.#retriesLeft = retries;
     this.#deadlineAt = deadlineAt;
   }
@@ -73,12 +82,14 @@ export class Retries {
    */
   waitMsAfter(failure: CallFailure, now: Instant, fraction: number): number | undefined {
     this.#recordFailure(failure);
+    const needsNewId = this.#call !== undefined && this.#failure!.code === "STALE_CALL";
+    if (needsNewId && this.#renewalsLeft-- > 0) return 0;
     if (this.#waitsForCapacity && failure.code === "OVERLOADED") {
       return this.#waitMsForCapacity(failure, now, fraction);
     }
     const waitMs = failure.retryAfterMs + fraction * this.#backoffMs;
     const hasTime = now + waitMs + 1 <= this.#deadlineAt;
-    if (this.#retriesLeft === 0 || !hasTime || !isRetryable(failure.code, this.#request)) {
+    if (this.#retriesLeft === 0 || !hasTime || !this.#mayRetry(failure)) {
       return undefined;
     }
     this.#isThrottled = !this.#isExemptFromBudget(failure) && !this.#budget.take();
@@ -88,13 +99,21 @@ export class Retries {
     return waitMs;
   }
 
-  /** Returns the request with its remaining timeout, or undefined if the deadline has passed. */
-  next(now: Instant): ClientRequest | undefined {
+  /**
+   * Returns the request with its remaining timeout, or undefined if the deadline has passed. A new
+   * call ID is made from `callMs`, the cluster's wall time, and a random `fraction`.
+   */
+  next(now: Instant, callMs: number, fraction: number): ClientRequest | undefined {
     const leftMs = Math.floor(this.#deadlineAt - now);
     if (leftMs < 1) return undefined;
     const { id, wallMs, forwarded } = this.#request;
     const timeoutMs = leftMs === Infinity ? 0 : leftMs;
-    return withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded });
+    const { code, needed = 0 } = this.#failure ?? {};
+    const call = (this.#call &&=
+      code === "OUTCOME_UNKNOWN"
+        ? { ...this.#call, isResent: true }
+        : newCallId(code === "STALE_CALL" ? needed : callMs, fraction));
+    return withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded, call });
   }
 
   /** The failure to report to the caller when there are no more attempts. */
@@ -114,19 +133,25 @@ export class Retries {
     return now + waitMs + 1 <= endsAt ? waitMs : undefined;
   }
 
+  #mayRetry({ code }: CallFailure): boolean {
+    if (code === "OUTCOME_UNKNOWN" && this.#call !== undefined) return true;
+    return isRetryable(code, this.#request);
+  }
+
   #isExemptFromBudget({ isConnectionLoss }: CallFailure): boolean {
+    if (this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN") return true;
     if (isConnectionLoss !== true || this.#wasLost) return false;
     this.#wasLost = true;
     return true;
   }
 
   /**
-   * Records a failure. After OUTCOME_UNKNOWN, a later failure must not claim that the request had
-   * no effect.
+   * Records a failure. After OUTCOME_UNKNOWN, only a settled failure may claim that the call had no
+   * effect.
    */
   #recordFailure(failure: CallFailure): void {
-    const isUnknown = failure.code === "OUTCOME_UNKNOWN";
-    if (isUnknown || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
+    const coversCall = failure.code === "OUTCOME_UNKNOWN" || failure.isSettled === true;
+    if (coversCall || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
   }
 }
 
@@ -136,6 +161,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "OVERLOADED",
   "NOT_OWNER",
   "STALE_EPOCH",
+  "STALE_CALL",
   "DAMAGED",
   "UNAVAILABLE",
 ]);
@@ -146,7 +172,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * After OUTCOME_UNKNOWN the first attempt may still run, for example on a paused node. It could do
  * so after the retry was acknowledged, and undo the writes that followed. Only a delete with a
  * context is safe from that, because it removes the same values whenever it runs. A linearizable
- * write must take effect at one instant, so it is never repeated.
+ * write must take effect at one instant, so it is repeated only under its call ID.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;

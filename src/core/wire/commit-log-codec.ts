@@ -1,5 +1,6 @@
 /** The wire format of the messages of the commit logs. */
 import {
+  type EntrySpan,
   LOG_REJECTIONS,
   type LogEntry,
   type LogEnvelope,
@@ -7,6 +8,8 @@ import {
   type LogTail,
 } from "../consensus/commit-log/messages.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
+import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
+import type { StoredReply } from "../protocol/log-term.ts";
 import type { RowDelta } from "../protocol/messages.ts";
 import {
   blob,
@@ -31,14 +34,16 @@ const ballot = where(anyBallot, ({ counter }) => counter > 0);
 const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
 const entry = where(
   struct<LogEntry>({
-    origin: anyBallot,
     token: varint,
     groupSizes: list(varint, inRange(varint, 1, Number.MAX_SAFE_INTEGER)),
     rows: list(varint, struct<RowDelta>({ key, delta: blob })),
+    fenceMs: varint,
+    replies: blob,
   }),
   ({ groupSizes, rows }) => groupSizes.reduce((sum, size) => sum + size, 0) === rows.length,
 );
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
+const call: WireField<CallId> = { write: writeCallId, read: readCallId };
 const request = { partition, ballot, epoch: varint };
 
 const MESSAGES = new MessageTable<LogMessage>({
@@ -73,6 +78,16 @@ const MESSAGES = new MessageTable<LogMessage>({
       isVolatile: nextFlag(2),
       promised: anyBallot,
       tail,
+    },
+  },
+  "log-reply-request": { code: 10, fields: { partition, call } },
+  "log-reply-response": {
+    code: 11,
+    fields: {
+      partition,
+      call,
+      spans: list(varint, struct<EntrySpan>({ first: varint, last: varint, fenceMs: varint })),
+      reply: optional(struct<StoredReply>({ token: varint, outcome: blob })),
     },
   },
 });

@@ -857,11 +857,13 @@ test("golden bytes: a new frame kind needs a new protocol version", () => {
 function logMessages(): readonly LogMessage[] {
   const ballot = { counter: 7, proposer: 0x1234 };
   const entry = {
-    origin: ballot,
+    fenceMs: 9,
+    replies: Uint8Array.of(1, 2),
     token: 400,
     groupSizes: [1],
     rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }],
   };
+  const call = { timeMs: 8, nonce: 6, isResent: true };
   const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
   const [vote, request] = [
     { partition: 9, ballot },
@@ -892,5 +894,13 @@ function logMessages(): readonly LogMessage[] {
     { kind: "log-rejected", ...request, reason: "preempted", promised: ballot },
     { kind: "log-state-request", partition: 9, epoch: 2, id: 5 },
     { kind: "log-state-response", partition: 9, id: 5, ...state },
+    { kind: "log-reply-request", partition: 9, call },
+    {
+      kind: "log-reply-response",
+      partition: 9,
+      call,
+      spans: [{ first: 1, last: 2, fenceMs: 3 }],
+      reply: { token: 4, outcome: Uint8Array.of(5) },
+    },
   ];
 }

@@ -13,7 +13,7 @@ import { type Level, clientRequest } from "../protocol/requests.ts";
 import { FRAME_KIND, FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
 import { decodeMessage, encodeMessage, encodeWriteHead } from "./message-codec.ts";
 import { SIBLINGS_MAX } from "../protocol/outcomes.ts";
-import { DETAIL_BYTES_MAX } from "./outcome-codec.ts";
+import { DETAIL_BYTES_MAX } from "../protocol/outcome-codec.ts";
 
 const NAME_CHARACTERS = Array.from("ABCXYZabcxyz0189._-");
 

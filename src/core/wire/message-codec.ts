@@ -93,7 +93,7 @@ import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import type { HandoverEnvelope } from "../replication/handover/messages.ts";
 import { HANDOVER_MESSAGES } from "./handover-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
-import { readOutcome, writeOutcome } from "./outcome-codec.ts";
+import { readOutcome, writeOutcome } from "../protocol/outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";
 import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";

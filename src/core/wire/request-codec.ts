@@ -6,12 +6,12 @@
  *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
  *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
  *
- *     ttlMs (varint), traceparent (blob) and declined (varint) follow timeoutMs if their flags
- *     are set
+ *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
+ *     their flags are set
  *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
- *             context, bit 5 declined, the others zero
+ *             context, bit 5 declined, bit 6 has a call ID, the other zero
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
  * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
@@ -20,6 +20,7 @@
 import { assert } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
+import { readCallId, writeCallId } from "../protocol/call-id.ts";
 import { readBytes, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { isTraceparent } from "../base/trace-context.ts";
@@ -51,6 +52,7 @@ const EXPIRES = 4;
 const TRACED = 8;
 const IGNORES_CONTEXT = 16;
 const DECLINED = 32;
+const HAS_CALL = 64;
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
@@ -66,6 +68,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   if (request.ttlMs !== 0) writer.varint(request.ttlMs);
   if (request.traceparent !== "") writer.binary(request.traceparent);
   if (request.declined !== 0) writer.varint(request.declined);
+  if (request.call !== undefined) writeCallId(writer, request.call);
   writeKey(writer, request.key);
   writer.blob(request.context);
   writer.raw(request.value);
@@ -87,11 +90,12 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const isTraced = (flags & TRACED) !== 0;
   const traceparent = isTraced ? reader.binary() : "";
   const declined = (flags & DECLINED) === 0 ? 0 : reader.varint();
+  const call = (flags & HAS_CALL) === 0 ? undefined : readCallId(reader);
   const key = readKey(reader);
   const context = readBytes(reader);
   const value = readRest(reader);
   if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags >= 2 * DECLINED || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
+  if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   return {
     id,
@@ -112,6 +116,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     declined,
     traceparent,
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
+    call,
   };
 }
 
@@ -119,7 +124,8 @@ function flagsOf(request: ClientRequest): number {
   const { forwarded, session, ignoresContext, ttlMs, traceparent } = request;
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
   const options = (session ? SESSION : 0) | (ignoresContext ? IGNORES_CONTEXT : 0);
-  return (forwarded ? FORWARDED : 0) | (request.declined === 0 ? 0 : DECLINED) | options | fields;
+  const route = (forwarded ? FORWARDED : 0) | (request.declined === 0 ? 0 : DECLINED);
+  return route | options | fields | (request.call === undefined ? 0 : HAS_CALL);
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

@@ -32,6 +32,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   QUORUM_NOT_MET: Code.Unavailable,
   INDEX_NOT_READY: Code.Unavailable,
   NOT_OWNER: Code.Unavailable,
+  STALE_CALL: Code.Unavailable,
   STALE_EPOCH: Code.Unavailable,
   DAMAGED: Code.Unavailable,
   UNAVAILABLE: Code.Unavailable,

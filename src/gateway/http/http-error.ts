@@ -57,6 +57,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   INDEX_NOT_READY: 503,
   OVERLOADED: 503,
   NOT_OWNER: 503,
+  STALE_CALL: 503,
   STALE_EPOCH: 503,
   DAMAGED: 503,
   UNAVAILABLE: 503,

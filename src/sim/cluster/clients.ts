@@ -28,6 +28,7 @@ import {
   encodeAtomicBatch,
 } from "../../core/protocol/atomic-batch.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { newCallId } from "../../core/protocol/call-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import {
@@ -37,6 +38,8 @@ import {
   type OperationKind,
   clientRequest,
   isReadOnly,
+  takesCallId,
+  withCallId,
   withEnvelope,
 } from "../../core/protocol/requests.ts";
 import {
@@ -126,6 +129,7 @@ export class Clients {
   readonly #backoffRandom: Random;
   readonly #pending: Map<number, PendingRequest> = new Map();
   #lastId = 0;
+  #callCount = 0;
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps;
@@ -160,12 +164,13 @@ export class Clients {
         ? { ...fields, mode: hasHiddenSiblings ? "siblings" : mode }
         : { ...fields, operation: "batch", value: update.batch, context: EMPTY_BYTES },
     );
-    const started = new ClientOperation(client, entry, request, retries);
+    const first = this.#identified(request, host);
+    const started = new ClientOperation(client, entry, first, retries);
     started.hasHiddenSiblings = hasHiddenSiblings;
     if (operation === "range") entry.range = decodeRangeQuery(bytes);
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
-    this.#attempt(started, host, request);
+    this.#attempt(started, host, first);
     return started;
   }
 
@@ -212,8 +217,9 @@ export class Clients {
       session,
       timeoutMs,
     });
-    const started = new ClientOperation(client, entry, request, retries);
-    this.#attempt(started, host, request);
+    const first = this.#identified(request, host);
+    const started = new ClientOperation(client, entry, first, retries);
+    this.#attempt(started, host, first);
     return started;
   }
 
@@ -229,9 +235,12 @@ export class Clients {
     const options = { mode, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
     this.#addKey(key);
-    const started = new ClientOperation(client, entry, request, retries);
+    const first = this.#identified(request, host);
+    // Only the caller may replace an ID of its own.
+    const repeated = request.call === undefined ? first : { ...request, call: undefined };
+    const started = new ClientOperation(client, entry, repeated, retries);
     this.#deps.recorder.invoke(entry);
-    this.#attempt(started, host, request);
+    this.#attempt(started, host, first);
     return started;
   }
 
@@ -265,6 +274,16 @@ export class Clients {
   /** Operations whose node has not replied, including those that timed out on the client. */
   get pending(): readonly ClientOperation[] {
     return [...this.#pending.values()].map(({ operation }) => operation);
+  }
+
+  /** A client has the clock of the node that it sends to. */
+  #identified(request: ClientRequest, host: SimulatedHost | undefined): ClientRequest {
+    if (request.call !== undefined || !takesCallId(request)) return request;
+    return withCallId(request, newCallId(host?.clockMs ?? 0, this.#nextNonce()));
+  }
+
+  #nextNonce(): number {
+    return ++this.#callCount * Number.EPSILON;
   }
 
   #attempt(
@@ -322,9 +341,10 @@ export class Clients {
 
   #retry(operation: ClientOperation): void {
     const { client, entry, retries } = operation;
-    const request = retries.next(this.#deps.scheduler.now);
+    const host = this.#preferredCoordinator(entry);
+    const request = retries.next(this.#deps.scheduler.now, host?.clockMs ?? 0, this.#nextNonce());
     if (request === undefined || client.isClosed) return this.#finish(operation, retries.failure);
-    this.#attempt(operation, this.#preferredCoordinator(entry), request);
+    this.#attempt(operation, host, request);
   }
 
   #finish(operation: ClientOperation, whole: CallOutcome): void {

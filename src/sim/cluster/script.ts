@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter } from "../../core/base/bytes.ts";
 import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { abortsProgram, type ProgramEnd } from "../../core/protocol/transaction.ts";
-import { readOutcome, writeOutcome } from "../../core/wire/outcome-codec.ts";
+import { readOutcome, writeOutcome } from "../../core/protocol/outcome-codec.ts";
 import { readRequest, writeRequest } from "../../core/wire/request-codec.ts";
 
 /** Yields each request, and continues with its outcome. */

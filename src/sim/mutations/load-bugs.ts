@@ -141,7 +141,7 @@ function retryUnknown(matches: (request: ClientRequest) => boolean): Undo {
       function (this: Retries, failure, now, fraction) {
         const waitMs = original.call(this, failure, now, fraction);
         if (waitMs !== undefined || failure.code !== "OUTCOME_UNKNOWN") return waitMs;
-        const request = this.next(now);
+        const request = this.next(now, 0, fraction);
         if (request === undefined || !matches(request)) return undefined;
         // This changes only the retry decision. The reported outcome stays unknown.
         return original.call(this, { ...failure, code: "UNAVAILABLE" }, now, fraction);

@@ -22,6 +22,7 @@ import {
   type LogEntry,
   type LogRejection,
 } from "./messages.ts";
+import type { StoredReplies } from "./stored-replies.ts";
 
 /** This node's rows. The methods that write return false if the disk has no space. */
 export interface ChosenRows {
@@ -44,16 +45,19 @@ export type Respond = (now: Instant, response: AcceptorResponse) => void;
 export class LogAcceptor {
   readonly #store: LogStore;
   readonly #rows: ChosenRows;
+  readonly #replies: StoredReplies;
   readonly #onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void;
 
   /** `onStored` is called for the rows of each entry that enters a log. */
   constructor(
     store: LogStore,
     rows: ChosenRows,
+    replies: StoredReplies,
     onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void,
   ) {
     this.#store = store;
     this.#rows = rows;
+    this.#replies = replies;
     this.#onStored = onStored;
   }
 
@@ -130,6 +134,7 @@ export class LogAcceptor {
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
+    this.#replies.add(now, partition, sequence - 1, previous);
     if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve, stamp)) {
       return "full";
     }

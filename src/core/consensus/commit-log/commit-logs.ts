@@ -35,9 +35,11 @@ import {
   type LogEnvelope,
   type LogMessage,
   type LogRejection,
-  rowBytes,
+  entryBytes,
+  NO_ENTRY,
 } from "./messages.ts";
 import { LogRecovery, type RowRefill } from "./recovery.ts";
+import { StoredReplies } from "./stored-replies.ts";
 import { Voters } from "./voters.ts";
 
 /** An envelope is sent when it reaches this size, so that it cannot delay other traffic. */
@@ -90,13 +92,15 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     const { self, random, layout, effects, completions, actor } = deps;
     const store = new LogStore(deps.rows, effects, completions, actor, layout().partitionCount);
     const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
+    const replies = new StoredReplies({ ...deps, send: (to, message) => this.#send(to, message) });
     this.#deps = deps;
     this.#env = {
       self,
       proposer: random.integer(PROPOSER_ID_LIMIT),
       isVolatile: deps.isVolatile === true,
       store,
-      acceptor: new LogAcceptor(store, deps.replica, (now, partition, rows) => {
+      replies,
+      acceptor: new LogAcceptor(store, deps.replica, replies, (now, partition, rows) => {
         this.#onLogged(now, partition, rows);
       }),
       pending: deps.pending,
@@ -305,6 +309,10 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         return;
       case "log-state-response":
         return this.recovery.onState(now, from, message);
+      case "log-reply-request":
+        return this.#send(from, this.#env.replies.responseTo(message));
+      case "log-reply-response":
+        return this.#env.replies.onResponse(now, from, message);
       default:
         return this.#leaders.get(partition)?.onResponse(now, from, message);
     }
@@ -321,8 +329,9 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   #send(to: NodeId, message: LogMessage): void {
     const entries = message.kind === "log-accept" ? message : "tail" in message && message.tail;
     const bytes = entries
-      ? 64 + rowBytes(entries.entry.rows) + rowBytes(entries.previous?.rows ?? [])
-      : 32;
+      ? 64 + entryBytes(entries.entry) + entryBytes(entries.previous ?? NO_ENTRY)
+      : 32 +
+        ("spans" in message ? 24 * message.spans.length + (message.reply?.outcome.length ?? 0) : 0);
     if ((this.#outbox.get(to)?.bytes ?? 0) + bytes > ENVELOPE_BYTES_MAX) this.#sendEnvelope(to);
     const batch = this.#outbox.get(to);
     if (batch === undefined) return void this.#outbox.set(to, { messages: [message], bytes });

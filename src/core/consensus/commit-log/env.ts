@@ -9,6 +9,7 @@ import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { LogAcceptor } from "./acceptor.ts";
 import type { LogStore } from "./log-store.ts";
 import type { AcceptorRequest, LogMessage, LogRejection } from "./messages.ts";
+import type { StoredReplies } from "./stored-replies.ts";
 
 export interface LogEnv {
   readonly self: NodeId;
@@ -18,6 +19,7 @@ export interface LogEnv {
   readonly isVolatile: boolean;
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
+  readonly replies: StoredReplies;
   readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
   readonly random: Random;

@@ -7,9 +7,6 @@
  *
  * Any holder can take the ballot at any time. There is no lease and no election timeout, and the
  * routing of requests normally leaves one contender.
- *
- * If a term ends with an entry in flight, the tail that the next term inherits usually shows
- * whether that entry was chosen, so its requests still get a definite outcome.
  */
 import { copyTransient } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
@@ -22,7 +19,6 @@ import {
   isSameBallot,
   NO_BALLOT,
 } from "../../protocol/ballot.ts";
-import type { ProposalFate } from "../../protocol/log-term.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
@@ -33,7 +29,7 @@ import {
   type LogTail,
   NO_ENTRY,
 } from "./messages.ts";
-import { changesOf, positionAt, RESEND_MS, type SentEntry, Term, type TermOwner } from "./term.ts";
+import { positionAt, RESEND_MS, Term, type TermOwner } from "./term.ts";
 import { Voters } from "./voters.ts";
 
 const BACKOFF_MS = { min: 8, max: 256 };
@@ -66,10 +62,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   readonly #deadline: Deadline = new Deadline(this);
   #election: Election | undefined = undefined;
   #term: Term | undefined = undefined;
-  /** The tail that the term has inherited, until it is chosen. */
-  #inherited: Omit<LogTail, "ballot"> | undefined = undefined;
   #waiters: Waiter[] = [];
-  #unresolved: SentEntry | undefined = undefined;
   #highestSeen: Ballot = NO_BALLOT;
   /** The time that the last election has taken. */
   #roundMs = 0;
@@ -158,19 +151,11 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 
   onLeading(now: Instant): void {
-    const [sent, inherited] = [this.#unresolved, this.#inherited!];
-    this.#unresolved = this.#inherited = undefined;
-    if (sent !== undefined) this.#resolve(now, sent, fateOf(sent, inherited));
     for (const { resume } of this.#waiters.splice(0)) resume(now);
   }
 
-  onEnded(now: Instant, sent: SentEntry | undefined): void {
-    this.#term = this.#inherited = undefined;
-    if (sent !== undefined && sent.proposals.length > 0) {
-      this.#unresolved = sent;
-      const until = sent.proposals.reduce((at, { deadlineAt }) => Math.max(at, deadlineAt), now);
-      this.#waiters.push({ until, resume: () => {} });
-    }
+  onEnded(now: Instant): void {
+    this.#term = undefined;
     this.#backOff(now);
   }
 
@@ -178,20 +163,8 @@ export class Leader implements TermOwner, DeadlineTarget {
     this.quorumFullUntil = now + QUORUM_FULL_MS;
   }
 
-  #resolve(now: Instant, { proposals, tokens }: SentEntry, fate: ProposalFate): void {
-    const accepted = this.#term?.responders ?? 0;
-    this.#env.pending.drop(changesOf(proposals));
-    for (const [at, proposal] of proposals.entries()) {
-      proposal.done(now, fate, tokens[at]!, accepted);
-    }
-  }
-
   #dropExpired(now: Instant): void {
     this.#waiters = this.#waiters.filter(({ until }) => until >= now);
-    const sent = this.#unresolved;
-    if (sent === undefined || sent.proposals.some(({ deadlineAt }) => deadlineAt >= now)) return;
-    this.#unresolved = undefined;
-    this.#resolve(now, sent, "unknown");
   }
 
   #backOff(now: Instant): void {
@@ -235,10 +208,9 @@ export class Leader implements TermOwner, DeadlineTarget {
   #startTerm(now: Instant, { request, voters, tail, startedAt }: Election): void {
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
-    this.#inherited = tail ?? firstTail(this.#env.wallMs());
     this.#roundMs = now - startedAt;
     this.#term = new Term(this.#env, this, request.ballot, voters, this.#roundMs);
-    this.#term.complete(now, this.#inherited);
+    this.#term.complete(now, tail ?? firstTail(this.#env.wallMs()));
   }
 }
 
@@ -248,20 +220,12 @@ function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
   return { sequence, entry: { ...NO_ENTRY, token: sequence + 1 }, previous: NO_ENTRY };
 }
 
-/** Tells what became of an entry, given a tail that is chosen under a later ballot. */
-function fateOf(sent: SentEntry, tail: Omit<LogTail, "ballot">): ProposalFate {
-  const distance = tail.sequence - sent.sequence;
-  if (distance > 1) return "unknown";
-  if (distance < 0) return "dropped";
-  const { origin } = distance === 0 ? tail.entry : tail.previous;
-  return isSameBallot(origin, sent.entry.origin) ? "chosen" : "dropped";
-}
-
 /** Copies a tail whose deltas are views of a receive buffer. */
 export function copyTail(tail: LogTail): LogTail {
   const copy = (entry: LogEntry): LogEntry => {
     return {
       ...entry,
+      replies: copyTransient(entry.replies),
       rows: entry.rows.map(({ key, delta }) => ({ key, delta: copyTransient(delta) })),
     };
   };

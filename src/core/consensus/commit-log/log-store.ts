@@ -2,7 +2,7 @@
  * Stores this node's commit logs, in a reserved partition that replication never reads.
  *
  *     log/12                 │ promised ballot │                            of partition 12
- *     log/12-0, log/12-1     │ ballot │ sequence │ origin │ token │ group sizes │ key, delta … │
+ *     log/12-0, log/12-1     │ ballot │ sequence │ token │ fence │ replies │ group sizes │ rows │
  *     log/intact             │ actor │ a bitmap of partitions │
  *     log/used               present once any log has a row
  *
@@ -33,7 +33,7 @@ import {
   type RowReader,
   type RowWrite,
 } from "../../storage/engine.ts";
-import { type LogEntry, type LogTail, rowBytes } from "./messages.ts";
+import { type LogEntry, type LogTail, entryBytes } from "./messages.ts";
 
 export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 
@@ -254,15 +254,18 @@ function removals(keys: readonly Key[]): RowWrite[] {
 function encodeEntry(
   ballot: Ballot,
   sequence: number,
-  { origin, token, groupSizes, rows }: LogEntry,
+  entry: LogEntry,
 ): { readonly row: Uint8Array; readonly stored: LogEntry } {
+  const { token, groupSizes, rows, fenceMs } = entry;
   const writer = new ByteWriter(
-    allocTransient(ENTRY_HEAD_BYTES_MAX + 3 * groupSizes.length + rowBytes(rows)),
+    allocTransient(ENTRY_HEAD_BYTES_MAX + 3 * groupSizes.length + entryBytes(entry)),
   );
   writeBallot(writer, ballot);
   writer.varint(sequence);
-  writeBallot(writer, origin);
   writer.varint(token);
+  writer.varint(fenceMs);
+  writer.blob(entry.replies);
+  const replies = writer.bytes.subarray(writer.length - entry.replies.length, writer.length);
   writer.varint(groupSizes.length);
   for (const size of groupSizes) writer.varint(size);
   const views = rows.map(({ key, delta }) => {
@@ -272,12 +275,12 @@ function encodeEntry(
     writer.raw(delta);
     return { key, delta: writer.bytes.subarray(start, writer.length) };
   });
-  return { row: writer.view(), stored: { origin, token, groupSizes, rows: views } };
+  return { row: writer.view(), stored: { token, groupSizes, rows: views, fenceMs, replies } };
 }
 
 function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
-  const [ballot, sequence, origin] = [readBallot(reader), reader.varint(), readBallot(reader)];
-  const token = reader.varint();
+  const [ballot, sequence, token] = [readBallot(reader), reader.varint(), reader.varint()];
+  const [fenceMs, replies] = [reader.varint(), reader.blob()];
   const groupSizes: number[] = [];
   for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
     groupSizes.push(reader.varint());
@@ -290,7 +293,7 @@ function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
   ) {
     rows.push({ key: reader.binary() as Key, delta: reader.blob() });
   }
-  return { ballot, sequence, entry: { origin, token, groupSizes, rows } };
+  return { ballot, sequence, entry: { token, groupSizes, rows, fenceMs, replies } };
 }
 
 function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {

@@ -14,24 +14,39 @@
  *        │── log-state-request ──────────────────▶│  changes nothing
  *        │◀─────────────────── log-state-response │
  *
+ *     a leader that has missed recent entries
+ *        │── log-reply-request (call ID) ────────▶│  changes nothing
+ *        │◀─────────────────── log-reply-response │
+ *
  * Every request is repeated until it has enough responses.
  */
-import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { CallId } from "../../protocol/call-id.ts";
+import type { StoredReply } from "../../protocol/log-term.ts";
+import { type Ballot, isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 
 /** The deltas of the transactions that are committed together. */
 export interface LogEntry {
-  /** The ballot under which the entry was first proposed. With the sequence, it identifies it. */
-  readonly origin: Ballot;
   /** The fencing token of the first group. Each further group has the next one. */
   readonly token: number;
   /** Divides the rows into consecutive groups of whole transactions with distinct keys. */
   readonly groupSizes: readonly number[];
   readonly rows: readonly RowDelta[];
+  /** No call in this entry or an earlier one has a later time in its ID. */
+  readonly fenceMs: number;
+  /** The replies of its calls. See `stored-replies.ts`. */
+  readonly replies: Uint8Array;
 }
 
 /** The entry before the first one. */
-export const NO_ENTRY: LogEntry = { origin: NO_BALLOT, token: 0, groupSizes: [], rows: [] };
+export const NO_ENTRY: LogEntry = {
+  token: 0,
+  groupSizes: [],
+  rows: [],
+  fenceMs: 0,
+  replies: EMPTY_BYTES,
+};
 
 /** Divides a list that has one item for each row of the entry into its groups. */
 export function groupsOf<Item>(
@@ -145,9 +160,35 @@ export interface LogStateResponse {
   readonly tail: LogTail | undefined;
 }
 
+/** Consecutive chosen entries, by their sequences, and the fence of the first one. */
+export interface EntrySpan {
+  readonly first: number;
+  readonly last: number;
+  readonly fenceMs: number;
+}
+
+export interface ReplyRequest {
+  readonly kind: "log-reply-request";
+  readonly partition: number;
+  readonly call: CallId;
+}
+
+export interface ReplyResponse extends Omit<ReplyRequest, "kind"> {
+  readonly kind: "log-reply-response";
+  /** The entries that the sender has searched. */
+  readonly spans: readonly EntrySpan[];
+  readonly reply: StoredReply | undefined;
+}
+
 export type AcceptorRequest = LogPrepare | LogAccept | LogConfirm;
 export type AcceptorResponse = LogPromised | LogAccepted | LogConfirmed | LogRejected;
-export type LogMessage = AcceptorRequest | AcceptorResponse | LogStateRequest | LogStateResponse;
+export type LogMessage =
+  | AcceptorRequest
+  | AcceptorResponse
+  | LogStateRequest
+  | LogStateResponse
+  | ReplyRequest
+  | ReplyResponse;
 
 /** The messages that one input has produced for one peer. */
 export interface LogEnvelope {
@@ -162,4 +203,8 @@ export function rowBytes(rows: readonly RowDelta[]): number {
   let bytes = 0;
   for (const { key, delta } of rows) bytes += key.length + delta.length + 8;
   return bytes;
+}
+
+export function entryBytes({ rows, replies }: LogEntry): number {
+  return rowBytes(rows) + replies.length;
 }

@@ -17,19 +17,22 @@ import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
-import type { LogProposal, LogTerm } from "../../protocol/log-term.ts";
+import { type CallId, isSameCall } from "../../protocol/call-id.ts";
+import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
+  entryBytes,
   groupsOf,
   type LogAccept,
   type LogEntry,
   type LogTail,
   rowBytes,
 } from "./messages.ts";
+import { encodeReplies, REPLY_HEAD_BYTES } from "./stored-replies.ts";
 import type { Voters } from "./voters.ts";
 
 /** An entry takes no further commits beyond this size. */
@@ -42,17 +45,13 @@ const IDLE_MS = { merge: 100, forget: 500 };
 /** Leaves half of the safe integers to a log whose leader has an absurd clock. */
 const POSITION_MAX = 2 ** 52;
 
-/** An entry that has been sent, and the commits in it. */
-export interface SentEntry {
+/** An entry that has been sent, and its commits. In the bitmasks, bit i stands for voter i. */
+interface Round {
   readonly sequence: number;
   readonly entry: LogEntry;
   readonly proposals: readonly LogProposal[];
   /** The fencing token of each proposal. */
   readonly tokens: readonly number[];
-}
-
-/** In the bitmasks, bit i stands for voter i. */
-interface Round extends SentEntry {
   readonly previous: LogEntry;
   readonly canUseReserve: boolean;
   readonly stamp: number;
@@ -73,8 +72,7 @@ export interface TermOwner {
   readonly partition: number;
   readonly currentKeys: CurrentKeys;
   onLeading(now: Instant): void;
-  /** `sent` is the entry that was in flight. It may still be chosen. */
-  onEnded(now: Instant, sent: SentEntry | undefined): void;
+  onEnded(now: Instant): void;
   /** Reports that too many holders have no space for an entry. */
   onQuorumFull(now: Instant): void;
 }
@@ -84,6 +82,7 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly voters: Voters;
   sequence = 0;
   token = 0;
+  fenceMs = 0;
   responders = 0;
   isLeading = false;
   isOver = false;
@@ -110,6 +109,8 @@ export class Term implements LogTerm, DeadlineTarget {
   #sentRound = 0;
   readonly #confirmedRounds: number[];
   #isDeferred = false;
+  /** The time of the latest resent call that has been proposed. */
+  #resentMs = 0;
 
   constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters, roundMs: number) {
     this.#roundMs = roundMs;
@@ -147,7 +148,19 @@ export class Term implements LogTerm, DeadlineTarget {
     return mustWait;
   }
 
+  isProposed(call: CallId): boolean {
+    if (!call.isResent && call.timeMs > this.#resentMs) return false;
+    const isOfCall = ({ reply }: LogProposal): boolean => isSameCall(call, reply?.call);
+    return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
+  }
+
+  lookUp(now: Instant, call: CallId, resume: Callback): ReplyLookup | undefined {
+    return this.#env.replies.lookUp(now, this.#owner.partition, this.sequence, call, resume);
+  }
+
   propose(proposal: LogProposal): void {
+    const call = proposal.reply?.call;
+    if (call?.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
     this.#env.pending.add(proposal.changes);
     this.#queue.push(proposal);
     if (this.#round === undefined) this.#defer();
@@ -211,7 +224,8 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#owner.currentKeys.clear(this.#current);
     const sent = this.#round;
     this.#round = undefined;
-    this.#owner.onEnded(now, sent);
+    this.#owner.onEnded(now);
+    this.#drop(sent?.proposals ?? [], "unknown");
     this.#drop(this.#queue.splice(0));
     this.#env.defer((at) => {
       for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
@@ -269,7 +283,7 @@ export class Term implements LogTerm, DeadlineTarget {
     let bytes = 0;
     this.#queue = this.#queue.filter((proposal) => {
       const isValid = !mayDependOn(proposal, dropped);
-      if (isValid && (bytes += rowBytes(proposal.rows)) > ENTRY_BYTES && proposals.length > 0) {
+      if (isValid && (bytes += bytesOf(proposal)) > ENTRY_BYTES && proposals.length > 0) {
         return true;
       }
       (isValid && proposal.onSend() ? proposals : dropped).push(proposal);
@@ -278,7 +292,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#drop(dropped);
     const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
     const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
-    const { entry, tokens } = entryOf(this.ballot, token, proposals);
+    const { entry, tokens } = entryOf(token, this.fenceMs, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
     this.#start(now, { sequence, entry, proposals, tokens, previous, canUseReserve });
@@ -386,6 +400,8 @@ export class Term implements LogTerm, DeadlineTarget {
     this.sequence = sequence;
     this.#roundMs = now - this.#sentAt;
     this.token = entry.token + entry.groupSizes.length - 1;
+    this.fenceMs = entry.fenceMs;
+    env.replies.add(now, this.#owner.partition, sequence, entry);
     const changes = changesOf(proposals);
     const { skippedChanges } = env.acceptor;
     env.pending.isMerging = this.isLeading;
@@ -420,11 +436,11 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#owner.onLeading(now);
   }
 
-  #drop(proposals: readonly LogProposal[]): void {
+  #drop(proposals: readonly LogProposal[], fate: ProposalFate = "dropped"): void {
     if (proposals.length === 0) return;
     this.#env.pending.drop(changesOf(proposals));
     this.#env.defer((now) => {
-      for (const proposal of proposals) proposal.done(now, "dropped", 0, 0);
+      for (const proposal of proposals) proposal.done(now, fate, 0, 0);
     });
   }
 
@@ -440,7 +456,7 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   #setResend(now: Instant): void {
-    const bytes = this.#round === undefined ? 0 : rowBytes(this.#round.entry.rows);
+    const bytes = this.#round === undefined ? 0 : entryBytes(this.#round.entry);
     this.#env.deadlines.set(this.#deadline, now + this.#resendMs + bytes / TRANSFER_BYTES_PER_MS);
   }
 
@@ -460,7 +476,11 @@ export function positionAt(wallMs: number): number {
   return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
 }
 
-export function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
+function bytesOf({ rows, reply }: LogProposal): number {
+  return rowBytes(rows) + (reply ? REPLY_HEAD_BYTES + reply.outcome.length : 0);
+}
+
+function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
   const changes: RowChange[] = [];
   for (const proposal of proposals) for (const change of proposal.changes) changes.push(change);
   return changes;
@@ -475,21 +495,24 @@ function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal
  * later write of a key thus has a higher fencing token.
  */
 function entryOf(
-  origin: Ballot,
   token: number,
+  lastFenceMs: number,
   proposals: readonly LogProposal[],
-): Pick<SentEntry, "entry" | "tokens"> {
+): Pick<Round, "entry" | "tokens"> {
   const rows: RowDelta[] = [];
   const groupSizes: number[] = [];
   let isOpen = false;
+  let fenceMs = lastFenceMs;
   const tokens = proposals.map((proposal) => {
     const size = proposal.rows.length;
     if (size > 0) {
       groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
     }
     isOpen = size > 0;
+    fenceMs = Math.max(fenceMs, proposal.reply?.call.timeMs ?? 0);
     for (const row of proposal.rows) rows.push(row);
     return token + groupSizes.length - 1;
   });
-  return { entry: { origin, token, groupSizes, rows }, tokens };
+  const replies = encodeReplies(proposals, tokens);
+  return { entry: { token, groupSizes, rows, fenceMs, replies }, tokens };
 }

@@ -38,7 +38,9 @@ import {
   type ClientRequest,
   isReadOnly,
   type Level,
+  takesCallId,
   TTL_MS_MAX,
+  withCallId,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { BatchPlan } from "./batch-plan.ts";
@@ -71,7 +73,7 @@ import { HandoverWait, hasLocalRole, isConnecting, roleOfRequest } from "./hando
 import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
-import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import { decodeRangeQuery } from "../../protocol/range.ts";
@@ -322,7 +324,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   ): Failed | StalledWrite | undefined {
     const { request, rowId, bytes } = admitted;
     const limit = this.sizeLimits.of(request.key);
-    const excess = limit?.check(request, rowId.partition);
+    // A resent write may have filled the bucket itself. Its commit is checked in any case.
+    const excess = request.call?.isResent ? undefined : limit?.check(request, rowId.partition);
     if (excess !== undefined) return excess;
     const mustWait = delayMs > 0 || limit?.mustWait(request) === true;
     if (!mustWait) return undefined;
@@ -565,7 +568,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     before.admitted.timer.begin(now, "queue");
     if ("kind" in replicaSet) {
       const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
-      return this.#fail(now, before.admitted, outcome);
+      return this.#fail(now, { ...before.admitted, ...changes }, outcome);
     }
     const routing = {
       id: this.nextId(),
@@ -575,6 +578,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       skipsHandover: false,
     };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
+    if (changes?.isInDoubt) {
+      admitted.request = withCallId(request, { ...request.call!, isResent: true });
+    }
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
     this.#openBytes += admitted.bytes;
@@ -613,7 +619,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return operation;
   }
 
-  #fail(now: Instant, admitted: AdmittedRequest, outcome: Failed): void {
+  #fail(now: Instant, admitted: AdmittedRequest, failure: Failed): void {
+    const outcome = failureFor(admitted, failure);
     this.onResponded(now, admitted);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
@@ -833,6 +840,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return (
       checkKeyKind(request) ??
       checkTtl(request) ??
+      checkCallId(request) ??
       (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
       checkLevels(request)
     );
@@ -899,6 +907,11 @@ function planOf(operation: CoordinatorOperation | FastRequest | undefined): Plan
 function coordinatorsOf({ replicas, regions }: AdmittedRequest): readonly NodeId[] {
   if (regions === undefined) return replicas;
   return replicas.filter((_, replica) => (regions.coordinators & (1 << replica)) !== 0);
+}
+
+function checkCallId(request: ClientRequest): Failed | undefined {
+  if (request.call === undefined || takesCallId(request)) return undefined;
+  return failed("INVALID_REQUEST", "only a write to a linearizable bucket can have a call ID");
 }
 
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {

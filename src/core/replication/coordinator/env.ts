@@ -211,6 +211,7 @@ export interface RequestSpan {
 export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
+  readonly isInDoubt?: true;
   readonly mayGoBack?: true;
   readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;

@@ -11,10 +11,9 @@
  * request that needs one. It runs the request itself if no other replica takes it. A request with a
  * local level is forwarded only within its region.
  *
- * If the connection to the replica is lost, a read moves on to the next replica. A write does not,
- * because it may have been applied, and only the client can decide whether to repeat it. A request
- * is therefore sent only to a replica that is known to be alive, and an unresponsive replica costs
- * just a short delay.
+ * If the connection to the replica is lost, a read or a write with a call ID moves on to the next
+ * replica. Any other write fails, because it may have been applied. A request is therefore sent
+ * only to a replica that is known to be alive.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -116,7 +115,7 @@ export class ForwardOperation extends CoordinatorOperation {
       this.env.reconcileLayouts(now, from);
       return this.env.restart(now, this.admitted.id, { isDeferred: true });
     }
-    if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code)) {
+    if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code) && !outcome.isSettled) {
       // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
       if (this.#mustWaitForCoordinator(outcome)) return this.#finish(now, outcome);
@@ -131,6 +130,9 @@ export class ForwardOperation extends CoordinatorOperation {
     if (replica !== this.#current) return this.#onPingLost(now, replica);
     this.#current = -1;
     if (isReadOnly(this.admitted.request.operation)) return this.#tryNext(now);
+    if (this.admitted.request.call !== undefined && this.#isAwaited(now)) {
+      return this.env.restart(now, this.admitted.id, { isInDoubt: true });
+    }
     this.#finish(
       now,
       failed(
@@ -395,6 +397,7 @@ export class ForwardOperation extends CoordinatorOperation {
       wallMs: request.wallMs,
       forwarded: true,
       declined: this.#declined,
+      call: request.call,
     };
     effects.send(target, forwardRequest(withEnvelope(received, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });

@@ -4,11 +4,13 @@
  *
  *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
  *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
- *       └── the term has ended, and nothing was written
+ *       └── the term has ended
  *
  * A plan sees the rows and the pending changes of every commit before it, so the log is the serial
  * order. An outcome that rests on pending changes follows them through the log, even if it writes
  * nothing. If they are dropped, the plan runs again.
+ *
+ * A commit carries the reply of its call, and a plan runs only if its call has none yet.
  *
  * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
  * it would return under a leader whose clock is behind.
@@ -18,6 +20,7 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { isDead } from "../../model/causality/register.ts";
 import { routeChanges } from "../../model/crdt/row-router.ts";
 import type { Key } from "../../model/ring/key.ts";
+import { checkCallTime, decodeReply, encodeReply, staleCall, unknownCall } from "./calls.ts";
 import type { LogProposal, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
@@ -27,13 +30,14 @@ import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
-import { PreparedKeys, type Reads } from "./prepare.ts";
+import { NO_READS, PreparedKeys, type Reads } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 
 /** How long a request waits for an election across regions before it is routed again. */
 const REROUTE_MS = 500;
+const STORED_IN_PART = "the write was stored in part, so repeat it";
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   readonly plan: Plan;
@@ -104,6 +108,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
     if (!isPrepared) return;
     if (term.isOver) return this.#startOver(now);
+    if (!this.isFirstOfCall(now)) return;
     if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
     const expired = this.expiredKeys(reads.keys);
     const writes = expired.length > 0 || plan.writes(this).length > 0;
@@ -117,7 +122,32 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     else this.#confirm(now, result, reads);
   }
 
-  /** A commit that is in the log gets its fate from the next term. */
+  /** Returns false, and deals with the request, if another one of its call may have committed. */
+  isFirstOfCall(now: Instant): boolean {
+    const { env, admitted } = this;
+    const { call } = admitted.request;
+    if (call === undefined || this.#hasCommitted) return true;
+    const term = this.#term!;
+    if (term.isProposed(call)) {
+      this.#phase = "waiting";
+      this.#followProposals(undefined, this.#resume);
+      return false;
+    }
+    const found =
+      checkCallTime(env, admitted, term.fenceMs) ?? term.lookUp(now, call, this.#resume);
+    if (found === "absent") return true;
+    if (found === undefined) this.#phase = "waiting";
+    else if (found === "unknown") {
+      this.#finish(now, call.isResent ? unknownCall() : staleCall(env, term.fenceMs));
+    } else if ("kind" in found) this.#finish(now, found);
+    else {
+      const receipt = this.#receiptOf(found.token, term.responders, 0);
+      this.#finish(now, withReceipt(decodeReply(found.outcome), receipt));
+    }
+    return false;
+  }
+
+  /** A commit that is in the log is resent when its term ends. */
   override get isOutdated(): boolean {
     return !this.#mayHaveWritten;
   }
@@ -263,16 +293,20 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const problem =
       checkSize(env, bytes) ??
       (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
-    if (problem !== undefined) return this.#finish(now, problem);
+    if (problem !== undefined) return this.#refuse(now, problem);
     const room = commit && env.sizeLimits.of(request.key)?.reserve(request, rowId.partition);
-    if (typeof room === "object") return this.#finish(now, room);
+    if (typeof room === "object") return this.#refuse(now, room);
     this.#freeRoom = room;
     this.#freeEntries = this.keys.keepEntries();
     this.#phase = "proposed";
     admitted.timer.begin(now, "replicas");
+    const outcome = commit?.isPartial
+      ? failed("OUTCOME_UNKNOWN", STORED_IN_PART)
+      : commit && (this.#onQuorum(commit) as Outcome);
     const proposal: LogProposal = {
       changes,
       rows,
+      reply: outcome && encodeReply(request, outcome, entryBytesMax(env) - bytes),
       onlyDeletes,
       isDependent: this.keys.hasPending,
       deadlineAt: admitted.deadlineAt,
@@ -286,50 +320,73 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         if (this.#phase === "sent" || !this.hasResponded) this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
-        this.#onFate(at, commit, fate, this.#receiptOf(token, accepted, 1));
+        if (commit === undefined) return this.proceed(at);
+        this.#onFate(at, commit, fate, withReceipt(outcome!, this.#receiptOf(token, accepted, 1)));
       },
     };
     this.#term!.propose(proposal);
     if (commit !== undefined) this.plan.onCommitted?.(now);
   }
 
-  #onFate(
-    now: Instant,
-    commit: Commit | undefined,
-    fate: ProposalFate,
-    receipt: CoreReceipt,
-  ): void {
-    if (commit === undefined) return this.proceed(now);
+  #onFate(now: Instant, commit: Commit, fate: ProposalFate, outcome: Outcome): void {
+    const { id, request, writeNeeded: needed } = this.admitted;
     if (fate === "unknown") {
+      const canResend = request.call !== undefined && !this.#hasCommitted;
+      if (canResend) return this.env.restart(now, id, { isInDoubt: true });
       const detail = "another node took over the key's log before the write was confirmed";
-      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed: receipt.needed }));
+      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
     }
     if (fate === "dropped") return this.#startOver(now);
-    const { admitted } = this;
     this.#hasCommitted = true;
-    // The log makes the commit visible to every later request, as if all replicas had stored it.
-    const acks = { admitted, failed: 0, hasConflict: false };
-    const result = commit.onQuorum({ ...receipt, stored: -1 }, acks)!;
-    if (result === "again") this.proceed(now);
-    else this.#finish(now, withReceipt(result, receipt));
+    if (commit.isPartial !== true) return this.#finish(now, outcome);
+    this.#onQuorum(commit);
+    this.proceed(now);
+  }
+
+  /** The log makes a commit visible to every later request, as if all replicas had stored it. */
+  #onQuorum(commit: Commit): ReturnType<Commit["onQuorum"]> {
+    const acks = { admitted: this.admitted, failed: 0, hasConflict: false };
+    return commit.onQuorum(this.#receiptOf(0, -1, 1), acks);
+  }
+
+  /** Fails a write whose commit cannot be proposed. */
+  #refuse(now: Instant, failure: Failed): void {
+    if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
+    else this.#finish(now, failure);
+  }
+
+  /** Whether a reply without a commit must be stored, to stop an earlier request of the call. */
+  mustStoreReply(): boolean {
+    return this.admitted.request.call?.isResent === true;
+  }
+
+  /** Passes through the log behind all earlier proposals, without changes. */
+  #followProposals(reply: LogProposal["reply"], done: LogProposal["done"]): void {
+    const empty = { changes: [], rows: [], reply, onlyDeletes: true, isDependent: true };
+    const { deadlineAt } = this.admitted;
+    this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, done });
   }
 
   /** An outcome without a commit holds only if no other node has led the log in the meantime. */
   #confirm(now: Instant, outcome: Outcome, { keys, ranges = [] }: Reads): void {
     const term = this.#term!;
     if (this.#hasCommitted) return this.#finish(now, outcome);
-    const { deadlineAt, timer } = this.admitted;
+    const { deadlineAt, timer, request } = this.admitted;
+    const reply = this.mustStoreReply()
+      ? encodeReply(request, outcome, entryBytesMax(this.env))
+      : undefined;
+    const result: Outcome =
+      reply && outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
     const done: LogProposal["done"] = (at, fate, token, voters) => {
       if (this.hasResponded) return;
       if (fate !== "chosen") this.#startOver(at);
-      else this.#finish(at, withReceipt(outcome, this.#receiptOf(token, voters, 0)));
+      else this.#finish(at, withReceipt(result, this.#receiptOf(token, voters, 0)));
     };
     this.#phase = "waiting";
     timer.begin(now, "replicas");
     // A plain range sees no pending changes, even of the keys that it has read to repair them.
-    if (this.keys.hasPending && (keys.length > 0 || ranges.length === 0)) {
-      const empty = { changes: [], rows: [], onlyDeletes: true, isDependent: true };
-      term.propose({ ...empty, deadlineAt, onSend: () => true, done });
+    if (reply || (this.keys.hasPending && (keys.length > 0 || ranges.length === 0))) {
+      this.#followProposals(reply, done);
     } else {
       const { token, responders } = term;
       term.confirm(deadlineAt, (at) =>
@@ -354,7 +411,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   #finish(now: Instant, outcome: Outcome): void {
     const isPartial = outcome.kind === "failed" && this.#hasCommitted;
-    const detail = isPartial && `the write was stored in part, so repeat it: ${outcome.detail}`;
+    const detail = isPartial && `${STORED_IN_PART}: ${outcome.detail}`;
     const result = detail ? failed("OUTCOME_UNKNOWN", detail) : outcome;
     this.respond(now, result);
     this.close(now);
@@ -395,12 +452,17 @@ function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
 }
 
 /** A message must have room for two entries. */
-function checkSize({ config }: CoordinatorEnv, bytes: number): Failed | undefined {
-  const needed = config.recordBytesMax >> 1;
+function entryBytesMax({ config }: CoordinatorEnv): number {
+  return config.recordBytesMax >> 1;
+}
+
+function checkSize(env: CoordinatorEnv, bytes: number): Failed | undefined {
+  const needed = entryBytesMax(env);
   if (bytes <= needed) return undefined;
   const detail =
     `the write has ${bytes} bytes, but a linearizable bucket allows half of ` +
-    `request.recordBytesMax, which is ${config.recordBytesMax}; nothing was written, so split it`;
+    `request.recordBytesMax, which is ${env.config.recordBytesMax}; nothing was written, so ` +
+    "split it";
   return failed("VALUE_TOO_LARGE", detail, { needed, got: bytes });
 }
 

@@ -184,7 +184,7 @@ export class MutationPlan implements Plan {
       collection.unconfirmed = [];
       return "again";
     };
-    return { kind: "commit", changes, onQuorum };
+    return { kind: "commit", changes, isPartial: true, onQuorum };
   }
 }
 

@@ -20,7 +20,7 @@ import {
   type ReadResponse,
   type ForwardResponse,
 } from "../../protocol/messages.ts";
-import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
@@ -80,6 +80,8 @@ export interface AdmittedRequest {
   readonly passesOn?: boolean;
   /** Set if the request may go to an earlier replica, even if it was forwarded here. */
   readonly mayGoBack?: boolean;
+  /** Set once this node has resent the request, because it may have taken effect. */
+  readonly isInDoubt?: true;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
   /** Set if the request has waited for a handover. */
@@ -137,6 +139,14 @@ export function emptyReceipt({ self }: CoordinatorEnv, { epoch }: AdmittedReques
 /** Returns R for a read and W for a write. */
 export function requiredReplicas({ request, readNeeded, writeNeeded }: AdmittedRequest): number {
   return isReadOnly(request.operation) ? readNeeded : writeNeeded;
+}
+
+/** After this node has resent a write, only a stored reply shows that it has had no effect. */
+export function failureFor({ isInDoubt, writeNeeded }: AdmittedRequest, failure: Failed): Failed {
+  const { code, isSettled } = failure;
+  if (!isInDoubt || isSettled || code === "OUTCOME_UNKNOWN") return failure;
+  const detail = `the write was interrupted, and sending it again has failed with ${code}`;
+  return failed("OUTCOME_UNKNOWN", detail, { needed: writeNeeded });
 }
 
 const ROUNDING_MS = 1e-4;
@@ -245,7 +255,8 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return remainingMs(this.admitted, now);
   }
 
-  protected respond(now: Instant, outcome: Outcome): void {
+  protected respond(now: Instant, result: Outcome): void {
+    const outcome = result.kind === "failed" ? failureFor(this.admitted, result) : result;
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
     const { forwarder, request, startedAt, replicas, onOutcome, timer } = this.admitted;

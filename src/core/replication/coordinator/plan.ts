@@ -55,6 +55,8 @@ export interface Commit {
   readonly changes: readonly RowChange[];
   /** Asks the replicas to report live dots that the only change does not replace. */
   readonly isOverwrite?: boolean;
+  /** Set if `onQuorum` has the plan run again, for a further part of the write. */
+  readonly isPartial?: boolean;
   /** The keys that the request writes, if it can write others than its own. */
   readonly keys?: readonly Key[];
   /**

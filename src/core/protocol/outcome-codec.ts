@@ -8,6 +8,7 @@
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
  *     5 parts      │ receipt │ context │ answer (`model/crdt/answer.ts`)
  *     6 result     │ receipt │ context │ result
+ *     7 settled    │ like `failed`
  *
  *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings ·
  *                  sequence
@@ -35,10 +36,10 @@ import {
   FAILURE_CODES,
   SIBLINGS_MAX,
   type ResultOutcome,
-} from "../protocol/outcomes.ts";
+} from "./outcomes.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
+import { readBytes, readName, readText, writeText } from "./field-codec.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 
 /** The limit on a failure's human-readable detail. Longer text is truncated. */
@@ -52,6 +53,7 @@ const DELETED = 3;
 const FAILED = 4;
 const PARTS = 5;
 const RESULT = 6;
+const SETTLED = 7;
 
 /** The exclusive upper bound of a replica bit mask. */
 const MASK_END: number = 1 << REPLICAS_MAX;
@@ -104,6 +106,10 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
       return readDeleted(reader);
     case FAILED:
       return readFailed(reader);
+    case SETTLED: {
+      const failure = readFailed(reader);
+      return failure && { ...failure, isSettled: true };
+    }
     case PARTS:
       return readParts(reader);
     case RESULT:
@@ -178,7 +184,7 @@ function readDeleted(reader: ByteReader): DeletedOutcome | undefined {
 }
 
 function writeFailed(writer: ByteWriter, outcome: Failed): void {
-  writer.u8(FAILED);
+  writer.u8(outcome.isSettled ? SETTLED : FAILED);
   writer.u8(FAILURE_CODES.indexOf(outcome.code));
   writer.varint(outcome.needed);
   writer.varint(outcome.got);

@@ -1,0 +1,284 @@
+/**
+ * Remembers the replies in recently chosen entries, so that a leader can tell whether a call has
+ * already been committed. See docs/internals/exactly-once.md.
+ *
+ *     this node has its reply ────────────────────────────────▶ the reply
+ *     this node has every entry that could hold the call ─────▶ absent
+ *     otherwise ──▶ ask the other nodes ──one has the reply───▶ the reply
+ *                          ├── together they have those entries ─▶ absent
+ *                          └── some are still missing ───────────▶ unknown
+ *
+ * The replies stay encoded, in blocks, and have no index. A request that is not resent can only
+ * find the reply of one that is, so a healthy cluster never reads them.
+ */
+import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { type CallId, isSameCall, readCallId, writeCallId } from "../../protocol/call-id.ts";
+import type { LogProposal, ReplyLookup, StoredReply } from "../../protocol/log-term.ts";
+import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
+
+/** The limits on the replies of all partitions. */
+const RETENTION = { bytes: 16 * 1024 * 1024, ms: 60_000 };
+/** A block is forgotten as a whole, so it takes replies only for this part of the retention. */
+const BLOCK = { ratio: 1 / 16, bytes: 8 * 1024, overheadBytes: 400 };
+/** The most bytes that a reply needs beside its outcome. */
+export const REPLY_HEAD_BYTES = 28;
+const SPANS_MAX = 256;
+const SEARCH = { rounds: 4, roundMs: 100 };
+
+interface Block {
+  readonly owner: PartitionReplies;
+  readonly writer: ByteWriter;
+  readonly createdAt: Instant;
+  /** The value of `#addedBytes` at that time. */
+  readonly addedBefore: number;
+  earliestMs: number;
+  latestMs: number;
+}
+
+class PartitionReplies {
+  /** Both are in the order of the log. */
+  readonly blocks: Block[] = [];
+  readonly spans: (EntrySpan & { last: number })[] = [];
+  /** The times of the latest call that has been forgotten, and of the latest resent one. */
+  forgottenMs = 0;
+  resentMs = 0;
+}
+
+/** What the other nodes have reported about one call. */
+interface Search {
+  readonly request: ReplyRequest;
+  readonly deadline: Deadline;
+  readonly spans: Map<NodeId, readonly EntrySpan[]>;
+  readonly waiters: ((now: Instant) => void)[];
+  reply: StoredReply | undefined;
+  round: number;
+}
+
+export interface ReplyEnv {
+  readonly self: NodeId;
+  readonly deadlines: DeadlineWheel;
+  readonly layout: () => Layout;
+  readonly isUp: (node: NodeId) => boolean;
+  readonly send: (to: NodeId, request: ReplyRequest) => void;
+}
+
+export class StoredReplies {
+  readonly #env: ReplyEnv;
+  readonly #partitions: (PartitionReplies | undefined)[] = [];
+  /** Oldest first. */
+  readonly #blocks: Block[] = [];
+  readonly #searches: Map<string, Search> = new Map();
+  #addedBytes = 0;
+  #forgottenBytes = 0;
+
+  constructor(env: ReplyEnv) {
+    this.#env = env;
+  }
+
+  get bytes(): number {
+    return this.#addedBytes - this.#forgottenBytes;
+  }
+
+  /** Call this for a chosen entry. A new term repeats the last two. */
+  add(now: Instant, partition: number, sequence: number, entry: LogEntry): void {
+    const { spans } = this.#of(partition);
+    const span = spans.at(-1);
+    if (span === undefined || sequence > span.last + 1) {
+      if (spans.push({ first: sequence, last: sequence, fenceMs: entry.fenceMs }) > SPANS_MAX) {
+        spans.shift();
+      }
+    } else if (sequence > span.last) span.last = sequence;
+    else if (sequence >= span.last - 1) return;
+    else {
+      // The log has been reset, and uses its sequences again.
+      spans.length = 0;
+      return this.add(now, partition, sequence, entry);
+    }
+    if (entry.replies.length > 0) this.#append(now, this.#of(partition), entry.replies);
+  }
+
+  /** Returns the reply if this node has it. A call of several commits has one for each. */
+  find(partition: number, call: CallId): StoredReply | undefined {
+    const { blocks, resentMs } = this.#of(partition);
+    if (!call.isResent && call.timeMs > resentMs) return undefined;
+    let found: StoredReply | undefined;
+    for (const { writer, earliestMs, latestMs } of blocks) {
+      if (call.timeMs < earliestMs || call.timeMs > latestMs) continue;
+      const reader = new ByteReader(writer.bytes, 0, writer.length);
+      while (reader.remaining > 0 && !reader.failed) {
+        if (!isSameCall(call, readCallId(reader))) skipReply(reader);
+        else found = { token: reader.u64(), outcome: reader.blob() };
+      }
+    }
+    return found;
+  }
+
+  /** For the leader, whose last chosen entry is `sequence`. See `LogTerm.lookUp`. */
+  lookUp(
+    now: Instant,
+    partition: number,
+    sequence: number,
+    call: CallId,
+    resume: (now: Instant) => void,
+  ): ReplyLookup | undefined {
+    const reply = this.find(partition, call);
+    if (reply !== undefined) return reply;
+    const own = this.#spansFor(partition, call);
+    if (this.rulesOut(own, sequence, call)) return "absent";
+    const request = { kind: "log-reply-request", partition, call } as const;
+    const search = this.#searches.get(nameOf(request)) ?? this.#startSearch(now, request);
+    if (search.reply !== undefined) return search.reply;
+    const all = [own, ...search.spans.values()].flat().sort((one, other) => one.last - other.last);
+    if (this.rulesOut(all, sequence, call)) return "absent";
+    // A request that is not resent can start again with a new ID, so it asks only once.
+    const isOver = call.isResent
+      ? search.round >= SEARCH.rounds
+      : search.round > 0 || this.#awaited(search).length === 0;
+    if (isOver) return "unknown";
+    search.waiters.push(resume);
+    return undefined;
+  }
+
+  /** Whether spans that are sorted by `last` lead from `sequence` back to before the call. */
+  rulesOut(spans: readonly EntrySpan[], sequence: number, { timeMs }: CallId): boolean {
+    let missing = sequence;
+    for (let at = spans.length - 1; at >= 0 && spans[at]!.last >= missing; at--) {
+      if (timeMs > spans[at]!.fenceMs) return true;
+      missing = Math.min(missing, spans[at]!.first - 1);
+    }
+    return false;
+  }
+
+  responseTo({ partition, call }: ReplyRequest): ReplyResponse {
+    const known = this.#spansFor(partition, call);
+    const from = known.findLastIndex(({ fenceMs }) => fenceMs < call.timeMs);
+    const spans = known.slice(Math.max(0, from)).map((span) => ({ ...span }));
+    const reply = this.find(partition, call);
+    return { kind: "log-reply-response", partition, call, spans, reply };
+  }
+
+  onResponse(now: Instant, from: NodeId, response: ReplyResponse): void {
+    const search = this.#searches.get(nameOf(response));
+    if (search === undefined) return;
+    const { reply, spans } = response;
+    search.spans.set(from, spans);
+    search.reply ??= reply && { token: reply.token, outcome: Uint8Array.from(reply.outcome) };
+    for (const resume of search.waiters.splice(0)) resume(now);
+  }
+
+  #of(partition: number): PartitionReplies {
+    return (this.#partitions[partition] ??= new PartitionReplies());
+  }
+
+  #spansFor(partition: number, { timeMs }: CallId): readonly EntrySpan[] {
+    const { spans, forgottenMs } = this.#of(partition);
+    return timeMs > forgottenMs ? spans : [];
+  }
+
+  #append(now: Instant, owner: PartitionReplies, replies: Uint8Array): void {
+    this.#forget(now);
+    let block = owner.blocks.at(-1);
+    if (block === undefined || !this.#isOpen(now, block, replies.length)) {
+      const isBusy = block !== undefined && block.writer.length > BLOCK.bytes / 2;
+      const writer = new ByteWriter(isBusy ? BLOCK.bytes : replies.length);
+      const addedBefore = this.#addedBytes;
+      block = { owner, writer, createdAt: now, addedBefore, earliestMs: Infinity, latestMs: 0 };
+      owner.blocks.push(block);
+      this.#blocks.push(block);
+    } else this.#addedBytes -= bytesOf(block);
+    block.writer.raw(replies);
+    this.#addedBytes += bytesOf(block);
+    for (const reader = new ByteReader(replies); reader.remaining > 0 && !reader.failed;) {
+      const { timeMs, isResent } = readCallId(reader);
+      skipReply(reader);
+      block.earliestMs = Math.min(block.earliestMs, timeMs);
+      block.latestMs = Math.max(block.latestMs, timeMs);
+      if (isResent) owner.resentMs = Math.max(owner.resentMs, timeMs);
+    }
+  }
+
+  #isOpen(now: Instant, { writer, createdAt, addedBefore }: Block, bytes: number): boolean {
+    return (
+      writer.length + bytes <= BLOCK.bytes &&
+      now - createdAt < RETENTION.ms * BLOCK.ratio &&
+      this.#addedBytes - addedBefore < RETENTION.bytes * BLOCK.ratio
+    );
+  }
+
+  #forget(now: Instant): void {
+    for (let block = this.#blocks[0]; block !== undefined; block = this.#blocks[0]) {
+      if (this.bytes <= RETENTION.bytes && now - block.createdAt < RETENTION.ms) return;
+      this.#blocks.shift();
+      block.owner.blocks.shift();
+      block.owner.forgottenMs = Math.max(block.owner.forgottenMs, block.latestMs);
+      this.#forgottenBytes += bytesOf(block);
+    }
+  }
+
+  #startSearch(now: Instant, request: ReplyRequest): Search {
+    const deadline = new Deadline({ onDeadline: (at) => this.#nextRound(at, search) });
+    const spans = new Map();
+    const search: Search = { request, deadline, spans, waiters: [], reply: undefined, round: 0 };
+    this.#searches.set(nameOf(request), search);
+    this.#ask(now, search);
+    return search;
+  }
+
+  /** The result stays for a while, because a request looks it up before each run of its plan. */
+  #nextRound(now: Instant, search: Search): void {
+    search.round++;
+    for (const resume of search.waiters.splice(0)) resume(now);
+    if (search.round >= SEARCH.rounds) this.#searches.delete(nameOf(search.request));
+    else if (search.waiters.length > 0) this.#ask(now, search);
+    else this.#env.deadlines.set(search.deadline, now + SEARCH.roundMs);
+  }
+
+  #ask(now: Instant, search: Search): void {
+    for (const node of this.#awaited(search)) this.#env.send(node, search.request);
+    this.#env.deadlines.set(search.deadline, now + SEARCH.roundMs);
+  }
+
+  /** Later rounds ask all members, because the partition may have just moved. */
+  #awaited({ request, round, spans }: Search): readonly NodeId[] {
+    const { layout, self, isUp } = this.#env;
+    const nodes =
+      round === 0 ? layout().holders(request.partition).all : layout().nodes.map(({ id }) => id);
+    return nodes.filter((node) => node !== self && isUp(node) && !spans.has(node));
+  }
+}
+
+/** Returns the value of `LogEntry.replies`: for each one, `call ID · u64 token · blob outcome`. */
+export function encodeReplies(
+  proposals: readonly LogProposal[],
+  tokens: readonly number[],
+): Uint8Array {
+  let bytes = 0;
+  for (const { reply } of proposals) bytes += reply ? REPLY_HEAD_BYTES + reply.outcome.length : 0;
+  if (bytes === 0) return EMPTY_BYTES;
+  const writer = new ByteWriter(allocTransient(bytes + REPLY_HEAD_BYTES));
+  for (let at = 0; at < proposals.length; at++) {
+    const { reply } = proposals[at]!;
+    if (reply === undefined) continue;
+    writeCallId(writer, reply.call);
+    writer.u64(tokens[at]!);
+    writer.blob(reply.outcome);
+  }
+  return writer.view();
+}
+
+function skipReply(reader: ByteReader): void {
+  reader.skip(8);
+  reader.skip(reader.varint());
+}
+
+function bytesOf({ writer }: Block): number {
+  return BLOCK.overheadBytes + writer.bytes.length;
+}
+
+function nameOf({ partition, call }: Omit<ReplyRequest, "kind">): string {
+  return `${partition} ${call.timeMs} ${call.nonce} ${call.isResent}`;
+}

@@ -1,0 +1,41 @@
+/**
+ * Identifies a write across the requests that carry it, so that a caller that has lost a response
+ * can send it again. See docs/internals/exactly-once.md.
+ */
+import type { ByteReader, ByteWriter } from "../base/bytes.ts";
+
+export interface CallId {
+  /** The caller's estimate of the cluster's wall time, in whole milliseconds. */
+  readonly timeMs: number;
+  /** A random number below `NONCE_END`. */
+  readonly nonce: number;
+  /** Whether an earlier request with this ID may have taken effect, or may still do so. */
+  readonly isResent: boolean;
+}
+
+const NONCE_END = 2 ** 53;
+const TIME_MS_MAX = 2 ** 48 - 1;
+
+/** `fraction` is a uniform random number in [0, 1). */
+export function newCallId(wallMs: number, fraction: number): CallId {
+  const timeMs = Math.min(Math.max(1, Math.floor(wallMs)), TIME_MS_MAX);
+  return { timeMs, nonce: Math.floor(fraction * NONCE_END), isResent: false };
+}
+
+export function isSameCall(one: CallId, other: CallId | undefined): boolean {
+  return one.nonce === other?.nonce && one.timeMs === other.timeMs;
+}
+
+export function writeCallId(writer: ByteWriter, { timeMs, nonce, isResent }: CallId): void {
+  writer.u48(timeMs);
+  writer.u64(nonce);
+  writer.u8(isResent ? 1 : 0);
+}
+
+export function readCallId(reader: ByteReader): CallId {
+  const timeMs = reader.u48();
+  const nonce = reader.u64();
+  const flags = reader.u8();
+  if (flags > 1) reader.fail();
+  return { timeMs, nonce, isResent: flags === 1 };
+}
