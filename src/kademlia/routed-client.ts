@@ -127,7 +127,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       return void this.#route(pending);
     } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
       this.#routes.delete(pending.route.partition);
-      if (pending.canResend) return void this.#route(pending);
+      if (pending.hasSendsLeft) return void this.#route(pending);
     }
     this.#requests.complete(pending, outcome);
   }

@@ -13,7 +13,7 @@ import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
+import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { FakeNode } from "../support/fake-node.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
@@ -193,7 +193,7 @@ test("remote client: a write in progress when the node stops has an unknown outc
   await cluster.stop();
 });
 
-test("remote client: an unresponsive node costs one timeout, then its keys are routed elsewhere", async () => {
+test("remote client: an unresponsive node fails only the write that cannot be resent", async () => {
   const cluster = await LocalCluster.start({ proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
@@ -201,10 +201,10 @@ test("remote client: an unresponsive node costs one timeout, then its keys are r
   cluster.proxies[0]!.goDead();
   const startedAt = performance.now();
   const [read, write] = await Promise.all([
-    done(client, { operation: "get", key }),
+    done(client, { operation: "get", key, timeoutMs: 5_000 }),
     done(client, { operation: "put", key, value: BYTES }),
   ]);
-  assert.equal(read.kind === "failed" && read.code, "UNAVAILABLE");
+  assert.equal(read.kind, "not-found");
   assert.equal(write.kind === "failed" && write.code, "OUTCOME_UNKNOWN");
   assert.ok(performance.now() - startedAt < 2_000);
   const again = await done(client, { operation: "put", key, value: BYTES });
@@ -425,6 +425,56 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
   await stop();
 });
 
+const CALL = { timeMs: 1, nonce: 2, isResent: false };
+const WRITE = {
+  operation: "put",
+  key: keyOf("test", "a"),
+  mode: "linearizable",
+  call: CALL,
+  timeoutMs: 10_000,
+} as const;
+
+test("remote client: a write with a call ID leaves a silent node, and later ones avoid it", async () => {
+  const received: unknown[] = [];
+  const { client, stop } = await connectToTwo((index, epoch, { call }) => {
+    received.push([index, call]);
+    return index === 0 ? undefined : notFound(epoch);
+  });
+  assert.equal((await done(client, WRITE)).kind, "not-found");
+  await done(client, WRITE);
+  assert.deepEqual(received, [
+    [0, CALL],
+    [1, { ...CALL, isResent: true }],
+    [1, CALL],
+  ]);
+  await stop();
+});
+
+test("remote client: a failure of a resent write is definite only if it is settled", async () => {
+  for (const [failure, code] of [
+    [failed("QUORUM_NOT_MET", "alone"), "OUTCOME_UNKNOWN"],
+    [{ ...failed("CONFLICT", "changed"), isSettled: true }, "CONFLICT"],
+  ] as const) {
+    const { client, stop } = await connectToTwo((index) => (index === 0 ? undefined : failure));
+    const outcome = await done(client, WRITE);
+    assert.equal(outcome.kind === "failed" && outcome.code, code);
+    await stop();
+  }
+});
+
+test("remote client: a pause of its own process causes no resend", async () => {
+  const requestCounts = [0, 0];
+  const { client, stop } = await connectToTwo((index, epoch) => {
+    requestCounts[index]!++;
+    return notFound(epoch);
+  });
+  const write = done(client, WRITE);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+  await write;
+  assert.deepEqual(requestCounts, [1, 0]);
+  await stop();
+});
+
 test("remote client: a receipt with a later epoch triggers a layout refresh", async () => {
   const node = await FakeNode.start((message, layout) => {
     if (message.kind === "layout-request") return layoutResponse(layout);
@@ -451,13 +501,13 @@ test("remote client: a receipt with a later epoch triggers a layout refresh", as
  * preferred coordinator.
  */
 async function connectToTwo(
-  outcomeOf: (index: number, epoch: number) => Outcome | undefined,
+  outcomeOf: (index: number, epoch: number, request: ClientRequest) => Outcome | undefined,
 ): Promise<{ readonly client: RemoteClient; readonly stop: () => Promise<void> }> {
   const startOne = (index: number): Promise<FakeNode> =>
     FakeNode.start((message, layout) => {
       if (message.kind === "layout-request") return layoutResponse(layout);
       if (message.kind !== "forward-request") return undefined;
-      const outcome = outcomeOf(index, layout.epoch);
+      const outcome = outcomeOf(index, layout.epoch, message.request);
       return outcome === undefined ? undefined : forwardResponse(message.request.id, outcome);
     }, `fake${index}`);
   const [preferred, other] = await Promise.all([startOne(0), startOne(1)]);

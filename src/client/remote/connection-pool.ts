@@ -27,8 +27,6 @@ export interface PoolDelegate extends ConnectionDelegate {
   readonly limits: RemoteOptions;
   /** Called when the layout has no usable address for a node. */
   onAddressUnknown(): void;
-  /** Called when the pool starts avoiding a node that is much slower than others. */
-  onSlow(connection: Connection): void;
 }
 
 /** A call that waits for a connection to a node, or to any node if `node` is undefined. */
@@ -75,7 +73,7 @@ export class ConnectionPool {
    * starts dialing the more preferred replicas.
    *
    * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
-   * usable. The connection `justFailed` is the last resort.
+   * usable. Silent nodes follow the other nodes of the region, and `justFailed` is the last resort.
    *
    * Another region is used only if the own one has no usable node, because the node that receives a
    * request decides which replicas are local.
@@ -92,23 +90,35 @@ export class ConnectionPool {
       const connection = this.#byNode.get(node);
       if (connection?.isServing !== true || connection === justFailed) {
         this.#directTo(node)?.connect();
-      } else if (connection.isIsolated) isolated ??= connection;
+      } else if (connection.silentSince !== undefined) continue;
+      else if (connection.isIsolated) isolated ??= connection;
       else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
     }
     const second = slow ?? isolated;
     if (second !== undefined) return second;
     let last: Connection | undefined = undefined;
+    let silent: Connection | undefined = undefined;
     let remote: Connection | undefined = undefined;
     for (const [node, connection] of this.#byNode) {
       if (!connection.isServing) continue;
       if (connection === justFailed) last = connection;
-      else if (this.#isLocal(node)) return connection;
-      else remote ??= connection;
+      else if (!this.#isLocal(node)) remote ??= connection;
+      else if (connection.silentSince === undefined) return connection;
+      // The nodes that fell silent later may only be waiting for the first.
+      else if (connection.silentSince > (silent?.silentSince ?? 0)) silent = connection;
     }
+    if (silent !== undefined) return silent;
     if (remote === undefined) return last;
     for (const node of this.#localNodes) this.#directTo(node)?.connect();
     return remote;
+  }
+
+  /** Returns a responsive node of the region that can take a request over from a silent one. */
+  pickInsteadOf(silent: Connection, request: ClientRequest, now: number): Connection | undefined {
+    const other = this.pick(request, silent, now);
+    if (other === undefined || other === silent || !this.#isLocal(other.node!)) return undefined;
+    return other.silentSince === undefined ? other : undefined;
   }
 
   get region(): string {
@@ -340,13 +350,11 @@ export class ConnectionPool {
     for (const node of owners) {
       const other = this.#byNode.get(node);
       if (other === connection || other?.isServing !== true) continue;
+      if (other.silentSince !== undefined) continue;
       if (other.isIsolated || other.latencyTracker.isSlow) continue;
       otherMs = Math.min(otherMs, other.latencyTracker.expectedMs(now));
     }
-    const wasSlow = latencyTracker.isSlow;
-    const isAvoided = latencyTracker.isAvoided(now, otherMs);
-    if (isAvoided && !wasSlow) this.#delegate.onSlow(connection);
-    return isAvoided;
+    return latencyTracker.isAvoided(now, otherMs);
   }
 
   #connectionAt(address: Address): Connection {

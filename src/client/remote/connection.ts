@@ -84,6 +84,8 @@ export class Connection implements FrameHandler, DialDelegate {
   lossReason = "not tried yet";
   /** The code of the latest handshake rejection, until a handshake succeeds. */
   rejectionCode: string | undefined = undefined;
+  /** When requests left the node because it was silent. Its next response clears this. */
+  silentSince: number | undefined = undefined;
   readonly latencyTracker: LatencyTracker = new LatencyTracker();
   readonly #delegate: ConnectionDelegate;
   readonly #dialer: Dialer;
@@ -292,6 +294,7 @@ export class Connection implements FrameHandler, DialDelegate {
     if (kind === FRAME_KIND.statusResponse) return this.#onStatus(bytes, start, end);
     const message = decodeMessage(kind, bytes, start, end);
     if (message?.kind === "forward-response") {
+      this.silentSince = undefined;
       this.#delegate.onResponse(this, message.id, message.outcome);
     } else if (message?.kind === "layout-response") {
       this.#isLayoutRequested = false;
@@ -348,6 +351,7 @@ export class Connection implements FrameHandler, DialDelegate {
   #onLost(reason: string): void {
     this.#frames = undefined;
     this.#isReady = false;
+    this.silentSince = undefined;
     this.latencyTracker.onLost();
     this.lossReason = reason;
     this.#dialer.backOff();

@@ -37,6 +37,7 @@ const BACKOFF_RESET_MS = 10_000;
 export class LatencyTracker {
   #open = 0;
   #meanMs = 0;
+  #silentChecks = 0;
   /** The time of the last response, or of the first send after an idle period. */
   #lastActivityAt: Instant = 0;
   #suspectedAt: Instant | undefined = undefined;
@@ -77,11 +78,19 @@ export class LatencyTracker {
   }
 
   onSent(now: Instant): void {
-    if (this.#open++ === 0) this.#lastActivityAt = now;
+    if (this.#open++ > 0) return;
+    this.#lastActivityAt = now;
+    this.#silentChecks = 0;
+  }
+
+  /** Returns how many checks in a row have found pending requests and no new response. */
+  countSilentCheck(): number {
+    return this.#open === 0 ? 0 : ++this.#silentChecks;
   }
 
   onResponse(now: Instant, elapsedMs: number): void {
     this.#lastActivityAt = now;
+    this.#silentChecks = 0;
     this.onTimeout(now, elapsedMs);
   }
 

@@ -4,13 +4,12 @@
  *
  *     submit     ─▶ the first connected replica; else any node; else wait for a connection
  *     response   ─▶ settle; if the layout was stale, fetch the new one and resend
- *     disconnect ─▶ resend reads; writes fail with OUTCOME_UNKNOWN, unless the node shut
+ *     disconnect ─▶ resend; other writes fail with OUTCOME_UNKNOWN, unless the node shut
  *                   down gracefully and so responded to every write that it had started
- *     slow node  ─▶ reroute reads; writes keep waiting
+ *     silence    ─▶ resend to another node; other writes keep waiting
  *
  * Connections are dialed on demand. Until one is ready, requests use any connected node, which
- * forwards them. Only reads and requests that had no effect are resent, a limited number of times.
- * Retrying a write with a lost response is left to the caller, which knows whether that is safe.
+ * forwards them. Only reads, writes with a call ID and requests that had no effect are resent.
  *
  * `status`, `copy` and `admin` address one node, directly or through a relay, and return a failure
  * if it is unavailable. They reject with FORBIDDEN if the token lacks a grant, because neither a
@@ -34,7 +33,7 @@ import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-meth
 import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { TransportSecurity } from "../../net/tcp/security.ts";
-import { type TickTask, Tick } from "../../net/tcp/tick.ts";
+import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
@@ -48,6 +47,7 @@ import { LayoutCache } from "./layout-cache.ts";
 import { RelayedConnection } from "./relayed-connection.ts";
 import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
 import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
+import { SilenceDetector } from "./silence-detector.ts";
 import { withTimeout } from "./with-timeout.ts";
 
 /** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
@@ -63,7 +63,7 @@ export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
  */
 const PROVISIONAL_WAIT_MS = 1_000;
 
-export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, TickTask {
+export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
   readonly lookup: LookupFunction | undefined;
@@ -72,7 +72,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   readonly #cache: LayoutCache = new LayoutCache();
   readonly #pool: ConnectionPool;
   readonly #reconnectTimer: Deadline = new Deadline(this);
-  readonly #newlySlow: Connection[] = [];
+  readonly #silence: SilenceDetector;
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
@@ -112,8 +112,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.limits = options;
     this.socketEnv = socketEnv;
     this.#requests = new RequestTable(options, socketEnv.tick, onRequestTimeout);
-    this.socketEnv.tick.first = this;
+    this.socketEnv.tick.first = this.#requests;
     this.#pool = new ConnectionPool(seeds, this.#cache, this);
+    this.#silence = new SilenceDetector(this.#pool, this.#requests, this.#leaveSilent.bind(this));
   }
 
   layout(): Layout {
@@ -137,7 +138,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   }
 
   cancel(id: number): void {
-    this.#requests.get(id)?.connection?.latencyTracker.onAbandoned();
     this.#requests.cancel(id);
   }
 
@@ -228,25 +228,32 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   }
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
+    if (outcome.kind !== "failed") {
+      if (outcome.receipt.needed > 1) connection.onQuorumResult(true);
+    } else if (outcome.code === "QUORUM_NOT_MET" || outcome.code === "OUTCOME_UNKNOWN") {
+      connection.onQuorumResult(false);
+    }
     const pending = this.#requests.get(id);
-    // Ignore the response if the request has completed or was resent on another connection.
-    if (pending?.connection !== connection) return;
-    this.#recordLatency(connection, pending, outcome);
+    if (pending === undefined) return;
+    const now = performance.now();
+    if (outcome.kind !== "failed") this.#silence.onSuccess(now - pending.firstSentAt);
+    if (pending.connection === connection) this.#recordLatency(connection, pending, outcome, now);
+    else if (outcome.kind === "failed") return;
+    // A resent read takes the first result, so one that is merely slow loses no time.
+    else pending.connection?.latencyTracker.onAbandoned();
     const isRejected = outcome.kind === "failed" && outcome.code === "OVERLOADED";
     if (isRejected) this.#throttle.onRejected();
     else this.#throttle.onAccepted();
-    if (outcome.kind !== "failed" && outcome.receipt.needed > 1) connection.onQuorumResult(true);
     if (outcome.kind === "failed") {
       const { code } = outcome;
-      if (code === "QUORUM_NOT_MET" || code === "OUTCOME_UNKNOWN") connection.onQuorumResult(false);
       if (code === "STALE_CALL") this.#clockOffsetMs = outcome.got - Date.now();
       if (code === "UNAVAILABLE" && !outcome.isSettled) {
         connection.onLeaving();
-        return this.#dispatch(pending, connection, performance.now());
+        return this.#dispatch(pending, connection, now);
       }
       if (code === "STALE_EPOCH" || code === "NOT_OWNER") {
         connection.requestLayout();
-        if (pending.canResend) return this.#wait(pending);
+        if (pending.hasSendsLeft) return this.#wait(pending);
       }
     } else if (this.#cache.isBehind(outcome.receipt.epoch)) {
       connection.requestLayout();
@@ -271,11 +278,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#pool.anyReady()?.requestLayout();
   }
 
-  /** Called during dispatch, so rerouting is deferred to the end of the tick. */
-  onSlow(connection: Connection): void {
-    this.#newlySlow.push(connection);
-  }
-
   onLost(connection: Connection, reason: string): void {
     this.#pool.onLost(connection);
     if (this.#onStart !== undefined) return this.#checkStart();
@@ -295,18 +297,13 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#dispatchWaiting();
   }
 
-  onTickEnd(): void {
-    if (this.#newlySlow.length > 0) this.#rerouteReads(this.#newlySlow.splice(0));
-    this.#requests.onTickEnd();
-  }
-
   /** A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast. */
   #recordLatency(
     { latencyTracker }: Connection,
     { sentAt }: PendingRequest,
     outcome: Outcome,
+    now: number,
   ): void {
-    const now = performance.now();
     const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
     latencyTracker.onResponse(now, Math.max(now - sentAt, retryAfterMs));
   }
@@ -368,12 +365,17 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   async #close(): Promise<void> {
     await this.#requests.close();
+    this.#silence.stop();
     this.#pool.close(CLIENT_CLOSED);
   }
 
   #dispatch(pending: PendingRequest, avoided: Connection | undefined, now: number): void {
     const connection = this.#pool.pick(pending.request, avoided, now);
     if (connection === undefined) return this.#wait(pending);
+    this.#send(pending, connection, now);
+  }
+
+  #send(pending: PendingRequest, connection: Connection, now: number): void {
     const { inFlightBytesMax } = this.limits;
     if (connection.outboundBytes >= inFlightBytesMax) {
       const numbers = { needed: 1, got: 0, retryAfterMs: OVERLOADED_RETRY_MS };
@@ -383,6 +385,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
     if (!this.#requests.send(pending, connection, timeoutMs)) return;
     pending.sentAt = now;
+    if (pending.sendCount === 1) pending.firstSentAt = now;
+    this.#silence.onSent(now);
     connection.latencyTracker.onSent(now);
     pending.receivedBytesBefore = connection.receivedBytes;
   }
@@ -392,16 +396,16 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     if (this.#requests.waitingCount === 1) this.#dialForWaiting();
   }
 
-  /** Resends the reads that are pending at slow nodes. */
-  #rerouteReads(slow: readonly Connection[]): void {
-    const now = performance.now();
-    for (const pending of this.#requests.values()) {
-      const { connection } = pending;
-      if (connection === undefined || !slow.includes(connection)) continue;
-      if (!pending.isRead || !pending.canResend) continue;
-      connection.latencyTracker.onAbandoned();
-      this.#dispatch(pending, connection, now);
+  #leaveSilent(pending: PendingRequest, silent: Connection, now: number): void {
+    const other = this.#pool.pickInsteadOf(silent, pending.request, now);
+    if (other === undefined) return;
+    if (silent.silentSince === undefined) {
+      silent.silentSince = now;
+      this.#requests.expectResponse(pending, silent);
     }
+    silent.latencyTracker.onAbandoned();
+    this.#requests.prepareResend(pending);
+    this.#send(pending, other, now);
     this.socketEnv.tick.schedule();
   }
 

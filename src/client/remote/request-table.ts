@@ -9,7 +9,13 @@ import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/de
 import { IdTable } from "../../core/base/id-table.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  canResend,
+  type ClientRequest,
+  isReadOnly,
+  withCallId,
+  withEnvelope,
+} from "../../core/protocol/requests.ts";
 import {
   asConnectionLoss,
   type CallOutcome,
@@ -36,7 +42,9 @@ export const CLIENT_CLOSED = "the client is closed";
 /** `Route` is any routing state that the owner of the table stores with a request. */
 export class PendingRequest<Route = undefined> implements DeadlineTarget {
   readonly id: number;
-  readonly request: ClientRequest;
+  /** The ID in the latest message. It differs from `id` once a write has been resent. */
+  sentId: number;
+  request: ClientRequest;
   readonly settle: OutcomeCallback;
   readonly route: Route;
   readonly deadline: Deadline = new Deadline(this);
@@ -48,6 +56,7 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
    */
   connection: Connection | undefined = undefined;
   sendCount = 0;
+  firstSentAt = 0;
   /** The time of the latest send. */
   sentAt = 0;
   /** The connection's received byte count at the latest send. */
@@ -63,6 +72,7 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
     respondBy: number,
   ) {
     this.id = id;
+    this.sentId = id;
     this.request = request;
     this.settle = settle;
     this.route = route;
@@ -74,7 +84,7 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
     return isReadOnly(this.request.operation);
   }
 
-  get canResend(): boolean {
+  get hasSendsLeft(): boolean {
     return this.sendCount < SEND_COUNT_MAX;
   }
 
@@ -117,12 +127,17 @@ export class RequestTable<Route = undefined> implements TickTask {
     return this.#waiting.size;
   }
 
-  get(id: number): PendingRequest<Route> | undefined {
-    return this.#pending.get(id);
+  /** Returns the request that a response with this ID may complete. */
+  get(sentId: number): PendingRequest<Route> | undefined {
+    const pending = this.#pending.get(sentId);
+    return pending?.sentId === sentId ? pending : undefined;
   }
 
   values(): PendingRequest<Route>[] {
-    return this.#pending.ids().map((id) => this.#pending.get(id)!);
+    return this.#pending
+      .ids()
+      .map((id) => this.get(id))
+      .filter((pending) => pending !== undefined);
   }
 
   /** Returns the reason why this request cannot be added now, or undefined. */
@@ -155,13 +170,14 @@ export class RequestTable<Route = undefined> implements TickTask {
 
   cancel(id: number): void {
     const pending = this.#pending.get(id);
+    pending?.connection?.latencyTracker.onAbandoned();
     if (pending !== undefined) this.#remove(pending);
     this.#callbacks.cancel(id);
   }
 
   /** Returns false, and fails the request, if it cannot be encoded. */
   send(pending: PendingRequest<Route>, connection: Connection, timeoutMs: number): boolean {
-    const { id, request } = pending;
+    const { sentId: id, request } = pending;
     try {
       connection.send(
         forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
@@ -174,6 +190,31 @@ export class RequestTable<Route = undefined> implements TickTask {
     pending.connection = connection;
     pending.sendCount++;
     return true;
+  }
+
+  /**
+   * Prepares to resend a request that may still take effect. A write gets a new ID, because an
+   * earlier response that reports no effect would not cover the resent request.
+   */
+  prepareResend(pending: PendingRequest<Route>): void {
+    pending.connection = undefined;
+    const { call } = pending.request;
+    if (call === undefined) return;
+    pending.request = withCallId(pending.request, { ...call, isResent: true });
+    if (pending.sentId !== pending.id) this.#pending.take(pending.sentId);
+    pending.sentId = this.#pending.nextId();
+    this.#pending.set(pending.sentId, pending);
+  }
+
+  /** Closes the connection unless it receives something before the request would time out. */
+  expectResponse({ respondBy }: PendingRequest<Route>, connection: Connection): void {
+    const { silentSince, receivedBytes } = connection;
+    const onDeadline = (): void => {
+      if (connection.silentSince !== silentSince) return;
+      connection.silentSince = undefined;
+      connection.suspect(receivedBytes);
+    };
+    this.wheel.set(new Deadline({ onDeadline }), respondBy + GRACE_MS);
   }
 
   /** Holds a request until the next `takeWaiting`. */
@@ -192,7 +233,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   complete(pending: PendingRequest<Route>, outcome: Outcome): void {
     this.#remove(pending);
     try {
-      pending.settle(outcome);
+      pending.settle(coverAllSends(pending, outcome));
     } catch (error) {
       throwLater(error);
     }
@@ -201,19 +242,22 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** Calls the callback at the end of the tick. */
   fail(pending: PendingRequest<Route>, outcome: CallOutcome): void {
     this.#remove(pending);
-    this.#settleLater(pending.id, pending.settle, outcome);
+    this.#settleLater(pending.id, pending.settle, coverAllSends(pending, outcome));
   }
 
   /**
-   * Returns the requests of a lost connection that are safe to resend, and fails the others. A
-   * write is safe only after a graceful shutdown, in which the node completes all started writes.
+   * Returns the requests of a lost connection that are safe to resend, and fails the rest. All are
+   * safe after a graceful shutdown, in which the node completes the writes that it has started.
    */
   onLost(connection: Connection, reason: string): PendingRequest<Route>[] {
     const resendable: PendingRequest<Route>[] = [];
     for (const pending of this.values()) {
       if (pending.connection !== connection) continue;
-      if (connection.hasClosed || (pending.isRead && pending.canResend)) {
+      if (connection.hasClosed) {
         pending.connection = undefined;
+        resendable.push(pending);
+      } else if (canResend(pending.request) && pending.hasSendsLeft) {
+        this.prepareResend(pending);
         resendable.push(pending);
       } else {
         const detail = `the connection to ${nameOf(connection)} was lost: ${reason}`;
@@ -254,6 +298,7 @@ export class RequestTable<Route = undefined> implements TickTask {
 
   #remove(pending: PendingRequest<Route>): void {
     this.#pending.take(pending.id);
+    if (pending.sentId !== pending.id) this.#pending.take(pending.sentId);
     this.#waiting.delete(pending);
     this.#admission.remove(pending.request);
     this.wheel.cancel(pending.deadline);
@@ -269,6 +314,13 @@ export class RequestTable<Route = undefined> implements TickTask {
     this.wheel.advance(performance.now());
     this.#tick.schedule();
   }
+}
+
+/** Only a settled failure of a resent write says anything about its earlier requests. */
+function coverAllSends<Route>(pending: PendingRequest<Route>, outcome: CallOutcome): CallOutcome {
+  if (pending.sentId === pending.id || outcome.kind !== "failed") return outcome;
+  if (outcome.isSettled === true || outcome.code === "OUTCOME_UNKNOWN") return outcome;
+  return lostResponse(false, `the write got no response, and resending failed: ${outcome.detail}`);
 }
 
 function nameOf({ node, address }: Connection): string {
