@@ -401,7 +401,7 @@ test("commit log: a leader turns to a replica that has returned when the other o
   assert.equal(run(first, { kind: "get", key: "{0}unread" }).status, "ok");
 });
 
-test("commit log: competing leaders leave each other time to reach another region", () => {
+test("commit log: a cut link between two replicas fails no read across regions", () => {
   const { sim, client, first, second, put, check } = started({
     nodes: 6,
     regions: ["eu", "eu", "eu", "us", "us", "us"],
@@ -422,7 +422,7 @@ test("commit log: competing leaders leave each other time to reach another regio
     sim.runFor(100);
   }
   sim.runFor(10_000);
-  assert.ok(answered >= 40, `${answered} of 200 reads were answered`);
+  assert.equal(answered, 200);
   check();
 });
 
@@ -441,42 +441,21 @@ test("commit log: a client in another region stays with a leader whose election 
   assert.equal(read?.status, "ok");
 });
 
-test("commit log: a request that has waited for a pong returns to a leader that has recovered", () => {
-  const { sim, client, first, second, third, put } = started({
-    nodes: 4,
-    config: { requestTimeoutMs: 4_000, fallbackDelayMs: 1_000 },
-  });
-  const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
-  assert.equal(put(first, "1"), "ok");
-  sim.runFor(2_000);
-  const targets: NodeId[] = [];
-  sim.observe({
-    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
-  });
-  let pinged: string | undefined;
-  const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && (pinged = to) !== third);
-  client.send({ kind: "put", key: KEY, value: "2" }, outsider, {}, () => {});
-  assert.ok(sim.runUntil(() => pinged === second, { within: 3_000 }));
-  stop();
-  sim.node(first).crash();
-  sim.node(first).restart();
-  sim.runFor(4_000);
-  assert.deepEqual(targets, [first]);
-});
-
-test("commit log: a node that is not a replica returns to a leader that has missed a ping", () => {
+test("commit log: a node that is not a replica returns to a leader that was silent", () => {
   const { sim, first, second, third, put } = started({ nodes: 4 });
   const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
   const targets: NodeId[] = [];
   sim.observe({
-    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+    onSend: (from, to, { kind }) =>
+      void (kind === "forward-request" && from === outsider && targets.push(to)),
   });
   sim.runFor(2_000);
-  const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && to === first);
+  const stop = dropMessages(sim, (_, to, from) => from === outsider && to === first);
   assert.equal(put(outsider, "1"), "ok");
   stop();
-  assert.deepEqual([put(outsider, "2"), put(outsider, "3")], ["ok", "ok"]);
-  assert.deepEqual(targets, [second, second, first]);
+  sim.runFor(200);
+  assert.equal(put(outsider, "2"), "ok");
+  assert.deepEqual(targets, [first, second, first]);
 });
 
 const TWO_REGIONS = {

@@ -13,6 +13,7 @@ import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const KEYS = ["a", "b", "c"];
 /** Each put is this far from the others, so that increments never make two values equal. */
@@ -145,6 +146,32 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     }
   });
 }
+
+test("handover: a write that has waited for a pong returns to a coordinator that has recovered", () => {
+  const sim = new Simulation({
+    seed: 7,
+    replicas: 3,
+    nodes: 4,
+    config: { requestTimeoutMs: 4_000, fallbackDelayMs: 1_000 },
+  });
+  const client = new CommandClient(sim);
+  const [first, second, third] = sim.replicas(client.keyOf("a"));
+  const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
+  sim.runFor(3_000);
+  const targets: string[] = [];
+  sim.observe({
+    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+  });
+  let pinged: string | undefined;
+  const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && (pinged = to) !== third);
+  client.send({ kind: "put", key: "a", value: "2" }, outsider, {}, () => {});
+  assert.ok(sim.runUntil(() => pinged === second, { within: 3_000 }));
+  stop();
+  sim.node(first!).crash();
+  sim.node(first!).restart();
+  sim.runFor(4_000);
+  assert.deepEqual(targets, [first]);
+});
 
 const BUGS = {
   "coordinates without a grant": () => patchMethod(Handover.prototype, "holds", () => () => true),

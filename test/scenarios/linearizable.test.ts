@@ -46,27 +46,6 @@ for (const upMs of [0, 5, 50, 2_000]) {
   });
 }
 
-test("linearizable: a put whose leader crashes at any moment succeeds", () => {
-  const statuses = new Set<string>();
-  for (let ms = 0; ms < 8; ms += 0.5) {
-    const { sim, client, ended } = started();
-    ended(client.put("count", "1"));
-    const [leader, other] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
-    const change = client.put("count", "2", { node: other, retries: 5 });
-    sim.runFor(ms);
-    sim.node(leader).crash();
-    const { status, code } = ended(change);
-    statuses.add(status);
-    const { returned } = ended(client.get("count", { node: other }));
-    if (status === "ok") assert.deepEqual(returned, ["2"], `after ${ms} ms`);
-    else assert.equal(code, "OUTCOME_UNKNOWN");
-    sim.node(leader).restart();
-    sim.runFor(3_000);
-    assert.deepEqual(ended(client.get("count", { node: leader })).returned, returned);
-  }
-  assert.deepEqual([...statuses].sort(), ["ok"]);
-});
-
 test("linearizable: a damaged row is repaired from the other replicas", () => {
   for (const node of ["n1", "n2", "n3"]) {
     const { sim, client, ended } = started();

@@ -47,7 +47,7 @@ const call: WireField<CallId> = { write: writeCallId, read: readCallId };
 const request = { partition, ballot, epoch: varint };
 
 const MESSAGES = new MessageTable<LogMessage>({
-  "log-prepare": { code: 1, fields: request },
+  "log-prepare": { code: 1, fields: { ...request, isOptional: bool } },
   "log-promised": { code: 2, fields: { partition, ballot, tail } },
   "log-accept": {
     code: 3,

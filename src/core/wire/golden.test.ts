@@ -877,7 +877,7 @@ function logMessages(): readonly LogMessage[] {
     tail: undefined,
   };
   return [
-    { kind: "log-prepare", ...request },
+    { kind: "log-prepare", ...request, isOptional: true },
     { kind: "log-promised", ...vote, tail },
     {
       kind: "log-accept",

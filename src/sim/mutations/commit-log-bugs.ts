@@ -72,6 +72,10 @@ function logRecoverySkipped(): Undo {
   return patchMethod(LogStore.prototype, "isIntact", () => () => true);
 }
 
+function resendNotRecognized(): Undo {
+  return patchMethod(LinearizableOperation.prototype, "isFirstOfCall", () => () => true);
+}
+
 /** Three replicas, of which one after another is cut off, while the clients are busy. */
 function onChangingLeaders(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis, ...others } = withCommands(withLinearizable(base), {
@@ -183,6 +187,7 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
       onExpiringValues,
     ),
   ],
+  ["resend-not-recognized", bug("a resent write runs again", resendNotRecognized)],
   ["log-not-moved", bug("new owners start without the log", logNotMoved, onMovingLogs)],
   [
     "log-recovery-skipped",

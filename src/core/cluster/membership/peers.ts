@@ -48,6 +48,8 @@ interface PeerStats {
    */
   timeoutSeq: number;
   suspicionSeq: number;
+  /** The sequence number of the verdict that the peer is silent. A response does not reset it. */
+  silenceSeq: number;
   /** The send time of the latest liveness-confirming request that the peer responded to. */
   confirmedAt: Instant;
   /** Infinity until the first read response. */
@@ -74,6 +76,7 @@ export class Peers {
   onLost(id: NodeId): void {
     const peer = this.#peer(id);
     peer.connected = false;
+    peer.silenceSeq = 0;
     peer.waiting = 0;
     peer.latencyMs = LATENCY_MS_MIN;
     clearFailures(peer);
@@ -103,6 +106,14 @@ export class Peers {
   isResponsive(id: NodeId): boolean {
     const peer = this.#peers.get(id);
     return peer === undefined || lastFailureSeq(peer) === 0;
+  }
+
+  isSilent(id: NodeId): boolean {
+    return (this.#peers.get(id)?.silenceSeq ?? 0) > 0;
+  }
+
+  setSilent(id: NodeId, isSilent: boolean): void {
+    this.#peer(id).silenceSeq = isSilent ? ++this.#failureCount : 0;
   }
 
   onRequestSent(id: NodeId): void {
@@ -196,6 +207,7 @@ export class Peers {
         latencyMs: LATENCY_MS_MIN,
         timeoutSeq: 0,
         suspicionSeq: 0,
+        silenceSeq: 0,
         confirmedAt: Number.NEGATIVE_INFINITY,
         p95Ms: Infinity,
       };
@@ -205,8 +217,8 @@ export class Peers {
   }
 }
 
-function lastFailureSeq({ timeoutSeq, suspicionSeq }: PeerStats): number {
-  return Math.max(timeoutSeq, suspicionSeq);
+function lastFailureSeq({ timeoutSeq, suspicionSeq, silenceSeq }: PeerStats): number {
+  return Math.max(timeoutSeq, suspicionSeq, silenceSeq);
 }
 
 function clearFailures(peer: PeerStats): void {

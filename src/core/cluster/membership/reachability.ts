@@ -39,7 +39,11 @@ export class Reachability extends Peers {
   }
 
   override isConnected(id: NodeId): boolean {
-    return super.isConnected(id) && !this.#membership.isDown(id, this.generationOf(id));
+    return super.isConnected(id) && !this.isDown(id);
+  }
+
+  isDown(id: NodeId): boolean {
+    return this.#membership.isDown(id, this.generationOf(id));
   }
 
   override cost(id: NodeId): number {

@@ -144,7 +144,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     return this.#leaders.get(partition)?.term;
   }
 
-  awaitTerm(now: Instant, partition: number, until: Instant, resume: (now: Instant) => void): void {
+  awaitTerm(
+    now: Instant,
+    partition: number,
+    until: Instant,
+    resume?: (now: Instant) => void,
+  ): void {
     let leader = this.#leaders.get(partition);
     if (leader === undefined) {
       this.#leaders.set(partition, (leader = new Leader(this.#env, partition, this.#currentKeys)));
@@ -256,7 +261,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       if (!this.#canVote(partition) || this.#leaders.get(partition)?.isIdle === false) continue;
       const voters = new Voters(layout(), partition);
       if (!voters.isQuorum(voters.maskOf(isUp))) continue;
-      this.awaitTerm(now, partition, now + ABANDONED_MS.first, () => {});
+      this.awaitTerm(now, partition, now + ABANDONED_MS.first);
     }
     if (this.#unsettled.size > 0) deadlines.set(this.#deadline, now + ABANDONED_MS.check);
   }
@@ -321,6 +326,11 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   #vote(now: Instant, from: NodeId, request: AcceptorRequest): LogRejection | undefined {
     const { partition, ballot } = request;
     if (!this.#canVote(partition)) return "not-voting";
+    if (request.kind === "log-prepare" && request.isOptional) {
+      // Its sender may only be cut off from the leader.
+      const { tail, acceptedAt } = this.#env.store.log(partition);
+      if (tail !== undefined && now < acceptedAt + ABANDONED_MS.first) return undefined;
+    }
     // A term must end before the log that it relies on changes.
     this.#leaders.get(partition)?.onPromised(now, ballot);
     return this.#env.acceptor.handle(now, request, (_, response) => this.#send(from, response));

@@ -51,7 +51,7 @@ interface Election {
 
 interface Waiter {
   readonly until: Instant;
-  readonly resume: (now: Instant) => void;
+  readonly resume: ((now: Instant) => void) | undefined;
 }
 
 export class Leader implements TermOwner, DeadlineTarget {
@@ -84,11 +84,17 @@ export class Leader implements TermOwner, DeadlineTarget {
     return this.#term === undefined && !this.#deadline.isSet;
   }
 
-  /** Calls `resume` when this node leads, unless that is later than `until`. */
-  awaitTerm(now: Instant, until: Instant, resume: (now: Instant) => void): void {
+  /**
+   * Calls `resume` when this node leads, unless that is later than `until`. Without `resume`, the
+   * ballot is not taken from an active leader.
+   */
+  awaitTerm(now: Instant, until: Instant, resume?: (now: Instant) => void): void {
     if (this.#waiters[0] !== undefined && this.#waiters[0].until < now) this.#dropExpired(now);
     this.#waiters.push({ until, resume });
-    if (this.isIdle) this.#elect(now);
+    if (this.isIdle) return this.#elect(now);
+    if (resume === undefined || this.#election?.request.isOptional !== true) return;
+    this.#election = undefined;
+    this.#elect(now);
   }
 
   onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
@@ -151,7 +157,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 
   onLeading(now: Instant): void {
-    for (const { resume } of this.#waiters.splice(0)) resume(now);
+    for (const { resume } of this.#waiters.splice(0)) resume?.(now);
   }
 
   onEnded(now: Instant): void {
@@ -185,7 +191,9 @@ export class Leader implements TermOwner, DeadlineTarget {
     const voters = new Voters(env.layout(), partition);
     const { counter } = higherBallot(this.#highestSeen, env.store.log(partition).promised);
     const ballot = { counter: counter + 1, proposer: env.proposer };
-    const request = { kind: "log-prepare", partition, ballot, epoch: voters.epoch } as const;
+    const isOptional = this.#waiters.every(({ resume }) => resume === undefined);
+    const { epoch } = voters;
+    const request = { kind: "log-prepare", partition, ballot, epoch, isOptional } as const;
     // The own acceptor promises first. A holder that lost its vote learns the ballot from there.
     if (env.askSelf(now, request) !== undefined) {
       env.onFull(now);

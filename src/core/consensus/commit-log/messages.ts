@@ -88,6 +88,8 @@ interface LeaderRequest extends OfBallot {
 
 export interface LogPrepare extends LeaderRequest {
   readonly kind: "log-prepare";
+  /** Set if no request waits for the term. A holder with an active leader then ignores it. */
+  readonly isOptional: boolean;
 }
 
 export interface LogPromised extends OfBallot {

@@ -80,6 +80,7 @@ import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
+import { SilenceDetector } from "./silence.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
@@ -102,6 +103,7 @@ export interface CoordinatorDeps extends Omit<
   | "openCount"
   | "openKeys"
   | "programs"
+  | "silence"
   | "nextId"
   | "startPart"
   | "close"
@@ -147,6 +149,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly programs: ProgramQueues = new ProgramQueues();
+  readonly silence: SilenceDetector = new SilenceDetector(this);
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -460,12 +463,14 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   onPong(now: Instant, from: NodeId, id: number): void {
+    if (this.silence.onPong(now, from, id)) return;
     const operation = this.#operationOf(now, from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onPong(now, replica);
   }
 
   onForwardResponse(now: Instant, from: NodeId, response: ForwardResponse): void {
+    this.silence.onResponse(from);
     const operation = this.#operation(now, response.id);
     if (operation === undefined) return this.#dropLateReply(from);
     operation.onForwardResponse(now, from, response);
@@ -524,6 +529,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return false;
   }
 
+  onConnected(now: Instant, peer: NodeId): void {
+    this.silence.onConnected(now, peer);
+  }
+
   /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // One operation may close another, so look each one up again.
@@ -574,7 +583,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       id: this.nextId(),
       runsHere: false,
       passesOn: false,
-      mayGoBack: false,
+      asksLater: false,
       skipsHandover: false,
     };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
@@ -653,10 +662,17 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (lacksRole && !admitted.runsHere && isConnecting(now, this, admitted)) {
       return new ForwardOperation(this, { ...admitted, passesOn: true });
     }
-    if (lacksRole && this.#isHandedOver(now, admitted)) {
-      return new ForwardOperation(this, { ...admitted, mayGoBack: true });
+    if (mayPassOn && !this.#isFirstResponsive(admitted))
+      return new ForwardOperation(this, admitted);
+    if (mayPassOn && this.needsSecondView(admitted)) {
+      return new ForwardOperation(this, { ...admitted, asksLater: true });
     }
-    if (this.#shouldForward(now, admitted)) return new ForwardOperation(this, admitted);
+    if (lacksRole && !isLinearizable && this.#isHandedOver(now, admitted)) {
+      return new ForwardOperation(this, admitted);
+    }
+    if (!isLinearizable && this.#shouldForward(now, admitted)) {
+      return new ForwardOperation(this, admitted);
+    }
     if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
       const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
       if (stall !== undefined && "kind" in stall) return stall;
@@ -705,8 +721,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { liveness, self } = this;
     if (admitted.runsHere === true) return false;
     // A node that passes a request on may have skipped the coordinator, which it cannot reach.
-    if (admitted.mayGoBack === true || request.declined !== 0)
-      return !this.#isFirstResponsive(admitted);
+    if (request.declined !== 0) return !this.#isFirstResponsive(admitted);
     // A node without the key could not know that the put needs the preferred coordinator.
     const isUnrouted =
       admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);
@@ -734,6 +749,19 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const replicas = coordinatorsOf(admitted);
     const earlier = replicas.slice(0, Math.max(0, replicas.indexOf(this.self)));
     return successor !== undefined && earlier.includes(successor) && !earlier.includes(forwarder);
+  }
+
+  /**
+   * Whether this node would take a log from an earlier replica that others may still reach. The
+   * request then goes to a later replica, which relays it to that one, or sends it back.
+   */
+  needsSecondView({ replicas, request, forwarder, rowId }: AdmittedRequest): boolean {
+    const own = replicas.indexOf(this.self);
+    if (own === 0 || replicas.indexOf(forwarder!) > own) return false;
+    if (this.logs.termOf(rowId.partition) !== undefined) return false;
+    return replicas.slice(0, own).some((node, at) => {
+      return (request.declined & (1 << at)) === 0 && !this.liveness.isDown(node);
+    });
   }
 
   /** A read leaves the role with a coordinator that is only late, which may be overloaded. */

@@ -43,6 +43,11 @@ export interface Liveness {
   isDegraded(node: NodeId): boolean;
   /** Whether the node has responded since it last missed a forwarded request, a hint or a ping. */
   isResponsive(node: NodeId): boolean;
+  /** Whether the cluster has declared the node dead, or the node has left. */
+  isDown(node: NodeId): boolean;
+  /** See `silence.ts`. A silent node is unresponsive, even if its own messages still arrive. */
+  isSilent(node: NodeId): boolean;
+  setSilent(node: NodeId, isSilent: boolean): void;
   /** Whether the node is responsive and not degraded. */
   isHealthy(node: NodeId): boolean;
   /** The expected response time. Nodes with a lower cost are queried first. */
@@ -69,6 +74,18 @@ export interface Liveness {
   onRead(node: NodeId, elapsedMs: number): void;
   /** The 95th percentile of the node's read latency, or Infinity if unknown. */
   p95Ms(node: NodeId): number;
+}
+
+export interface SilenceWaiter {
+  /** Whether the request comes from a node that has skipped the peer. */
+  readonly isRelayed: boolean;
+  onSilent(now: Instant): void;
+}
+
+/** See `silence.ts`. */
+export interface SilenceWatch {
+  watch(now: Instant, node: NodeId, waiter: SilenceWaiter): void;
+  unwatch(node: NodeId, waiter: SilenceWaiter): void;
 }
 
 /** This node's store of hints for unavailable replicas. */
@@ -212,7 +229,6 @@ export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
   readonly isInDoubt?: true;
-  readonly mayGoBack?: true;
   readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;
   readonly skipsHandover?: boolean;
@@ -229,6 +245,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly secret: SipKey;
   readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
+  readonly silence: SilenceWatch;
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly journals: LocalJournals;

@@ -1,7 +1,7 @@
 /**
  * Forwards a request from a node that is not a replica of its key to a replica, and relays the
- * response. A request travels one hop. It needs a second one if its receiver has just handed the
- * key over, or if a put turns out to replace a large collection.
+ * response. A request normally travels one hop. It needs more if its receiver has just handed the
+ * key over or reaches an earlier replica, or if a put turns out to replace a large collection.
  *
  *     replica seen recently ────────────▶ forward ──▶ response
  *     otherwise ──▶ ping ──▶ pong ──────▶ forward ──▶ response
@@ -12,8 +12,9 @@
  * local level is forwarded only within its region.
  *
  * If the connection to the replica is lost, a read or a write with a call ID moves on to the next
- * replica. Any other write fails, because it may have been applied. A request is therefore sent
- * only to a replica that is known to be alive.
+ * replica. In a linearizable bucket, it also does so if the replica goes silent (`silence.ts`), and
+ * needs no ping. Any other write fails, because it may have been applied, so it is sent only to a
+ * replica that is known to be alive.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -24,10 +25,10 @@ import {
   type ForwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
+import { canResend, isReadOnly, withEnvelope } from "../../protocol/requests.ts";
 import { canConflict, hasLocalRole } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
-import type { CoordinatorEnv, RequestSpan } from "./env.ts";
+import type { CoordinatorEnv, RequestSpan, SilenceWaiter } from "./env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "./operation.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { needsCoordinator } from "./replica-set.ts";
@@ -49,7 +50,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "UNAVAILABLE",
 ]);
 
-export class ForwardOperation extends CoordinatorOperation {
+export class ForwardOperation extends CoordinatorOperation implements SilenceWaiter {
   /** A bitmask of the replicas tried so far. `#pinged` holds those whose pong is still pending. */
   #tried = 0;
   #pinged = 0;
@@ -79,6 +80,16 @@ export class ForwardOperation extends CoordinatorOperation {
     return true;
   }
 
+  get isRelayed(): boolean {
+    const { forwarded, declined } = this.admitted.request;
+    return forwarded && declined === 0;
+  }
+
+  get #isWatched(): boolean {
+    const { request } = this.admitted;
+    return request.mode === "linearizable" && canResend(request);
+  }
+
   start(now: Instant): void {
     const { regions, replicas, request, timer, passesOn } = this.admitted;
     timer.begin(now, "forward");
@@ -106,7 +117,7 @@ export class ForwardOperation extends CoordinatorOperation {
   ): void {
     const replica = this.admitted.replicas.indexOf(from);
     if (replica < 0 || replica !== this.#current) return;
-    this.#current = -1;
+    this.#takeCurrent();
     this.#queuedMs += timing?.queueMs ?? 0;
     if (timing !== undefined) this.admitted.timer.onForwardResponse(now, timing);
     this.env.liveness.onResponse(from, now - this.#sentAt);
@@ -128,11 +139,9 @@ export class ForwardOperation extends CoordinatorOperation {
 
   onLost(now: Instant, replica: number): void {
     if (replica !== this.#current) return this.#onPingLost(now, replica);
-    this.#current = -1;
+    this.#takeCurrent();
+    if (this.#isWatched && this.#isAwaited(now)) return this.#resend(now);
     if (isReadOnly(this.admitted.request.operation)) return this.#tryNext(now);
-    if (this.admitted.request.call !== undefined && this.#isAwaited(now)) {
-      return this.env.restart(now, this.admitted.id, { isInDoubt: true });
-    }
     this.#finish(
       now,
       failed(
@@ -144,6 +153,15 @@ export class ForwardOperation extends CoordinatorOperation {
         },
       ),
     );
+  }
+
+  onSilent(now: Instant): void {
+    if (this.#isAwaited(now)) this.#resend(now);
+  }
+
+  #resend(now: Instant): void {
+    const { id, request } = this.admitted;
+    this.env.restart(now, id, request.call && { isInDoubt: true });
   }
 
   override abandon(now: Instant): void {
@@ -313,6 +331,7 @@ export class ForwardOperation extends CoordinatorOperation {
   #takeCurrent(): NodeId | undefined {
     const current = this.admitted.replicas[this.#current];
     this.#current = -1;
+    if (current !== undefined && this.#isWatched) this.env.silence.unwatch(current, this);
     return current;
   }
 
@@ -360,7 +379,7 @@ export class ForwardOperation extends CoordinatorOperation {
     }
     this.#tried |= 1 << replica;
     const target = admitted.replicas[replica]!;
-    if (env.liveness.isConfirmedSince(target, now - RECENTLY_SEEN_MS)) {
+    if (this.#isWatched || env.liveness.isConfirmedSince(target, now - RECENTLY_SEEN_MS)) {
       return this.#forward(now, replica);
     }
     this.#pinged |= 1 << replica;
@@ -390,6 +409,7 @@ export class ForwardOperation extends CoordinatorOperation {
     const { effects, liveness, deadlines } = this.env;
     deadlines.set(this.deadline, Math.min(deadlineAt, now + this.#responseTimeoutMs(now, target)));
     liveness.onRequestSent(target);
+    if (this.#isWatched) this.env.silence.watch(now, target, this);
     this.admitted.timer.onForwarded(target);
     const envelope = {
       id,
@@ -412,7 +432,8 @@ export class ForwardOperation extends CoordinatorOperation {
     const { effects, liveness } = this.env;
     for (const [at, target] of this.admitted.replicas.slice(0, replica).entries()) {
       if ((this.#tried & (1 << at)) !== 0 || liveness.isResponsive(target)) continue;
-      if (liveness.isConnected(target)) effects.send(target, ping(this.admitted.id));
+      if (!liveness.isConnected(target) || liveness.isSilent(target)) continue;
+      effects.send(target, ping(this.admitted.id));
     }
   }
 
@@ -464,9 +485,12 @@ export class ForwardOperation extends CoordinatorOperation {
   #firstInOrder(): number {
     const { env, admitted } = this;
     const { liveness, self } = env;
-    const untried = admitted.replicas.filter((node, replica) => {
+    const { replicas } = admitted;
+    const after = admitted.asksLater ? replicas.indexOf(self) + 1 : 0;
+    const order = after === 0 ? replicas : [...replicas.slice(after), self];
+    const untried = order.filter((node) => {
       if (node === self) return admitted.passesOn !== true;
-      return (this.#tried & (1 << replica)) === 0 && liveness.isConnected(node);
+      return (this.#tried & (1 << replicas.indexOf(node))) === 0 && liveness.isConnected(node);
     });
     // The cost of an unresponsive replica is the order of its failure, so they take turns.
     const first =

@@ -161,7 +161,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   onDeadline(now: Instant): void {
     const { id, deadlineAt } = this.admitted;
-    if (now < deadlineAt) this.env.restart(now, id, { mayGoBack: true });
+    if (now < deadlineAt) this.env.restart(now, id);
     else this.expire(now);
   }
 

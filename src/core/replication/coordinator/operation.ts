@@ -78,8 +78,8 @@ export interface AdmittedRequest {
   readonly runsHere?: boolean;
   /** Set if this replica should not coordinate now, so that the later replicas are tried too. */
   readonly passesOn?: boolean;
-  /** Set if the request may go to an earlier replica, even if it was forwarded here. */
-  readonly mayGoBack?: boolean;
+  /** Set if the request goes to a later replica, which may reach the leader. */
+  readonly asksLater?: boolean;
   /** Set once this node has resent the request, because it may have taken effect. */
   readonly isInDoubt?: true;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */

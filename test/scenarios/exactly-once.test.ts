@@ -1,0 +1,260 @@
+/**
+ * Writes to a linearizable bucket with the default settings, while one node fails. Each reply of an
+ * increment is the previous count, so the replies of one server are 0, 1, 2 and so on.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StoredReplies } from "#src/core/consensus/commit-log/stored-replies.ts";
+import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
+import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import type { Command } from "#src/sim/cluster/commands.ts";
+import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
+
+const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
+const INCREMENT: Command = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
+const GET: Command = { kind: "get", key: "k" };
+
+function started(options: Partial<SimulationOptions> = {}) {
+  const network = { ...RELIABLE_NETWORK, delayMs: 2, delayMsMean: 1, inOrder: true };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, network, wire: true, ...options });
+  sim.runFor(3_000);
+  const client = new CommandClient(sim, "linearizable");
+  const key = client.keyOf("k");
+  const replicas = [...sim.replicas(key)];
+  const ballots = new Set<string>();
+  client.run(GET, replicas[0]!);
+  sim.observe({
+    onSend: (_from, _to, envelope) => {
+      for (const message of envelope.kind === "commit-log" ? envelope.messages : []) {
+        if (message.kind === "log-promised") ballots.add(JSON.stringify(message.ballot));
+      }
+    },
+  });
+  return { sim, client, key, replicas, ballots };
+}
+
+type Cluster = ReturnType<typeof started>;
+
+/** Increments through each of the nodes during `run`, and returns the time of the longest call. */
+function countDuring({ sim, client }: Cluster, nodes: readonly string[], run: () => void): number {
+  const replies: (number | string)[] = [];
+  let [isRunning, longestMs] = [true, 0];
+  const next = (node: string): void => {
+    if (!isRunning) return;
+    client.send(INCREMENT, node, {}, ({ reply, call }) => {
+      replies.push(reply === undefined ? call.code! : Number(reply.parts?.[0]?.[1] ?? 0));
+      longestMs = Math.max(longestMs, sim.now - call.invokedAt);
+      sim.after(1, () => next(node));
+    });
+  };
+  for (const node of nodes) next(node);
+  run();
+  isRunning = false;
+  sim.runFor(3_000);
+  assert.ok(replies.length > 10);
+  assert.deepEqual(new Set(replies), new Set(replies.keys()), "a reply is wrong");
+  assert.deepEqual(client.run(GET, nodes[0]!)!.reply!.values, [`${replies.length}`]);
+  return longestMs;
+}
+
+const ONE_WAY = { direction: "one-way" } as const;
+
+/** Each one starts a fault, and returns the function that ends it. */
+const FAULTS: Record<string, (sim: Simulation, node: string) => () => void> = {
+  "is killed": (sim, node) => {
+    sim.node(node).crash();
+    return () => sim.node(node).restart();
+  },
+  "loses power": (sim, node) => {
+    sim.node(node).crash({ silent: true });
+    return () => sim.node(node).restart();
+  },
+  "loses its data": (sim, node) => {
+    sim.node(node).crash();
+    return () => sim.node(node).restartInMemory();
+  },
+  pauses: (sim, node) => {
+    sim.node(node).pause();
+    return () => sim.node(node).resume();
+  },
+  "is cut off": (sim, node) => {
+    sim.network.partition([node]);
+    return () => sim.network.heal();
+  },
+  "cannot send": (sim, node) => {
+    sim.network.partition([node], sim.nodes, ONE_WAY);
+    return () => sim.network.heal();
+  },
+  "cannot receive": (sim, node) => {
+    sim.network.partition(sim.nodes, [node], ONE_WAY);
+    return () => sim.network.heal();
+  },
+};
+
+/** The seed selects the moment, the length and the victim of the fault. */
+function longestCallOf(fault: string, nodes: number, seed: number): number {
+  const cluster = started({ seed, nodes });
+  const { sim, replicas } = cluster;
+  const victim = replicas[seed % 5 === 4 ? 1 : 0]!;
+  const others = sim.nodes.filter((node) => node !== victim);
+  return countDuring(cluster, others, () => {
+    sim.runFor(100 + seed);
+    const end = FAULTS[fault]!(sim, victim);
+    sim.runFor([30, 150, 500, 1_500][seed % 4]!);
+    end();
+    sim.runFor(500);
+  });
+}
+
+function withBug<T>(undo: Undo, run: () => T): T {
+  try {
+    return run();
+  } finally {
+    undo();
+  }
+}
+
+for (const fault of Object.keys(FAULTS)) {
+  test(`exactly once: no call fails, waits long or acts twice if a node ${fault}`, () => {
+    for (let seed = 0; seed < 10; seed++) {
+      const longestMs = longestCallOf(fault, seed < 5 ? 3 : 5, seed);
+      // Unlike TCP, the simulated network does not repeat what a very short partition has dropped.
+      const isDropped = seed % 4 === 0 && /cut off|cannot/.test(fault);
+      assert.ok(longestMs < (isDropped ? 1_200 : 400), `seed ${seed}: ${longestMs} ms`);
+    }
+  });
+}
+
+test("exactly once: a blind resend counts twice", () => {
+  const undo = patchMethod(LinearizableOperation.prototype, "isFirstOfCall", () => () => true);
+  withBug(undo, () => assert.throws(() => longestCallOf("pauses", 3, 2), /a reply is wrong/));
+});
+
+function electionsWithCutLink(other: number): number {
+  const cluster = started({ nodes: 5 });
+  const { sim, replicas, ballots } = cluster;
+  let elections = 0;
+  countDuring(cluster, sim.nodes, () => {
+    sim.runFor(100);
+    sim.network.partition([replicas[0]!], [replicas[other]!]);
+    sim.runFor(4_000);
+    elections = ballots.size;
+    sim.network.heal();
+  });
+  return elections;
+}
+
+test("exactly once: replicas that cannot reach each other do not take turns as the leader", () => {
+  for (const other of [1, 2]) assert.equal(electionsWithCutLink(other), 0);
+  const undo = patchMethod(Coordinator.prototype, "needsSecondView", () => () => false);
+  assert.ok(withBug(undo, () => electionsWithCutLink(1)) > 10);
+});
+
+test("exactly once: healthy regions that are 200 ms apart keep their leader", () => {
+  const cluster = started({ replicas: 1, regions: ["a", "b", "c"], regionDelayMs: 100 });
+  countDuring(cluster, cluster.sim.nodes, () => cluster.sim.runFor(20_000));
+  assert.equal(cluster.ballots.size, 0);
+});
+
+/** Sends a delete with this ID, and returns whether the key existed, or the error. */
+function deleteAs({ sim, key }: Cluster, call: CallId): boolean | string {
+  const request = clientRequest({ operation: "delete", key, mode: "linearizable", call });
+  const operation = sim.client("deletes").send(request, sim.replicas(key)[0]!);
+  assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
+  const outcome = operation.outcome!;
+  return outcome.kind === "failed" ? outcome.code : outcome.kind === "deleted" && outcome.existed;
+}
+
+function newCall({ sim }: Cluster, offsetMs = 0): CallId {
+  return newCallId(sim.node("n1").clockMs + offsetMs, 0.5);
+}
+
+function hasKey({ sim, client }: Cluster): boolean {
+  return client.run(GET, sim.members[0]!)!.reply!.values!.length > 0;
+}
+
+test("exactly once: a resent call that changes nothing still stops its first request", () => {
+  const survives = (): boolean => {
+    const cluster = started();
+    const call = newCall(cluster);
+    assert.equal(deleteAs(cluster, { ...call, isResent: true }), false);
+    cluster.client.run(INCREMENT, "n1");
+    deleteAs(cluster, call);
+    return hasKey(cluster);
+  };
+  assert.ok(survives());
+  const undo = patchMethod(LinearizableOperation.prototype, "mustStoreReply", () => () => false);
+  assert.ok(!withBug(undo, survives));
+});
+
+function restart({ sim }: Cluster, nodes: readonly string[]): void {
+  for (const node of nodes) sim.node(node).crash();
+  for (const node of nodes) sim.node(node).restart();
+}
+
+function moveAway({ sim }: Cluster): void {
+  sim.changeMembers(sim.nodes.slice(3), "n3", () => {});
+  const isDone = (): boolean =>
+    sim.layout.change === undefined && !sim.members.includes(sim.nodes[0]!);
+  assert.ok(sim.runUntil(isDone, { within: 60_000 }));
+}
+
+const LOSSES: readonly (readonly [string, (cluster: Cluster) => void, boolean | string])[] = [
+  ["the leader has restarted", (cluster) => restart(cluster, cluster.replicas.slice(0, 1)), true],
+  [
+    "all replicas have restarted",
+    (cluster) => restart(cluster, cluster.replicas),
+    "OUTCOME_UNKNOWN",
+  ],
+  ["all replicas have been replaced", moveAway, "OUTCOME_UNKNOWN"],
+];
+
+for (const [loss, cause, expected] of LOSSES) {
+  test(`exactly once: a call does not act again after ${loss}`, () => {
+    const resend = (): readonly unknown[] => {
+      const cluster = started({ nodes: 6, members: 3 });
+      cluster.client.run(INCREMENT, "n1");
+      const call = newCall(cluster);
+      assert.equal(deleteAs(cluster, call), true);
+      cluster.client.run(INCREMENT, "n1");
+      cluster.sim.runFor(1_000);
+      cause(cluster);
+      cluster.sim.runFor(2_000);
+      return [deleteAs(cluster, { ...call, isResent: true }), hasKey(cluster)];
+    };
+    assert.deepEqual(resend(), [expected, true]);
+    const undo = patchMethod(StoredReplies.prototype, "add", (original) => {
+      return function (this: StoredReplies, now, partition, sequence, entry) {
+        original.call(this, now, partition, sequence, { ...entry, fenceMs: 0 });
+      };
+    });
+    assert.deepEqual(withBug(undo, resend), [true, false], "a lost fence must be noticed");
+  });
+}
+
+test("exactly once: a call does not act again after its reply has been forgotten", () => {
+  const cluster = started();
+  cluster.client.run(INCREMENT, "n1");
+  const call = newCall(cluster);
+  assert.equal(deleteAs(cluster, call), true);
+  cluster.sim.runFor(61_000);
+  cluster.client.run(INCREMENT, "n1");
+  cluster.sim.runFor(1_000);
+  assert.equal(deleteAs(cluster, { ...call, isResent: true }), "OUTCOME_UNKNOWN");
+  assert.ok(hasKey(cluster));
+});
+
+test("exactly once: a call ID from a wrong clock is refused", () => {
+  const cluster = started();
+  cluster.client.run(INCREMENT, "n1");
+  for (const offsetMs of [-60_000, 60_000]) {
+    assert.equal(deleteAs(cluster, newCall(cluster, offsetMs)), "STALE_CALL");
+  }
+  assert.ok(hasKey(cluster));
+});
