@@ -105,6 +105,9 @@ function longestCallOf(fault: string, nodes: number, seed: number): number {
   const others = sim.nodes.filter((node) => node !== victim);
   return countDuring(cluster, others, () => {
     sim.runFor(100 + seed);
+    // The clients of the victim make it compete for the log.
+    const reader = sim.client("reader", { mode: "linearizable", node: victim });
+    for (let ms = 0; ms < 1_500; ms += 20) sim.after(ms, () => void reader.get("k"));
     const end = FAULTS[fault]!(sim, victim);
     sim.runFor([30, 150, 500, 1_500][seed % 4]!);
     end();

@@ -37,6 +37,8 @@ export interface NodeDeps {
   readonly trustRestoredData?: boolean;
   /** The node has no data directory, so every restart loses its rows and its votes. */
   readonly isVolatile?: boolean;
+  /** Lowers the memory for the replies of recent writes. */
+  readonly replyBytesMax?: number;
   readonly epochs: EpochLease;
   /** The cluster-wide key that authenticates the causal contexts handed to clients. */
   readonly secret: SipKey;

@@ -30,7 +30,7 @@ import { NodeStorage } from "../disk/node-storage.ts";
 import { randomActorId } from "../disk/random-actor.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
-import { collectionBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
+import { collectionBytesMaxOf, replyBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
 import type { NodeLog } from "../runtime/node-log.ts";
 import { watchLostPartitions } from "./lost-partitions.ts";
 
@@ -210,6 +210,7 @@ export function createHost(
     log,
     drainMs: limits.drainMs,
     maxMemory: settings.maxMemory,
+    replyBytesMax: replyBytesMaxOf(settings.maxMemory),
   });
   return { host, advertise };
 }

@@ -26,6 +26,7 @@ const LOW = { from: 0.8, until: 0.7 };
 const JOURNALS_KEPT = { share: 0.02, bytesMax: 8 * 1024 * 1024 };
 /** Above this share, the indexes of collections that are not in use are dropped. */
 const COLLECTIONS_SHARE = 0.15;
+const REPLIES_SHARE = 0.03;
 const BUFFERS_SHARE = 0.25;
 /** The buffers always have space for this many values of the maximum size. */
 const BUFFERED_VALUES_MIN = 4;
@@ -35,6 +36,10 @@ const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
 /** Returns the most memory that stored rows and indexes may take. */
 export function rowBytesMaxOf(limitBytes: number): number {
   return Math.floor(limitBytes * ROWS_SHARE);
+}
+
+export function replyBytesMaxOf(limitBytes: number): number {
+  return Math.floor(limitBytes * REPLIES_SHARE);
 }
 
 export function collectionBytesMaxOf(limitBytes: number): number {

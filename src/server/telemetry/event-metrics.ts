@@ -133,6 +133,10 @@ function reads(registry: MetricRegistry): Handlers {
     "gramme_hedges_won_total",
     "Hedged reads in which the hedged replica's response counted toward the quorum",
   );
+  const silences = registry.counter(
+    "gramme_silent_peers_total",
+    "Times that this node has resent its forwarded requests because a peer stopped answering",
+  );
   const damaged = registry.counter(
     "gramme_rows_damaged_total",
     "Reads of an unreadable row; such rows are repaired from other replicas",
@@ -153,6 +157,7 @@ function reads(registry: MetricRegistry): Handlers {
     "speculative-read-sent": () => extraRequests.add(1, "speculative"),
     "fallback-requested": () => extraRequests.add(1, "fallback"),
     "hedge-won": () => hedgesWon.add(1),
+    "peer-silent": () => silences.add(1),
     "row-damaged": () => damaged.add(1),
     "epoch-allocated": ({ reason }) => epochs.add(1, reason),
   };

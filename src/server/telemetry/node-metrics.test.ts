@@ -49,6 +49,7 @@ const EVENTS: readonly NodeEvent[] = [
   { kind: "read-repaired", key: KEY, target: N2, late: false },
   { kind: "read-written-back", key: KEY, target: N2 },
   { kind: "hedge-sent", key: KEY, peer: N2 },
+  { kind: "peer-silent", peer: N2 },
   { kind: "hedge-won", key: KEY, peer: N2 },
   { kind: "row-damaged", key: KEY },
   { kind: "epoch-allocated", key: KEY, epoch: 1, reason: "first" },

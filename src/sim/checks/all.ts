@@ -23,6 +23,7 @@ import { phantomValues } from "./phantom-values.ts";
 import { requestLeaks } from "./request-leaks.ts";
 import { indexQueries, uniqueIndexes } from "./secondary-indexes.ts";
 import { changeFeeds, restoredStates } from "./journals.ts";
+import { knownOutcomes } from "./known-outcomes.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./monotonic-identity.ts";
 import { placement } from "./placement.ts";
@@ -42,6 +43,7 @@ import { onPlainKeys } from "./plain-keys.ts";
 export interface RunFeatures {
   readonly isLinearizable?: boolean;
   readonly isPlanned?: boolean;
+  readonly hasSingleFaults?: boolean;
   readonly hasCommands?: boolean;
   readonly hasBlocking?: boolean;
   readonly hasTuples?: boolean;
@@ -87,7 +89,7 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     ? []
     : [...VERSION_CHECKERS, ...(features.hasTuples ? [ranges, atomicBatches] : [])];
   const promises: readonly CheckerFactory[] = isLinearizable
-    ? [serializability]
+    ? [serializability, ...(features.hasSingleFaults ? [knownOutcomes] : [])]
     : [(run) => sequences(run, isPlanned), collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),

@@ -433,14 +433,16 @@ export class Clients {
 
   /**
    * Routes like the client library: to the first replica that is up, or else to any node that is
-   * up. A client stays in its region.
+   * up. A client stays in its region. A linearizable request leaves the node that has failed it.
    */
-  #preferredCoordinator({ key, region }: RecordedEntry): SimulatedHost | undefined {
+  #preferredCoordinator({ key, region, mode, attempts }: RecordedEntry): SimulatedHost | undefined {
     const { hosts, layout, regionOf } = this.#deps;
     const isUsable = ({ id, isUp }: SimulatedHost): boolean => isUp && regionOf(id) === region;
-    const coordinator = layout()
+    const avoided = mode === "linearizable" ? attempts.at(-1)!.node : undefined;
+    const owners = layout()
       .ownersOf(key)
-      .find((owner) => isUsable(this.#hosts.get(owner)!));
+      .filter((owner) => isUsable(this.#hosts.get(owner)!));
+    const coordinator = owners.find((owner) => owner !== avoided) ?? owners[0];
     return coordinator === undefined ? hosts.find(isUsable) : this.#hosts.get(coordinator);
   }
 

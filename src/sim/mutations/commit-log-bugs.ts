@@ -2,10 +2,11 @@
 import { LogAcceptor } from "../../core/consensus/commit-log/acceptor.ts";
 import { LogStore } from "../../core/consensus/commit-log/log-store.ts";
 import { LogRecovery } from "../../core/consensus/commit-log/recovery.ts";
+import { StoredReplies } from "../../core/consensus/commit-log/stored-replies.ts";
 import { Term } from "../../core/consensus/commit-log/term.ts";
 import { PendingRows } from "../../core/protocol/pending-rows.ts";
 import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
-import { withCommands, withLinearizable } from "../runner/command-run.ts";
+import { withCommands, withLinearizable, withLinearizableOutages } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
@@ -74,6 +75,12 @@ function logRecoverySkipped(): Undo {
 
 function resendNotRecognized(): Undo {
   return patchMethod(LinearizableOperation.prototype, "isFirstOfCall", () => () => true);
+}
+
+function repliesForgotten(): Undo {
+  return patchMethod(StoredReplies.prototype, "lookUp", () => (_now, _partition, _last, call) => {
+    return call.isResent ? "unknown" : "absent";
+  });
 }
 
 /** Three replicas, of which one after another is cut off, while the clients are busy. */
@@ -188,6 +195,17 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
     ),
   ],
   ["resend-not-recognized", bug("a resent write runs again", resendNotRecognized)],
+  [
+    "replies-forgotten",
+    {
+      ...bug(
+        "no node remembers the reply of a resent write",
+        repliesForgotten,
+        withLinearizableOutages,
+      ),
+      checker: "known-outcomes",
+    },
+  ],
   ["log-not-moved", bug("new owners start without the log", logNotMoved, onMovingLogs)],
   [
     "log-recovery-skipped",

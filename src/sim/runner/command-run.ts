@@ -125,6 +125,18 @@ export function withOutages(drawn: RunOptions): RunOptions {
   };
 }
 
+/** Like `withOutages`, on a sound network, so that every command must have a known outcome. */
+export function withLinearizableOutages(drawn: RunOptions): RunOptions {
+  const { simulation, ...run } = withLinearizable(withOutages(drawn));
+  const network = { ...RELIABLE_NETWORK, delayMsMean: 2, inOrder: true };
+  const config = { ...simulation.config, requestTimeoutMs: 1_000 };
+  return {
+    ...run,
+    hasSingleFaults: true,
+    simulation: { ...simulation, config, network, collections: {}, connections: {}, disk: {} },
+  };
+}
+
 /**
  * Has only planned operations: one node at a time stops gracefully and returns, and in every second
  * run, members join and leave. Overlapping commands must then act as on one server too.

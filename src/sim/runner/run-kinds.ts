@@ -9,6 +9,7 @@ import {
   withBlocking,
   withCommands,
   withLinearizable,
+  withLinearizableOutages,
   withOutages,
   withPlannedOperations,
 } from "./command-run.ts";
@@ -62,8 +63,11 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
   outages: {
     description: "like --commands, with the default settings and one failed node at a time",
     share: 0.25,
-    excludes: ["full", "elastic", "linearizable", "regions"],
-    apply: withOutages,
+    excludes: ["full", "elastic", "regions"],
+    apply: (drawn) =>
+      drawn.workload.modes.includes("linearizable")
+        ? withLinearizableOutages(drawn)
+        : withOutages(drawn),
   },
   planned: {
     description: "like --commands, with only graceful restarts and layout changes",

@@ -44,6 +44,8 @@ export interface RunOptions {
   readonly commands?: CommandOptions;
   /** Whether all faults are planned operations, during which no two writes may be concurrent. */
   readonly isPlanned?: boolean;
+  /** Whether the only faults are those of one node at a time. */
+  readonly hasSingleFaults?: boolean;
   /** Whether workers also block on lists. */
   readonly hasBlocking?: boolean;
   /** Whether the buckets have journals, which a change feed and a backup read. */

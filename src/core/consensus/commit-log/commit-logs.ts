@@ -55,6 +55,7 @@ export interface CommitLogsDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
   readonly isVolatile?: boolean;
+  readonly replyBytesMax?: number;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
   readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;

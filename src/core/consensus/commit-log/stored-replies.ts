@@ -20,8 +20,8 @@ import { type CallId, isSameCall, readCallId, writeCallId } from "../../protocol
 import type { LogProposal, ReplyLookup, StoredReply } from "../../protocol/log-term.ts";
 import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
 
-/** The limits on the replies of all partitions. */
-const RETENTION = { bytes: 16 * 1024 * 1024, ms: 60_000 };
+const RETENTION_MS = 60_000;
+const BYTES_MAX = 32 * 1024 * 1024;
 /** A block is forgotten as a whole, so it takes replies only for this part of the retention. */
 const BLOCK = { ratio: 1 / 16, bytes: 8 * 1024, overheadBytes: 400 };
 /** The most bytes that a reply needs beside its outcome. */
@@ -60,6 +60,7 @@ interface Search {
 
 export interface ReplyEnv {
   readonly self: NodeId;
+  readonly replyBytesMax?: number;
   readonly deadlines: DeadlineWheel;
   readonly layout: () => Layout;
   readonly isUp: (node: NodeId) => boolean;
@@ -68,6 +69,8 @@ export interface ReplyEnv {
 
 export class StoredReplies {
   readonly #env: ReplyEnv;
+  /** The limit on the replies of all partitions. */
+  readonly #bytesMax: number;
   readonly #partitions: (PartitionReplies | undefined)[] = [];
   /** Oldest first. */
   readonly #blocks: Block[] = [];
@@ -77,9 +80,10 @@ export class StoredReplies {
 
   constructor(env: ReplyEnv) {
     this.#env = env;
+    this.#bytesMax = Math.min(env.replyBytesMax ?? Infinity, BYTES_MAX);
   }
 
-  get bytes(): number {
+  get #bytes(): number {
     return this.#addedBytes - this.#forgottenBytes;
   }
 
@@ -102,7 +106,7 @@ export class StoredReplies {
   }
 
   /** Returns the reply if this node has it. A call of several commits has one for each. */
-  find(partition: number, call: CallId): StoredReply | undefined {
+  #find(partition: number, call: CallId): StoredReply | undefined {
     const { blocks, resentMs } = this.#of(partition);
     if (!call.isResent && call.timeMs > resentMs) return undefined;
     let found: StoredReply | undefined;
@@ -125,15 +129,15 @@ export class StoredReplies {
     call: CallId,
     resume: (now: Instant) => void,
   ): ReplyLookup | undefined {
-    const reply = this.find(partition, call);
+    const reply = this.#find(partition, call);
     if (reply !== undefined) return reply;
     const own = this.#spansFor(partition, call);
-    if (this.rulesOut(own, sequence, call)) return "absent";
+    if (this.#rulesOut(own, sequence, call)) return "absent";
     const request = { kind: "log-reply-request", partition, call } as const;
     const search = this.#searches.get(nameOf(request)) ?? this.#startSearch(now, request);
     if (search.reply !== undefined) return search.reply;
     const all = [own, ...search.spans.values()].flat().sort((one, other) => one.last - other.last);
-    if (this.rulesOut(all, sequence, call)) return "absent";
+    if (this.#rulesOut(all, sequence, call)) return "absent";
     // A request that is not resent can start again with a new ID, so it asks only once.
     const isOver = call.isResent
       ? search.round >= SEARCH.rounds
@@ -144,7 +148,7 @@ export class StoredReplies {
   }
 
   /** Whether spans that are sorted by `last` lead from `sequence` back to before the call. */
-  rulesOut(spans: readonly EntrySpan[], sequence: number, { timeMs }: CallId): boolean {
+  #rulesOut(spans: readonly EntrySpan[], sequence: number, { timeMs }: CallId): boolean {
     let missing = sequence;
     for (let at = spans.length - 1; at >= 0 && spans[at]!.last >= missing; at--) {
       if (timeMs > spans[at]!.fenceMs) return true;
@@ -157,7 +161,7 @@ export class StoredReplies {
     const known = this.#spansFor(partition, call);
     const from = known.findLastIndex(({ fenceMs }) => fenceMs < call.timeMs);
     const spans = known.slice(Math.max(0, from)).map((span) => ({ ...span }));
-    const reply = this.find(partition, call);
+    const reply = this.#find(partition, call);
     return { kind: "log-reply-response", partition, call, spans, reply };
   }
 
@@ -204,14 +208,14 @@ export class StoredReplies {
   #isOpen(now: Instant, { writer, createdAt, addedBefore }: Block, bytes: number): boolean {
     return (
       writer.length + bytes <= BLOCK.bytes &&
-      now - createdAt < RETENTION.ms * BLOCK.ratio &&
-      this.#addedBytes - addedBefore < RETENTION.bytes * BLOCK.ratio
+      now - createdAt < RETENTION_MS * BLOCK.ratio &&
+      this.#addedBytes - addedBefore < this.#bytesMax * BLOCK.ratio
     );
   }
 
   #forget(now: Instant): void {
     for (let block = this.#blocks[0]; block !== undefined; block = this.#blocks[0]) {
-      if (this.bytes <= RETENTION.bytes && now - block.createdAt < RETENTION.ms) return;
+      if (this.#bytes <= this.#bytesMax && now - block.createdAt < RETENTION_MS) return;
       this.#blocks.shift();
       block.owner.blocks.shift();
       block.owner.forgottenMs = Math.max(block.owner.forgottenMs, block.latestMs);

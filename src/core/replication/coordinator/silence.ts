@@ -113,6 +113,7 @@ export class SilenceDetector implements SilenceWatch {
       this.#factor = Math.min(2 * this.#factor, BACKOFF.factorMax);
       this.#verdictAt = now;
       liveness.setSilent(node, true);
+      this.#env.effects.emit({ kind: "peer-silent", peer: node });
     }
     notify(now, peer);
   }
