@@ -80,7 +80,7 @@ import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
-import { SilenceDetector } from "./silence.ts";
+import { SilentPeers } from "./silence.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
@@ -149,7 +149,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly programs: ProgramQueues = new ProgramQueues();
-  readonly silence: SilenceDetector = new SilenceDetector(this);
+  readonly silence: SilentPeers = new SilentPeers(this);
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -662,8 +662,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (lacksRole && !admitted.runsHere && isConnecting(now, this, admitted)) {
       return new ForwardOperation(this, { ...admitted, passesOn: true });
     }
-    if (mayPassOn && !this.#isFirstResponsive(admitted))
+    if (mayPassOn && !this.#isFirstResponsive(admitted)) {
       return new ForwardOperation(this, admitted);
+    }
     if (mayPassOn && this.needsSecondView(admitted)) {
       return new ForwardOperation(this, { ...admitted, asksLater: true });
     }

@@ -520,8 +520,9 @@ export function firstResponsive(
 ): NodeId | undefined {
   let degraded: NodeId | undefined;
   for (const node of nodes) {
-    if (request.declined !== 0 && (request.declined & (1 << replicas.indexOf(node))) !== 0)
+    if (request.declined !== 0 && (request.declined & (1 << replicas.indexOf(node))) !== 0) {
       continue;
+    }
     if (node !== self && !(liveness.isConnected(node) && liveness.isResponsive(node))) continue;
     if (request.mode === "linearizable" || !liveness.isDegraded(node)) return node;
     degraded ??= node;

@@ -34,7 +34,8 @@ const INCREASE_RATIO = 1 / 8;
 const RECOVERY_MS = 500;
 const FLOOR = 32;
 const RETRY_MS_MIN = 5;
-const RETRY_MS_MAX = 1_000;
+/** The latency of a node that was cut off says nothing about the moment when it returns. */
+const RETRY_MS_MAX = 200;
 /** The latency assumed for `retryAfterMs` before any request has completed. */
 const LATENCY_MS_INITIAL = 20;
 

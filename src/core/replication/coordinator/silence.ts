@@ -33,7 +33,7 @@ interface WatchedPeer {
   ticks: number;
 }
 
-export class SilenceDetector implements SilenceWatch {
+export class SilentPeers implements SilenceWatch {
   readonly #env: CoordinatorEnv;
   readonly #peers: Map<NodeId, WatchedPeer> = new Map();
   #factor = 1;
