@@ -35,6 +35,7 @@ import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchImport, formatImport } from "./import.ts";
 import { benchCache, formatCache } from "./cache.ts";
+import { benchContention } from "./contention.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchWorkers, formatWorkers } from "./workers.ts";
@@ -166,6 +167,9 @@ switch (name) {
   case "jobs":
     await jobs();
     break;
+  case "contention":
+    for await (const line of benchContention()) console.log(line);
+    break;
   case "updates":
     await updates();
     break;
@@ -177,7 +181,7 @@ switch (name) {
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
-        "lua, micro or simulation",
+        "contention, lua, micro or simulation",
     );
     process.exitCode = 2;
 }

@@ -126,6 +126,7 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
   const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
   if (outcome.kind === "failed") {
     const [first] = (batch && outcome.code === "CONFLICT" && decodeConflict(outcome.context)) || [];
+    if (first === undefined && outcome.code === "CONFLICT") return ", but must wait for its turn";
     if (first === undefined) return `, but fails with ${outcome.code}`;
     const key = nameOf(batch!.checks[first.index]!.key);
     if (first.values === undefined) return `, but is rejected, because ${key} has changed`;

@@ -252,6 +252,42 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     assert.deepEqual([runs, await one.get("k")], [4, 4]);
   });
 
+  test(`transaction (${mode}): fifty that conflict take turns, and run about twice each`, async () => {
+    const clients = await bucketsOf<number>("turns", mode);
+    const increment = async (tx: Transaction<number>): Promise<void> =>
+      tx.put("k", ((await tx.get("k")) ?? 0) + 1);
+    const append = async (tx: Transaction<number>): Promise<void> => {
+      let count = 0;
+      for await (const { value } of tx.range({ prefix: ["log"] })) count += value;
+      tx.put(["log", count], 1);
+    };
+    for (const [body, clientCount] of [
+      [increment, 1],
+      [increment, 4],
+      [append, 4],
+    ] as const) {
+      let runs = 0;
+      const counted = (tx: Transaction<number>): Promise<void> => {
+        runs++;
+        return body(tx);
+      };
+      await Promise.all(times(50, (at) => clients[3 - (at % clientCount)]!.transaction(counted)));
+      assert.ok(runs <= 150, `${body.name} ran ${runs} times in ${clientCount} clients`);
+    }
+    assert.deepEqual(await clients[0].getMany(["k", ["log", 49]]), [100, 1]);
+  });
+
+  test(`transaction (${mode}): a callback that waits for another transaction loses its turn`, async () => {
+    const [one] = await bucketsOf<number>("nested", mode);
+    let runs = 0;
+    await one.transaction(async (tx) => {
+      const count = (await tx.get("k")) ?? 0;
+      if (++runs <= 2) await one.update("k", (inner = 0) => inner + 1);
+      tx.put("k", count + 10);
+    });
+    assert.deepEqual([runs, await one.get("k")], [3, 12]);
+  });
+
   test(`transaction (${mode}): in an unsharded bucket it covers any keys`, async () => {
     const clients = await bucketsOf<number>("unsharded", mode, false);
     await clients[3].put("alice", 1_000);

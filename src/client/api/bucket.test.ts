@@ -280,7 +280,7 @@ test("update: retries with the value from a conflict, a limited number of times"
     hopeless.bucket.update("k", () => "v", { retries: 2 }),
     { code: "CONFLICT", retryable: true },
   );
-  assert.equal(hopeless.backend.requests.length, 5);
+  assert.equal(hopeless.backend.requests.length, 4);
 });
 
 test("update: reports OUTCOME_UNKNOWN without retrying", async () => {

@@ -543,6 +543,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       bucket,
       options: levels,
       budget,
+      queue: this.#scope.updates,
       run: (attempt) => body(new Transaction(attempt, rules)),
     });
   }

@@ -3,25 +3,33 @@
  *
  *     callback ── returns ──▶ commit ──── checks hold ──▶ its result
  *       ▲    └─── throws ───▶ validate ── checks hold ──▶ its error
- *       └────────── conflict, after the delay of `ConflictRetries` ──┘
+ *       └────────── conflict, once it is the transaction's turn
  *
  * Reads are not a snapshot, so a callback can see a state that never existed, and throw because of
  * it. Its error is therefore passed on only if its reads are still current.
  */
+import {
+  type AtomicBatch,
+  batchKeysOf,
+  decodeConflict,
+  type TurnRequest,
+} from "../../core/protocol/atomic-batch.ts";
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";
 import { aborted, clockOf, closed } from "../request/call.ts";
-import { sleep } from "../request/clock.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
+import { sendAtomicBatch } from "./atomic-batch.ts";
+import type { KeyQueue } from "./key-queue.ts";
 import type { BucketRef } from "./key-request.ts";
-import { type Conflict, TransactionAttempt } from "./transaction-attempt.ts";
+import { type Conflict, type KeyRead, TransactionAttempt } from "./transaction-attempt.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 
 export interface TransactionJob<Result> {
   readonly bucket: BucketRef;
   readonly options: ReadWriteOptions;
   readonly budget: TimeBudget;
+  readonly queue: KeyQueue;
   /** Set for an update. Its one read is consistent by itself, so only a write needs a check. */
   readonly onlyKey?: Key;
   readonly run: (attempt: TransactionAttempt) => Result | PromiseLike<Result>;
@@ -30,24 +38,29 @@ export interface TransactionJob<Result> {
 export async function runTransaction<Result>(job: TransactionJob<Result>): Promise<Result> {
   const { bucket, options, budget } = job;
   const clock = clockOf(bucket.scope);
-  const retries = new ConflictRetries(options.retries ?? CONFLICT_RETRIES_DEFAULT);
+  const retries = new ConflictRetries(options.retries ?? CONFLICT_RETRIES_DEFAULT, clock.random());
   for (let known: Conflict | undefined; ;) {
     if (bucket.scope.isClosed) throw closed();
     if (options.signal?.aborted === true) throw aborted(options.signal);
-    const ended = await runAttempt(job, new TransactionAttempt(bucket, options, budget, known));
+    const ended = await runAttempt(
+      job,
+      retries,
+      new TransactionAttempt(bucket, options, budget, known),
+    );
     if ("result" in ended) return ended.result;
-    const wait = retries.afterConflict(clock.random());
-    if (wait === undefined) throw contended(job.onlyKey);
-    known = wait === "now" ? ended.conflict : undefined;
-    if (wait === "now") continue;
-    await sleep(Math.min(wait, Math.max(0, budget.deadlineAt - clock.now())), clock);
+    if (!retries.afterConflict()) throw contended(job.onlyKey);
+    known = ended.conflict;
   }
 }
 
 async function runAttempt<Result>(
-  { run, onlyKey }: TransactionJob<Result>,
+  job: TransactionJob<Result>,
+  retries: ConflictRetries,
   attempt: TransactionAttempt,
 ): Promise<{ readonly result: Result } | { readonly conflict: Conflict }> {
+  const { run, onlyKey, bucket } = job;
+  const clock = clockOf(bucket.scope);
+  const startedAt = clock.now();
   let ended: { readonly result: Result } | { readonly error: unknown };
   try {
     ended = { result: await run(attempt) };
@@ -58,12 +71,58 @@ async function runAttempt<Result>(
   if (failure !== undefined && "result" in ended) ended = failure;
   const isValidated =
     onlyKey === undefined && (failure === undefined || dependsOnData(failure.error));
+  const turn = retries.afterRun(clock.now() - startedAt);
+  const { batch } = attempt;
+  const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
-  if ("result" in ended && attempt.hasWrites) conflict = await attempt.commit();
-  else if (isValidated) conflict = await attempt.validate();
+  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(job, batch, turn);
+  else if (isValidated) conflict = await sendInTurn(job, onlyChecks, turn);
+  else if (turn.isRerun && failure === undefined) {
+    // This only ends the turn early. If it fails, the turn expires.
+    await sendInTurn(job, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
+  }
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;
   return ended;
+}
+
+/** Sends the batch until it has had its turn. Returns undefined if its checks have held. */
+async function sendInTurn(
+  { bucket, options, budget, queue }: TransactionJob<unknown>,
+  batch: AtomicBatch,
+  turn: TurnRequest,
+): Promise<Conflict | undefined> {
+  const [key] = batchKeysOf(batch);
+  if (key === undefined) return undefined;
+  const clock = clockOf(bucket.scope);
+  const sentAt = clock.now();
+  const send = (): Promise<Conflict | "waiting" | undefined> =>
+    sendAtomicBatch(
+      bucket,
+      { ...batch, turn: { ...turn, waitedMs: Math.floor(clock.now() - sentAt) } },
+      budget.withRemaining(options),
+      () => undefined,
+      (encoded) => (encoded.length === 0 ? "waiting" : readConflict(batch, encoded)),
+    );
+  let answer = await send();
+  if (answer !== "waiting") return answer;
+  // The queue is long, so only the store's oldest batch keeps asking. An update has locked `key`.
+  const lock = `turn of ${key}`;
+  await queue.acquire(lock, options.signal, budget.deadlineAt);
+  try {
+    while (answer === "waiting") answer = await send();
+    return answer;
+  } finally {
+    queue.release(lock);
+  }
+}
+
+function readConflict({ checks }: AtomicBatch, encoded: Uint8Array): Conflict {
+  const current = new Map<Key, KeyRead>();
+  for (const { index, version, values } of decodeConflict(encoded.slice())!) {
+    if (values !== undefined) current.set(checks[index]!.key, { values, version });
+  }
+  return current;
 }
 
 /** Whether an inconsistent earlier read can have caused this failure of a read or a write. */

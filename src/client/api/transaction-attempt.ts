@@ -1,6 +1,6 @@
 /**
  * One run of a transaction's callback. It records the version of everything that the callback
- * reads, collects its writes, and sends both as one atomic batch.
+ * reads, collects its writes, and makes both into one atomic batch.
  *
  *     a value        a get, unless the attempt has read or replaced the key before
  *     a collection   a batch with a preview, which applies the attempt's writes of the key first
@@ -14,9 +14,9 @@ import { encodeMutation, type MutationStep, readDataType } from "../../core/mode
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { boundAfter, type Key } from "../../core/model/ring/key.ts";
 import {
+  type AtomicBatch,
   type AtomicItem,
   type AtomicCheck,
-  decodeConflict,
   decodePreviewResult,
 } from "../../core/protocol/atomic-batch.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
@@ -178,36 +178,10 @@ export class TransactionAttempt {
     return this.#failure;
   }
 
-  /** Sends the checks and the writes. Returns undefined if the writes have taken effect. */
-  commit(): Promise<Conflict | undefined> {
-    return this.#send([...this.#writes.values()].flatMap(({ items }) => items));
-  }
-
-  /**
-   * Sends only the checks. Returns undefined if everything that the attempt has read is current.
-   */
-  validate(): Promise<Conflict | undefined> {
-    return this.#send([]);
-  }
-
-  async #send(items: readonly AtomicItem[]): Promise<Conflict | undefined> {
-    const checks = [...this.#checks.values()];
-    if (checks.length + items.length === 0) return undefined;
-    const options = this.#budget.withRemaining(this.#options);
-    const readConflict = (encoded: Uint8Array): Conflict => {
-      const current = new Map<Key, KeyRead>();
-      for (const { index, version, values } of decodeConflict(encoded.slice())!) {
-        if (values !== undefined) current.set(checks[index]!.key, { values, version });
-      }
-      return current;
-    };
-    return sendAtomicBatch<Conflict | undefined>(
-      this.bucket,
-      { checks, items },
-      options,
-      () => undefined,
-      readConflict,
-    );
+  /** The checks of everything that the attempt has read, and its writes. */
+  get batch(): AtomicBatch {
+    const items = [...this.#writes.values()].flatMap((writes) => writes.items);
+    return { checks: [...this.#checks.values()], items };
   }
 
   #read(key: Key): Promise<KeyRead> {

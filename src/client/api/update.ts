@@ -1,6 +1,6 @@
 /**
- * Implements `Bucket.update`: a transaction on one key. The updates of a store take turns for each
- * key, so that they do not conflict with each other.
+ * Implements `Bucket.update`: a transaction on one key. The updates of a store run one at a time
+ * for each key, so that they do not conflict with each other.
  */
 import { type UpdateOptions, checkOptions } from "../request/call-options.ts";
 import { aborted, clockOf } from "../request/call.ts";
@@ -68,7 +68,7 @@ export async function runUpdate<V>(
   const budget = new TimeBudget(timeoutMs, clockOf(scope));
   await queue.acquire(key, signal, budget.deadlineAt);
   try {
-    return await runTransaction({ bucket: ref, options, budget, onlyKey: key, run });
+    return await runTransaction({ bucket: ref, options, budget, queue, onlyKey: key, run });
   } finally {
     queue.release(key);
   }

@@ -2,15 +2,17 @@
  * The request and the response of an atomic batch: checks, and writes that take effect together if
  * all checks hold. Transactions, `update` and conditional writes are sent as such batches.
  *
- *     request value   count × check │ count × item │ optional preview
+ *     request value   count × check │ count × item │ optional preview or turn
  *       check           isRange u8 · key · version u64, and for a range from · to
  *       item            operation u8 · key · context blob · ttlMs · value blob
- *       preview         key · query blob
+ *       preview         0 u8 · key · query blob
+ *       turn            1 u8 · id · isRerun u8 · waitedMs · turnMs
  *     result          per item: existed u8 · context blob · hasVersion u8 · version u64 if set
  *       of a preview    version u64 · answer (`model/crdt/answer.ts`)
  *     conflict        per failed check: index · version u64 · value count + 1, or 0 · value blobs
  *
  * The request's key is the first one of `batchKeysOf`. A conflict is the context of a CONFLICT.
+ * It is empty if the batch is still waiting for its turn.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Answer, readAnswer, writeAnswer } from "../model/crdt/answer.ts";
@@ -28,6 +30,9 @@ import { readKey, writeKey } from "./key-codec.ts";
 /** The limit on the items of a batch, and separately on its checks. */
 export const ATOMIC_ITEMS_MAX = 1_000;
 
+/** The longest time for which one run of a transaction can delay the others. */
+export const TURN_MS_MAX = 1_000;
+
 /** The index is the wire code. */
 const OPERATIONS = ["put", "delete", "mutate"] as const;
 
@@ -37,6 +42,19 @@ export interface AtomicBatch {
   readonly items: readonly AtomicItem[];
   /** If set, nothing is written. The result answers this query as if the items had been. */
   readonly preview?: { readonly key: Key; readonly query: Uint8Array } | undefined;
+  /** If set, the batch takes turns with others that have one. A preview has none. */
+  readonly turn?: TurnRequest | undefined;
+}
+
+export interface TurnRequest {
+  /** A random number that all batches of one transaction share. */
+  readonly id: number;
+  /** Whether an earlier batch of the transaction has had a conflict. */
+  readonly isRerun: boolean;
+  /** The time since the client first sent this batch, which decides its place in the queues. */
+  readonly waitedMs: number;
+  /** How long the others should wait for the transaction's next batch, if a check fails. */
+  readonly turnMs: number;
 }
 
 /** Requires a key, or a range of tuple keys, to have a version. */
@@ -93,7 +111,7 @@ export function writtenItemsOf(batch: AtomicBatch | undefined): readonly AtomicI
   return batch === undefined || batch.preview !== undefined ? [] : batch.items;
 }
 
-export function encodeAtomicBatch({ checks, items, preview }: AtomicBatch): Uint8Array {
+export function encodeAtomicBatch({ checks, items, preview, turn }: AtomicBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.varint(checks.length);
   for (const { key, bounds, version } of checks) {
@@ -113,8 +131,15 @@ export function encodeAtomicBatch({ checks, items, preview }: AtomicBatch): Uint
     writer.blob(value);
   }
   if (preview !== undefined) {
+    writer.u8(0);
     writeKey(writer, preview.key);
     writer.blob(preview.query);
+  } else if (turn !== undefined) {
+    writer.u8(1);
+    writer.varint(turn.id);
+    writer.u8(turn.isRerun ? 1 : 0);
+    writer.varint(turn.waitedMs);
+    writer.varint(turn.turnMs);
   }
   return writer.finish();
 }
@@ -139,6 +164,11 @@ export function decodeAtomicBatch(bytes: Uint8Array): AtomicBatch | undefined {
     };
   });
   if (reader.finished) return { checks, items };
+  if (readFlag(reader)) {
+    const [id, isRerun] = [reader.varint(), readFlag(reader)];
+    const turn = { id, isRerun, waitedMs: reader.varint(), turnMs: reader.varint() };
+    return reader.finished ? { checks, items, turn } : undefined;
+  }
   const preview = { key: readKey(reader), query: readBytes(reader) };
   return reader.finished ? { checks, items, preview } : undefined;
 }

@@ -10,10 +10,21 @@ import { ConflictRetries } from "./conflict-retries.ts";
 import { valuesOf } from "../model/crdt/answer.ts";
 import { applyMutation, viewOfRow } from "../model/crdt/single-row.test.ts";
 
-test("conflict retries: immediate retries alternate with a growing backoff, up to the limit", () => {
-  const retries = new ConflictRetries(4);
-  const waits = Array.from({ length: 5 }, () => retries.afterConflict(0.5));
-  assert.deepEqual(waits, ["now", 1, "now", 2, undefined]);
+function turnsOf(retriesMax: number, runsMs: readonly number[]): number[] {
+  const retries = new ConflictRetries(retriesMax, 0.5);
+  return runsMs.map((runMs, run) => {
+    const { turnMs, isRerun } = retries.afterRun(runMs);
+    assert.deepEqual([isRerun, retries.afterConflict()], [run > 0, run < retriesMax]);
+    return turnMs;
+  });
+}
+
+test("conflict retries: a turn covers the longest run, and the last run asks for none", () => {
+  assert.deepEqual(turnsOf(3, [10, 0, 20, 0]), [70, 120, 190, 0]);
+});
+
+test("conflict retries: a callback that has outlasted three turns gets no more", () => {
+  assert.deepEqual(turnsOf(9, [2_000, 2_000, 2_000, 2_000, 1]), [1_000, 1_000, 1_000, 0, 0]);
 });
 
 const ONE = Uint8Array.of(1);

@@ -3,39 +3,49 @@
  * on the condition that those keys are unchanged.
  *
  *     read ─▶ compute ─▶ conditional write ─▶ applied
- *      ▲         ▲               │
- *      │         └── at once ────┤ conflict: the response has the current values
- *      └──────────── backoff ────┘
+ *                ▲               │
+ *                └───────────────┘ conflict: the response has the current values
  *
- * The two kinds of retry alternate. The immediate one need not read those keys, so it can overtake
- * the client that won. The backoff has full jitter, which spreads out the clients that lost.
+ * The coordinator reports a conflict when it is the transaction's turn (`coordinator/turns.ts`), so
+ * a retry needs no delay. This policy chooses the length of that turn.
  *
  * Only a conflict is retried. After OUTCOME_UNKNOWN the write may have been applied, so repeating
  * the transaction could apply the change twice.
  */
+import { TURN_MS_MAX, type TurnRequest } from "../protocol/atomic-batch.ts";
 
 export const CONFLICT_RETRIES_DEFAULT = 100;
-const BACKOFF_MS_INITIAL = 2;
-const BACKOFF_MS_MAX = 128;
+/** Each conflict adds this to the turn, for the delays that the client cannot measure. */
+const MARGIN_MS = 50;
+/** A callback that outlasts this many turns gets no more. It may wait for one that it blocks. */
+const OVERRUNS_MAX = 3;
 
 export class ConflictRetries {
   readonly #retriesMax: number;
+  readonly #id: number;
   #conflicts = 0;
-  #backoffMs = BACKOFF_MS_INITIAL;
+  #overruns = 0;
+  #longestRunMs = 0;
+  #turnMs = Infinity;
 
-  constructor(retriesMax: number) {
+  /** `fraction` is a uniform random number in [0, 1). */
+  constructor(retriesMax: number, fraction: number) {
     this.#retriesMax = retriesMax;
+    this.#id = Math.floor(fraction * 2 ** 48);
   }
 
-  /**
-   * Returns "now" to retry at once, the delay before a new read, or undefined if no retry is left.
-   * `fraction` is a uniform random number in [0, 1).
-   */
-  afterConflict(fraction: number): "now" | number | undefined {
-    if (++this.#conflicts > this.#retriesMax) return undefined;
-    if (this.#conflicts % 2 === 1) return "now";
-    const waitMs = fraction * this.#backoffMs;
-    this.#backoffMs = Math.min(BACKOFF_MS_MAX, 2 * this.#backoffMs);
-    return waitMs;
+  /** Returns the turn request for the batch of a run that took `runMs`, including its reads. */
+  afterRun(runMs: number): TurnRequest {
+    if (runMs > this.#turnMs) this.#overruns++;
+    this.#longestRunMs = Math.max(this.#longestRunMs, runMs);
+    const neededMs = Math.ceil(2 * this.#longestRunMs) + MARGIN_MS * (this.#conflicts + 1);
+    const wantsTurn = this.#conflicts < this.#retriesMax && this.#overruns < OVERRUNS_MAX;
+    this.#turnMs = wantsTurn ? Math.min(neededMs, TURN_MS_MAX) : 0;
+    return { id: this.#id, isRerun: this.#conflicts > 0, waitedMs: 0, turnMs: this.#turnMs };
+  }
+
+  /** Returns whether a retry is left. */
+  afterConflict(): boolean {
+    return ++this.#conflicts <= this.#retriesMax;
   }
 }

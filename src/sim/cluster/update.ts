@@ -23,7 +23,7 @@ export interface UpdateDeps {
   readonly options: OperationOptions;
   /** Returns the value to write in this round, or undefined to delete the key. */
   readonly change: (round: number, siblings: readonly string[]) => string | undefined;
-  /** Draws the backoff. */
+  /** Draws the ID for its turns. */
   readonly random: Random;
   readonly clock: UpdateClock;
   /** Called once with the last operation. */
@@ -40,17 +40,19 @@ export class Update {
   readonly #rounds: ConflictRetries;
   readonly #deadlineAt: Instant;
   #round = 0;
+  #readAt: Instant = 0;
 
   constructor(deps: UpdateDeps) {
     const { options, clock } = deps;
     const { retries = 0, timeoutMs = 0 } = options;
     this.#deps = deps;
-    this.#rounds = new ConflictRetries(retries);
+    this.#rounds = new ConflictRetries(retries, deps.random.fraction());
     this.#deadlineAt = timeoutMs === 0 ? Infinity : clock.now + timeoutMs;
   }
 
   start(): void {
     const { client, key } = this.#deps;
+    this.#readAt = this.#deps.clock.now;
     const read = client.get(key, { ...this.#options(), withHiddenSiblings: true });
     this.#whenDone(read, () => {
       if (read.entry.status === "ok") this.#write(read);
@@ -80,18 +82,18 @@ export class Update {
       context: EMPTY_BYTES,
       ttlMs: 0,
     } as const;
-    const batch = encodeAtomicBatch({ checks: [{ key: entry.key, version }], items: [item] });
+    const turn = this.#rounds.afterRun(this.#deps.clock.now - this.#readAt);
+    const batch = encodeAtomicBatch({ checks: [{ key: entry.key, version }], items: [item], turn });
     const options = { ...this.#options(), context: read.context };
     const sent = client.writeForUpdate(key, value, { batch, expectedValues }, options);
     this.#whenDone(sent, () => this.#onWritten(sent));
   }
 
   #onWritten(write: ClientOperation): void {
-    const { clock, random, onDone } = this.#deps;
+    const { clock, onDone } = this.#deps;
     if (write.entry.code !== "CONFLICT") return onDone(write);
-    const wait = this.#rounds.afterConflict(random.fraction());
-    if (wait === undefined) return onDone(write);
-    clock.after(wait === "now" ? 0 : wait, () => (this.#isExpired ? onDone(write) : this.start()));
+    if (!this.#rounds.afterConflict()) return onDone(write);
+    clock.after(0, () => (this.#isExpired ? onDone(write) : this.start()));
   }
 
   /** True if the client is closed or the update's deadline has passed. */

@@ -6,7 +6,7 @@
  *                                       └─▶ CONFLICT, with the versions and values that it found
  *
  * The checks and the local commit happen in one step, so the batches of one coordinator are serial
- * without a lock or a queue.
+ * without a lock. The batches of transactions also take turns (`turns.ts`), so that none starves.
  *
  * Mutations run on views of their keys. A put or delete replaces the same versions as it would
  * alone (`value-plan.ts`), except that a put without a context replaces all values of a key that
@@ -58,6 +58,7 @@ import {
 import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
 import { queryOutcome } from "./read-outcomes.ts";
+import { TurnWait } from "./turns.ts";
 import {
   clearsChunks,
   isOverwrite,
@@ -78,6 +79,7 @@ export class BatchPlan implements Plan {
   /** All keys that the batch reads or writes, without the prefixes of its ranges. */
   readonly #keys: readonly Key[];
   readonly #writes: readonly Key[];
+  readonly #turn: TurnWait | undefined;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     const batch = openBatch(env, admitted);
@@ -91,6 +93,7 @@ export class BatchPlan implements Plan {
       ...new Set([...itemKeys, ...this.#checkedKeys, ...(preview ? [preview.key] : [])]),
     ];
     this.#writes = preview === undefined ? [...itemKeys] : [];
+    this.#turn = this.#batch.turn && new TurnWait(env, this.#batch.turn);
   }
 
   reads(_now: Instant, write: PlannedWrite): Reads {
@@ -118,7 +121,7 @@ export class BatchPlan implements Plan {
     return this.#writes;
   }
 
-  run(now: Instant, write: PlannedWrite): Commit | Outcome {
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     const { env, admitted } = write;
     const problem = this.#invalid ?? this.#checkRowBytes(write);
     if (problem !== undefined) return problem;
@@ -135,6 +138,10 @@ export class BatchPlan implements Plan {
       views.set(key, opened);
     }
     const conflict = this.check(write, views);
+    if (this.#turn !== undefined && (conflict === undefined || conflict.code === "CONFLICT")) {
+      const answer = this.#turn.ask(now, write, this.#writes, conflict ? this.#batch.checks : []);
+      if (answer !== "go") return answer;
+    }
     if (conflict !== undefined) return conflict;
 
     const existed = new Map<OpenedItem, boolean>();
@@ -148,6 +155,14 @@ export class BatchPlan implements Plan {
     if (preview === undefined) return this.#commit(write, draft, views, existed);
     env.sizeLimits.onUse(now, preview.key);
     return previewOutcome(write, views.get(preview.key)!.view, preview.query);
+  }
+
+  onCommitted(now: Instant): void {
+    this.#turn?.end(now);
+  }
+
+  end(now: Instant): void {
+    this.#turn?.end(now);
   }
 
   /** Returns a failure unless all checks hold. */

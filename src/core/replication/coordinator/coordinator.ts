@@ -64,7 +64,7 @@ import { MutationPlan } from "./mutation-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
-import { ProgramQueues } from "./program-queues.ts";
+import { PlanQueues } from "./plan-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
@@ -84,6 +84,7 @@ import { SilentPeers } from "./silence.ts";
 import { StalledWrite } from "./stalled-write.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
+import { Turns } from "./turns.ts";
 import { UniquePlan } from "./unique-plan.ts";
 import { ValuePlan } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
@@ -104,6 +105,7 @@ export interface CoordinatorDeps extends Omit<
   | "openKeys"
   | "programs"
   | "silence"
+  | "turns"
   | "nextId"
   | "startPart"
   | "close"
@@ -148,8 +150,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
   readonly openKeys: OpenKeys = new OpenKeys();
-  readonly programs: ProgramQueues = new ProgramQueues();
   readonly silence: SilentPeers = new SilentPeers(this);
+  readonly programs: PlanQueues = new PlanQueues();
+  readonly turns: Turns = new Turns();
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;

@@ -30,7 +30,8 @@ import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { LocalRoles } from "../../protocol/coordinator-role.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
-import type { ProgramQueues } from "./program-queues.ts";
+import type { PlanQueues } from "./plan-queues.ts";
+import type { Turns } from "./turns.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -268,7 +269,8 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
   readonly openKeys: OpenKeys;
-  readonly programs: ProgramQueues;
+  readonly programs: PlanQueues;
+  readonly turns: Turns;
   gcEpoch(): number;
   nextId(): number;
   /**

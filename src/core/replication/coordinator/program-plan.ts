@@ -1,7 +1,7 @@
 /**
  * The plan of a transaction: a program that reads and writes the keys of one slot or of one
  * unsharded bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
- * after the earlier programs that use one of its keys (`program-queues.ts`).
+ * after the earlier programs that use one of its keys (`plan-queues.ts`).
  *
  *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
  *                   ▲           └─ a used key has changed ─┐
@@ -24,7 +24,7 @@ import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts"
 import { emptyReceipt } from "./operation.ts";
 import { type PlannedWrite, type Commit, onceVisible, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
-import type { ProgramQueues, QueuedProgram } from "./program-queues.ts";
+import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
 import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
 
 /** The failure of every step after the run has become useless. The program then runs again. */
@@ -53,13 +53,13 @@ class Run {
 
 export class ProgramPlan implements Plan {
   readonly isIsolated = true;
-  readonly #queues: ProgramQueues;
+  readonly #queues: PlanQueues;
   /** These two are set from the first call of `run` until the program commits or ends. */
   #write: PlannedWrite | undefined = undefined;
-  #queued: QueuedProgram | undefined = undefined;
+  #queued: QueuedPlan | undefined = undefined;
   #run: Run | undefined = undefined;
 
-  constructor(queues: ProgramQueues) {
+  constructor(queues: PlanQueues) {
     this.#queues = queues;
   }
 
