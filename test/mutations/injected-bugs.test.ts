@@ -46,6 +46,7 @@ test("every checker has an injected bug to find", () => {
     hasEviction: true,
     hasJournal: true,
     hasIndexes: true,
+    hasSingleFaults: true,
   };
   const factories = [false, true].flatMap((isLinearizable) =>
     checkersFor({ ...features, isLinearizable }),
