@@ -88,6 +88,10 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     return lookup;
   }
 
+  get callLimits(): RemoteOptions {
+    return this.limits;
+  }
+
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const rejection = this.#requests.rejection(request);
     if (rejection !== undefined) return this.#requests.reject(settle, rejection);

@@ -256,52 +256,18 @@ test("remote client: a canceled request never settles, and closing settles the o
   await cluster.stop();
 });
 
-test("remote client: excess or oversized requests are rejected locally and asynchronously", async () => {
+test("remote client: oversized or invalid requests are rejected locally", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, {
     ...QUICK,
-    inFlightMax: 2,
     valueBytesMax: 1_000,
   });
-  const outcomes: string[] = [];
-  for (let number = 0; number < 4; number++) {
-    client.submit(clientRequest({ operation: "get", key: keyOf("test", "a") }), (outcome) =>
-      outcomes.push(outcome.kind === "failed" ? outcome.code : outcome.kind),
-    );
-  }
-  assert.deepEqual(outcomes, []);
-  await until("settled", () => outcomes.length === 4);
-  assert.deepEqual(outcomes.toSorted(inOrder), [
-    "OVERLOADED",
-    "OVERLOADED",
-    "not-found",
-    "not-found",
-  ]);
   const key = keyOf("test", "a");
   const large = await done(client, { operation: "put", key, value: new Uint8Array(1_001) });
   assert.ok(large.kind === "failed");
   assert.deepEqual([large.code, large.needed, large.got], ["VALUE_TOO_LARGE", 1_000, 1_001]);
   const odd = await done(client, { operation: "get", key, r: -1 });
   assert.equal(odd.kind === "failed" && odd.code, "INVALID_REQUEST");
-  await client.close();
-  await cluster.stop();
-});
-
-test("remote client: in-flight bytes are limited, but a single request is always admitted", async () => {
-  const cluster = await LocalCluster.start({ count: 1 });
-  const client = await RemoteClient.connect(cluster.addresses, {
-    ...QUICK,
-    inFlightBytesMax: 100_000,
-  });
-  const key = keyOf("test", "a");
-  const putOf = (bytes: number): Promise<CallOutcome> =>
-    done(client, { operation: "put", key, value: new Uint8Array(bytes) });
-  const kinds = await Promise.all([putOf(60_000), putOf(60_000), putOf(10_000)]);
-  assert.deepEqual(
-    kinds.map((outcome) => (outcome.kind === "failed" ? outcome.code : outcome.kind)),
-    ["stored", "OVERLOADED", "stored"],
-  );
-  assert.equal((await putOf(200_000)).kind, "stored");
   await client.close();
   await cluster.stop();
 });

@@ -1,6 +1,6 @@
 /**
  * Connects CLI commands to a cluster. A command uses one remote client for its whole run, and a
- * request is retried once if that is safe.
+ * request is retried twice if that is safe.
  */
 import { ConnectError } from "../../client/remote/connect-error.ts";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -77,12 +77,14 @@ async function connectWithDevPeers(
 
 /** All requests of a command share one retry budget. */
 const RETRY_BUDGET = retryBudget();
+/** A command on one key outlasts a failover, but reports an outage at once. */
+const RETRIES = 2;
 
 /** Rejects with a GrammeError if the request fails. */
 export function sendRequest(
   client: RemoteClient,
   request: ClientRequest,
-  options: Pick<AnyOptions, "retries"> = {},
+  options: Pick<AnyOptions, "retries"> = { retries: RETRIES },
 ): Promise<SuccessOutcome> {
   return new Promise((resolve, reject) => {
     const caller = { read: (done: SuccessOutcome) => done, resolve, reject };

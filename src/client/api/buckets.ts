@@ -16,6 +16,7 @@ import { closed } from "../request/call.ts";
 import { checkNames, invalidOption } from "../request/call-options.ts";
 import { type Codec, withReadBack } from "../request/codec.ts";
 import type { RequestBackend } from "../request/backend.ts";
+import { CallQueue } from "../request/call-queue.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
@@ -104,9 +105,10 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#scope.isClosed = true;
-    const { journals, backend } = this.#scope;
+    const { journals, backend, queue } = this.#scope;
+    const close = (): Promise<void> => queue.whenEmpty(() => backend.close());
     // Named consumers commit their cursors first.
-    this.#closing ??= journals?.feeds.close().then(() => backend.close()) ?? backend.close();
+    this.#closing ??= journals?.feeds.close().then(close) ?? close();
     return this.#closing;
   }
 
@@ -125,6 +127,7 @@ export class OpenStoreScope implements StoreScope {
   readonly backend: RequestBackend;
   readonly ownersOf: (key: Key) => readonly string[];
   readonly retryBudget: RatioBudget = retryBudget();
+  readonly queue: CallQueue;
   readonly updates: KeyQueue;
   readonly pages: KeyPages | undefined;
   readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
@@ -144,6 +147,7 @@ export class OpenStoreScope implements StoreScope {
   ) {
     this.backend = backend;
     this.ownersOf = ownersOf;
+    this.queue = new CallQueue(backend.callLimits, backend.clock);
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
     this.journals = rows && { rows, feeds: new OpenFeeds() };

@@ -38,7 +38,6 @@ import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { OVERLOADED_RETRY_MS } from "./admission.ts";
 import type { CallResponse } from "./call-table.ts";
 import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
@@ -50,6 +49,8 @@ import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-tabl
 import { SilenceDetector } from "./silence-detector.ts";
 import { withTimeout } from "./with-timeout.ts";
 
+/** Roughly the time that a saturated connection needs to send some requests. */
+const OVERLOADED_RETRY_MS = 50;
 /** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 
@@ -127,10 +128,16 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     return Date.now() + this.#clockOffsetMs;
   }
 
+  get callLimits(): RemoteOptions {
+    return this.limits;
+  }
+
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const now = performance.now();
+    // A sole request is never dropped, so that a waiting call notices the end of an overload.
+    const draw = this.#requests.isEmpty ? drawHighest : Math.random;
     const rejection =
-      this.#requests.rejection(request) ?? this.#throttle.rejection(now, Math.random);
+      this.#requests.rejection(request) ?? this.#throttle.rejection(now, draw);
     if (rejection !== undefined) return this.#requests.reject(settle, rejection);
     const pending = this.#requests.add(request, settle, undefined, now);
     this.#dispatch(pending, undefined, now);
@@ -475,6 +482,10 @@ export async function clientSocketEnv(
   const security = tls ? await clientSecurity(tls) : node?.security;
   const auth = node?.auth ?? { isNode: false, token };
   return { tick: new Tick(), pool: new WriterPool(), security, auth };
+}
+
+function drawHighest(): number {
+  return 1 - Number.EPSILON;
 }
 
 function parseSeed(text: string): Address {

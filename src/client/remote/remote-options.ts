@@ -3,6 +3,7 @@ import { REGION_PATTERN } from "../../core/model/ring/regions.ts";
 import { tokenName } from "../../net/auth/token.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { invalidOption } from "../request/call-options.ts";
+import { DEFAULT_CALL_LIMITS } from "../request/call-queue.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
 /** Options for {@link connect} and `open({ cluster })`. Each one can be omitted. */
@@ -30,12 +31,9 @@ export interface RemoteOptions {
   readonly handshakeTimeoutMs: number;
   /** The time limit for each attempt of a call without `timeoutMs`. The default is 1,000. */
   readonly requestTimeoutMs: number;
-  /**
-   * The maximum number of pending requests, beyond which calls fail with `OVERLOADED`. The default
-   * is 65,536.
-   */
+  /** The maximum number of calls that run at once. Others wait. The default is 1,024. */
   readonly inFlightMax: number;
-  /** The maximum total size of pending keys, values and contexts. The default is 256 MiB. */
+  /** The maximum total size of running and waiting calls. The default is 256 MiB. */
   readonly inFlightBytesMax: number;
   /** The largest value that the client sends. The default is 16 MiB. Nodes have their own limit. */
   readonly valueBytesMax: number;
@@ -56,8 +54,7 @@ export const DEFAULT_REMOTE_OPTIONS: RemoteOptions = {
   connectTimeoutMs: 5_000,
   handshakeTimeoutMs: 5_000,
   requestTimeoutMs: 1_000,
-  inFlightMax: 65_536,
-  inFlightBytesMax: 256 * MIB,
+  ...DEFAULT_CALL_LIMITS,
   valueBytesMax: 16 * MIB,
   frameBytesMax: 256 * MIB,
   reconnectDelayMsMin: 50,

@@ -1,5 +1,5 @@
 /**
- * Tracks a client's requests from `submit` to their outcome: ids, admission limits, deadlines and
+ * Tracks a client's requests from `submit` to their outcome: ids, deadlines and
  * callbacks. The owner of the table chooses the connection for each request.
  *
  * All deadlines share one wheel and one timer. A deadline is slightly later than the timeout sent
@@ -22,6 +22,7 @@ import {
   lostResponse,
   unavailable,
 } from "../../core/retry/call-outcome.ts";
+import { excessValueBytes } from "../../core/protocol/value-size.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
@@ -29,7 +30,6 @@ import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import type { OutcomeCallback } from "../request/backend.ts";
-import { ClientAdmission } from "./admission.ts";
 import type { Connection } from "./connection.ts";
 import type { RemoteOptions } from "./remote-options.ts";
 
@@ -102,7 +102,6 @@ export class RequestTable<Route = undefined> implements TickTask {
   readonly #limits: RemoteOptions;
   readonly #tick: Tick;
   readonly #onTimeout: TimeoutListener<Route> | undefined;
-  readonly #admission: ClientAdmission;
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
   readonly #pending: IdTable<PendingRequest<Route>> = new IdTable(0, REQUEST_ID_END);
   /** Requests for which no connection is ready. */
@@ -116,11 +115,10 @@ export class RequestTable<Route = undefined> implements TickTask {
     this.#limits = limits;
     this.#tick = tick;
     this.#onTimeout = onTimeout;
-    this.#admission = new ClientAdmission(limits);
   }
 
   get isEmpty(): boolean {
-    return this.#admission.isEmpty;
+    return this.#pending.size === 0;
   }
 
   get waitingCount(): number {
@@ -142,7 +140,12 @@ export class RequestTable<Route = undefined> implements TickTask {
 
   /** Returns the reason why this request cannot be added now, or undefined. */
   rejection(request: ClientRequest): CallOutcome | undefined {
-    return this.#isClosing ? unavailable(CLIENT_CLOSED) : this.#admission.rejection(request);
+    if (this.#isClosing) return { ...unavailable(CLIENT_CLOSED), isFinal: true };
+    const needed = this.#limits.valueBytesMax;
+    const got = excessValueBytes(request, needed);
+    if (got === undefined) return undefined;
+    const detail = `the value has ${got} bytes, but the client option valueBytesMax is ${needed}`;
+    return failed("VALUE_TOO_LARGE", detail, { needed, got });
   }
 
   /** Settles a request that was never added. Returns an id that can cancel the callback. */
@@ -162,7 +165,6 @@ export class RequestTable<Route = undefined> implements TickTask {
     const respondBy = now + (request.timeoutMs || this.#limits.requestTimeoutMs);
     const pending = new PendingRequest(id, request, settle, route, this, respondBy);
     this.#pending.set(id, pending);
-    this.#admission.add(request);
     this.wheel.set(pending.deadline, respondBy + GRACE_MS);
     this.#tick.schedule();
     return pending;
@@ -300,9 +302,8 @@ export class RequestTable<Route = undefined> implements TickTask {
     this.#pending.take(pending.id);
     if (pending.sentId !== pending.id) this.#pending.take(pending.sentId);
     this.#waiting.delete(pending);
-    this.#admission.remove(pending.request);
     this.wheel.cancel(pending.deadline);
-    if (this.#admission.isEmpty) this.#drain.finish();
+    if (this.isEmpty) this.#drain.finish();
   }
 
   #settleLater(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {

@@ -12,6 +12,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { LocalValue } from "../../core/protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
+import type { CallLimits } from "./call-queue.ts";
 import type { ClientClock } from "./clock.ts";
 
 export type OutcomeCallback = (outcome: CallOutcome) => void;
@@ -19,6 +20,8 @@ export type OutcomeCallback = (outcome: CallOutcome) => void;
 export interface RequestBackend {
   /** Set by a backend that runs in virtual time. */
   readonly clock?: ClientClock;
+  /** Set by a backend whose options limit the calls of its store. */
+  readonly callLimits?: CallLimits;
   /** Returns the cluster's wall time, as far as it is known. The default is `Date.now`. */
   wallMs?(): number | undefined;
   /** Returns the latest known layout. A Kademlia client has none. */

@@ -23,13 +23,14 @@ export interface CallOptions {
   /** Aborts the call with `ABORTED`. A write that was already sent may still be stored. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * The time limit in milliseconds for the whole call, including retries, at most 600,000. By
-   * default each attempt gets the request timeout of the client or the embedded node.
+   * The time limit in milliseconds for the whole call, including its queueing and retries, at most
+   * 600,000. By default a call is retried for 10 seconds, or for 2 if too few nodes are reachable.
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * The maximum number of retries after a failure that is safe to retry, from 0 to 100. The default
-   * is 1. It also limits how often `transaction` and `update` restart after a conflict, where the
+   * The maximum number of retries after a failure that is safe to retry, from 0 to 100. By default
+   * only time limits them.
+   * It also limits how often `transaction` and `update` restart after a conflict, where the
    * default is 100.
    */
   readonly retries?: number | undefined;
@@ -120,7 +121,6 @@ export interface ChangeOptions extends WriteOptions {}
 /** The union of all options, used for validation. */
 export type AnyOptions = DeleteOptions & PutOptions;
 
-export const RETRIES_DEFAULT = 1;
 const RETRIES_MAX = 100;
 const TIMEOUT_MS_MAX = 600_000;
 const COUNT_MAX = 16;

@@ -8,6 +8,7 @@ import { clientRequest } from "../../core/protocol/requests.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { AnyOptions } from "./call-options.ts";
 import type { SuccessOutcome, CallScope } from "./call.ts";
+import { CallQueue } from "./call-queue.ts";
 import { Call } from "./call.ts";
 import type { GrammeError } from "./gramme-error.ts";
 import { ScriptedBackend, NOT_FOUND, NO_QUORUM, STORED, UNKNOWN } from "./scripted-backend.test.ts";
@@ -50,13 +51,29 @@ test("call: rejects if reading the outcome throws", async () => {
   await assert.rejects(promise, /cannot be read/);
 });
 
-test("call: retries once by default and then reports the failure", async () => {
-  const twice = new ScriptedBackend((_request, index) => (index === 0 ? NO_QUORUM : NOT_FOUND));
-  assert.equal(await call(twice, GET), "not-found");
-  assert.equal(twice.requests.length, 2);
-  const never = new ScriptedBackend(() => NO_QUORUM);
-  await assert.rejects(call(never, GET), { code: "QUORUM_NOT_MET", needed: 2, got: 1 });
-  assert.equal(never.requests.length, 2);
+test("call: retries until it succeeds, and reports the failure at its deadline", async () => {
+  const late = new ScriptedBackend((_request, index) => (index < 5 ? NO_QUORUM : NOT_FOUND));
+  assert.equal(await call(late, GET), "not-found");
+  const failing = call(new ScriptedBackend(() => NO_QUORUM), { ...GET, timeoutMs: 50 });
+  await assert.rejects(failing, { code: "QUORUM_NOT_MET", needed: 2, got: 1 });
+});
+
+test("call: a queued call is not sent if it expires, is aborted or does not fit", async () => {
+  const backend = new ScriptedBackend((_request, index) => (index === 0 ? "silence" : STORED));
+  const queue = new CallQueue({ inFlightMax: 1, inFlightBytesMax: 10_000 });
+  const scope = { ...scopeFor(backend), queue };
+  const large = { ...PUT, value: new Uint8Array(10_000) };
+  const controller = new AbortController();
+  const { signal } = controller;
+  const aborted = [call(backend, PUT, { signal }, scope), call(backend, PUT, { signal }, scope)];
+  const last = call(backend, PUT, {}, scope);
+  await assert.rejects(call(backend, large, {}, scope), /OVERLOADED.*would exceed 10000 bytes/);
+  await assert.rejects(call(backend, { ...PUT, timeoutMs: 10 }, {}, scope), /OVERLOADED.*not sent/);
+  controller.abort();
+  await Promise.all(aborted.map((each) => assert.rejects(each, { code: "ABORTED" })));
+  assert.equal(await last, "stored");
+  assert.equal(backend.requests.length, 2);
+  assert.equal(await call(backend, large, {}, scope), "stored");
 });
 
 test("call: the retries option sets the number of retries", async () => {
@@ -70,7 +87,7 @@ test("call: the retries option sets the number of retries", async () => {
 test("call: stops retrying when the retry budget is empty, and reports that in the error", async () => {
   const backend = new ScriptedBackend(() => NO_QUORUM);
   const scope = scopeFor(backend);
-  const calls = Array.from({ length: 300 }, () => call(backend, GET, {}, scope).catch((e) => e));
+  const calls = Array.from({ length: 300 }, () => call(backend, GET, { retries: 1 }, scope).catch((e) => e));
   const errors = (await Promise.all(calls)) as GrammeError[];
   const throttleReason = errors.filter((error) => error.throttleReason === "retry-budget");
   // The budget is capped at 100 retries, and all deposits happen before the first failure.
@@ -102,7 +119,7 @@ test("call: does not retry a put after OUTCOME_UNKNOWN", async () => {
 test("call: a later failure does not hide an earlier OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? UNKNOWN : NO_QUORUM));
   const request = clientRequest({ operation: "delete", key: KEY, context: Uint8Array.of(1) });
-  await assert.rejects(call(backend, request), { code: "OUTCOME_UNKNOWN" });
+  await assert.rejects(call(backend, request, { retries: 1 }), { code: "OUTCOME_UNKNOWN" });
   assert.equal(backend.requests.length, 2);
 });
 

@@ -1,10 +1,10 @@
 /**
  * Runs one API request, including its retries, and settles the caller's promise.
  *
- *     start ─▶ backend ─▶ success ───────────────────────────▶ resolve
- *                    └──▶ failure ─ retryable, time left ─▶ wait ─▶ backend
- *                                 └─ otherwise ──────────────▶ reject
- *     signal aborted, at any time ───────────────────────────▶ reject
+ *     start ─▶ queue ─▶ backend ─▶ success ───────────────────────────▶ resolve
+ *                             └──▶ failure ─ retryable, time left ─▶ wait ─▶ backend
+ *                                          └─ otherwise ──────────────▶ reject
+ *     signal aborted, at any time ────────────────────────────────────▶ reject
  *
  * This is the hot path. A call allocates one promise (in its caller), this object and one callback.
  * It uses timers, listeners and the clock only if an option requires them or an attempt fails. The
@@ -17,9 +17,9 @@ import { Retries } from "../../core/retry/retries.ts";
 import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
-import { type ClientRequest, takesCallId, withCallId } from "../../core/protocol/requests.ts";
+import { type ClientRequest, takesCallId, withCallId, withEnvelope } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
-import { RETRIES_DEFAULT } from "./call-options.ts";
+import type { CallQueue, QueuedCall, Waiter } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
 import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
@@ -33,11 +33,11 @@ export interface CallScope {
   readonly backend: RequestBackend;
   /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
+  /** A gateway has no queue, because it limits the open requests of each connection. */
+  readonly queue?: CallQueue;
   readonly isClosed: boolean;
   /** The client for which a gateway makes the calls. */
   readonly client?: RequestClient | undefined;
-  /** OVERLOADED is then retried for a limited time, and not a limited number of times. */
-  readonly waitsForCapacity?: true;
   /** Whether the program opened this bucket without stating a mode. */
   usesDefaultMode?(bucket: string): boolean;
 }
@@ -58,7 +58,7 @@ export interface ResultHandler<T> {
 /** A resent request may reach another node, which may disagree again. */
 const MODE_CHANGES_MAX = 8;
 
-export class Call<T> {
+export class Call<T> implements QueuedCall {
   readonly #scope: CallScope;
   #request: ClientRequest;
   readonly #caller: ResultHandler<T>;
@@ -66,7 +66,9 @@ export class Call<T> {
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort: (() => void) | undefined;
   readonly #deadlineAt: number;
-  readonly #retriesMax: number;
+  readonly #retriesMax: number | undefined;
+  #waiter: Waiter | undefined = undefined;
+  #isAdmitted = false;
   #retries: Retries | undefined = undefined;
   #id = 0;
   #modeChanges = 0;
@@ -85,7 +87,7 @@ export class Call<T> {
     const traceparent = options.traceparent ?? activeTraceparent();
     this.#request = traceparent === undefined ? request : { ...request, traceparent };
     this.#caller = caller;
-    this.#retriesMax = options.retries ?? RETRIES_DEFAULT;
+    this.#retriesMax = options.retries;
     this.#deadlineAt =
       request.timeoutMs === 0 ? Infinity : clockOf(scope).now() + request.timeoutMs;
     this.#signal = options.signal;
@@ -99,15 +101,33 @@ export class Call<T> {
       if (this.#signal.aborted) return this.#caller.reject(aborted(this.#signal));
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
     }
-    this.#submitFirst();
+    const { queue } = this.#scope;
+    if (queue === undefined) this.#submitFirst(false);
+    else this.#waiter = queue.add(this, this.#request);
   }
 
-  #submitFirst(): void {
+  onAdmitted(hasWaited: boolean): void {
+    this.#waiter = undefined;
+    this.#isAdmitted = true;
+    // Calls may share a signal, whose listener for this call is about to run.
+    if (this.#signal?.aborted !== true) this.#submitFirst(hasWaited);
+  }
+
+  onRefused(failure: CallFailure): void {
+    this.#waiter = undefined;
+    this.#fail(failure);
+  }
+
+  /** The call ID is made only now, because a node refuses an old one. */
+  #submitFirst(hasWaited: boolean): void {
     if (takesCallId(this.#request)) {
       const call = newCallId(this.#wallMs, clockOf(this.#scope).random());
       this.#request = withCallId(this.#request, call);
     }
-    this.#submit(this.#request);
+    if (!hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
+    const { id, wallMs, forwarded } = this.#request;
+    const timeoutMs = Math.max(1, Math.floor(this.#deadlineAt - clockOf(this.#scope).now()));
+    this.#submit(withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded }));
   }
 
   get #wallMs(): number {
@@ -123,10 +143,8 @@ export class Call<T> {
     // The call was aborted while this outcome was queued.
     if (this.#isDone) return;
     const caller = this.#caller;
-    if (outcome.kind === "failed" && (outcome.code !== "CONFLICT" || !caller.readConflict)) {
-      return this.#onFailed(outcome);
-    }
-    this.#cleanUp();
+    if (outcome.kind === "failed" && !this.#isResult(outcome)) return this.#onFailed(outcome);
+    this.#cleanUp(true);
     try {
       if (outcome.kind === "failed") caller.resolve(caller.readConflict!(outcome.context));
       else caller.resolve(caller.read(outcome, this.#request));
@@ -134,6 +152,13 @@ export class Call<T> {
       this.#caller.reject(error);
     }
   };
+
+  /** A conflict that is not settled may have been caused by an earlier attempt of this call. */
+  #isResult({ code, isSettled }: CallFailure): boolean {
+    if (code !== "CONFLICT" || this.#caller.readConflict === undefined) return false;
+    if (isSettled === true || this.#request.call === undefined) return true;
+    return this.#retries?.failure.code !== "OUTCOME_UNKNOWN";
+  }
 
   /**
    * Resends a request in the node's mode. While a change of the mode spreads, either side may be
@@ -149,7 +174,7 @@ export class Call<T> {
     if (this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
     this.#request = { ...before, mode, call: undefined };
     this.#retries = undefined;
-    this.#submitFirst();
+    this.#submitFirst(true);
     return true;
   }
 
@@ -160,11 +185,10 @@ export class Call<T> {
       this.#retriesMax,
       this.#deadlineAt,
       this.#scope.retryBudget,
-      this.#scope.waitsForCapacity,
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
-    if (waitMs === undefined || this.#scope.isClosed) return this.#fail(retries);
+    if (waitMs === undefined || this.#scope.isClosed) return this.#fail(retries.failure);
     this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));
   }
 
@@ -172,25 +196,27 @@ export class Call<T> {
     this.#cancelRetry = undefined;
     const clock = clockOf(this.#scope);
     const request = retries.next(clock.now(), this.#wallMs, clock.random());
-    if (request === undefined || this.#scope.isClosed) return this.#fail(retries);
+    if (request === undefined || this.#scope.isClosed) return this.#fail(retries.failure);
     this.#submit(request);
   }
 
-  #fail({ failure }: Retries): void {
-    this.#cleanUp();
+  #fail(failure: CallFailure): void {
+    this.#cleanUp(failure.code === "CONFLICT");
     this.#caller.reject(toGrammeError(failure, this.#request));
   }
 
   #abort(): void {
-    if (this.#cancelRetry === undefined) this.#scope.backend.cancel(this.#id);
-    this.#cleanUp();
+    if (this.#waiter !== undefined) this.#scope.queue!.remove(this.#waiter);
+    else if (this.#cancelRetry === undefined) this.#scope.backend.cancel(this.#id);
+    this.#cleanUp(false);
     this.#caller.reject(aborted(this.#signal!));
   }
 
-  #cleanUp(): void {
+  #cleanUp(wasServed: boolean): void {
     this.#isDone = true;
     this.#cancelRetry?.();
     this.#signal?.removeEventListener("abort", this.#onAbort!);
+    if (this.#isAdmitted) this.#scope.queue!.finish(this.#request, wasServed);
   }
 }
 

@@ -17,6 +17,8 @@ export interface CallFailure extends Failed {
   readonly throttled?: ThrottleReason;
   /** The connection to the node was lost. The failure does not indicate overload. */
   readonly isConnectionLoss?: true;
+  /** The backend in this process has refused the request, and the call must not wait for it. */
+  readonly isFinal?: true;
 }
 
 export type CallOutcome = Exclude<Outcome, Failed> | CallFailure;

@@ -5,7 +5,7 @@ import { COLLECTION_BUSY_DETAIL, failed } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { keyOf } from "../model/ring/key.ts";
-import { asConnectionLoss, unavailable } from "./call-outcome.ts";
+import { asConnectionLoss, type CallFailure, unavailable } from "./call-outcome.ts";
 import { isRetryable, Retries, retryBudget } from "./retries.ts";
 
 const KEY = keyOf("users", "ada@example.com");
@@ -131,16 +131,25 @@ test("retries: a linearizable write is not retried after an unknown outcome", ()
   assert.equal(isRetryable("OUTCOME_UNKNOWN", request), false);
 });
 
-test("retries: a caller that waits for capacity retries OVERLOADED for a limited time", () => {
-  const lastRetryAt = (detail: string, deadlineAt: number): number => {
-    const retries = new Retries(GET, 0, deadlineAt, retryBudget(), true);
+test("retries: without a count, a call is retried until its deadline", () => {
+  const secondsOf = (request: ClientRequest, failure: CallFailure): number => {
+    const retries = new Retries(request, undefined, request.timeoutMs || Infinity, retryBudget());
     for (let now = 0; ;) {
-      const waitMs = retries.waitMsAfter(failed("OVERLOADED", detail), now, 0.5);
+      const waitMs = retries.waitMsAfter(failure, now, 0.1);
       if (waitMs === undefined) return Math.round(now / 1_000);
       now += waitMs;
     }
   };
-  assert.equal(lastRetryAt("too many requests", Infinity), 10);
-  assert.equal(lastRetryAt(COLLECTION_BUSY_DETAIL, Infinity), 300);
-  assert.equal(lastRetryAt(COLLECTION_BUSY_DETAIL, 3_000), 3);
+  const write = { ...DELETE, call: { timeMs: 1, nonce: 1, isResent: false } };
+  const loading = failed("OVERLOADED", COLLECTION_BUSY_DETAIL);
+  assert.equal(secondsOf(GET, failed("OVERLOADED", "too many requests")), 10);
+  assert.equal(secondsOf(write, UNKNOWN), 10);
+  assert.equal(secondsOf(GET, UNAVAILABLE), 2);
+  assert.equal(secondsOf(GET, loading), 300);
+  assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, UNAVAILABLE), 29);
+  assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, loading), 29);
+  assert.equal(secondsOf({ ...write, timeoutMs: 30_000 }, UNKNOWN), 30);
+  assert.equal(secondsOf(GET, failed("DAMAGED", "no intact copy")), 0);
+  assert.equal(secondsOf(GET, { ...UNAVAILABLE, isFinal: true }), 0);
+  assert.equal(secondsOf(write, { ...UNKNOWN, isSettled: true }), 0);
 });

@@ -1,22 +1,21 @@
 /**
  * The client's retry policy: whether to retry a failed request, and after which delay.
  *
- *     failure ─▶ retryable, and retries, time and budget remain ─▶ waitMsAfter ─▶ next ─▶ resend
+ *     failure ─▶ retryable, and the deadline leaves enough time ─▶ waitMsAfter ─▶ next ─▶ resend
  *        └────── otherwise ───────────────────────────────────────────────────────────▶ failure
  *
  * The policy performs no I/O, so the client library and the simulator run the same code. It is
  * created at the first failure, so a successful call does not pay for it.
  *
- * The delay is the node's `retryAfterMs` plus exponential backoff with full jitter, which keeps
- * clients that failed together from retrying together. All calls of a client share one budget,
- * which limits retries to 10% of requests. One retry per call after a lost connection is exempt,
- * because a single node failure can fail far more pending requests than the budget holds.
+ * The delay is the node's `retryAfterMs` plus a growing backoff with full jitter, which keeps
+ * clients that failed together from retrying together.
+ *
+ * All calls of a client share a budget of retries for 10% of its requests. Beyond it, a call backs
+ * off further from an overloaded node, and a call with a retry count fails. One retry per call
+ * after a lost connection is exempt, because one node failure can fail very many requests.
  *
  * A write with a call ID is resent with that ID while its outcome is unknown. After a failure that
  * rules out any effect of the call, it starts again with a new ID.
- *
- * A caller that waits for capacity, which is the Redis gateway, retries OVERLOADED for a limited
- * time instead. It stops reading from its clients meanwhile, so these retries need no budget.
  */
 import { decodeAtomicBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
@@ -32,12 +31,23 @@ const BACKOFF_MS_MAX = 1_000;
 /** The budget allows retries for this fraction of requests, with bursts of up to `RETRY_BURST`. */
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
+const OVER_BUDGET_BACKOFF_MS = 250;
 /** A call ID that is refused for its time is replaced this often without counting as a retry. */
 const RENEWALS_MAX = 2;
-/** The limits for a caller that waits for capacity. A large collection can take minutes to load. */
-const CAPACITY_WAIT_MS_MAX = 10_000;
+/** How long a call without a timeout is retried after its first failure. */
+export const DEADLINE_MS_DEFAULT = 10_000;
+/** A failover is much shorter, so nodes that are missing for this long are reported. */
+const OUTAGE_MS = 2_000;
+/** A large collection can take minutes to load. */
 const COLLECTION_WAIT_MS_MAX = 300_000;
-const CAPACITY_BACKOFF_MS_MAX = 100;
+/** The backoff lengthens a call by at most this fraction of the time that it has been failing. */
+const BACKOFF_RATIO = 1 / 4;
+const ATTEMPT_MS = 1_000;
+
+/** How late in its timeout a call may start an attempt. A later one risks an unknown outcome. */
+export function lastStartMs(timeoutMs: number): number {
+  return timeoutMs - Math.min(ATTEMPT_MS, timeoutMs / 2);
+}
 
 /** Creates a client's retry budget. Each request adds to it and each retry draws from it. */
 export function retryBudget(): RatioBudget {
@@ -48,31 +58,25 @@ export class Retries {
   readonly #request: ClientRequest;
   readonly #deadlineAt: Instant;
   readonly #budget: RatioBudget;
-  readonly #waitsForCapacity: boolean;
-  #firstOverloadedAt: Instant | undefined = undefined;
+  readonly #retriesMax: number | undefined;
+  #firstFailedAt: Instant | undefined = undefined;
+  #outageSince: Instant | undefined = undefined;
   #call: CallId | undefined;
-  #retriesLeft: number;
-  #renewalsLeft = RENEWALS_MAX;
+  #retries = 0;
   #wasLost = false;
   #isThrottled = false;
-  #backoffMs = BACKOFF_MS_INITIAL;
+  #renewalsLeft = RENEWALS_MAX;
   #failure: CallFailure | undefined = undefined;
 
   /**
    * If the call has no timeout, `deadlineAt` is Infinity and each attempt uses the node's default.
+   * `retriesMax` replaces the default deadline.
    */
-  constructor(
-    request: ClientRequest,
-    retries: number,
-    deadlineAt: Instant,
-    budget: RatioBudget,
-    waitsForCapacity = false,
-  ) {
-    this.#waitsForCapacity = waitsForCapacity;
+  constructor(request: ClientRequest, retriesMax: number | undefined, deadlineAt: Instant, budget: RatioBudget) {
     this.#budget = budget;
     this.#request = request;
     this.#call = request.call;
-    this.#retriesLeft = retries;
+    this.#retriesMax = retriesMax;
     this.#deadlineAt = deadlineAt;
   }
 
@@ -84,18 +88,12 @@ export class Retries {
     this.#recordFailure(failure);
     const needsNewId = this.#call !== undefined && this.#failure!.code === "STALE_CALL";
     if (needsNewId && this.#renewalsLeft-- > 0) return 0;
-    if (this.#waitsForCapacity && failure.code === "OVERLOADED") {
-      return this.#waitMsForCapacity(failure, now, fraction);
-    }
-    const waitMs = failure.retryAfterMs + fraction * this.#backoffMs;
-    const hasTime = now + waitMs + 1 <= this.#deadlineAt;
-    if (this.#retriesLeft === 0 || !hasTime || !this.#mayRetry(failure)) {
-      return undefined;
-    }
-    this.#isThrottled = !this.#isExemptFromBudget(failure) && !this.#budget.take();
-    if (this.#isThrottled) return undefined;
-    this.#retriesLeft--;
-    this.#backoffMs = Math.min(BACKOFF_MS_MAX, 2 * this.#backoffMs);
+    if (this.#retries === this.#retriesMax || !this.#mayRetry(failure)) return undefined;
+    const waitMs =
+      this.#retriesMax === undefined
+        ? this.#waitMsWithinDeadline(failure, now, fraction)
+        : this.#waitMsWithinCount(failure, now, fraction);
+    if (waitMs !== undefined) this.#retries++;
     return waitMs;
   }
 
@@ -122,19 +120,39 @@ export class Retries {
     return this.#isThrottled ? { ...this.#failure, throttled: "retry-budget" } : this.#failure;
   }
 
-  #waitMsForCapacity({ detail }: CallFailure, now: Instant, fraction: number): number | undefined {
-    const since = (this.#firstOverloadedAt ??= now);
-    const limitMs = detail.includes(COLLECTION_BUSY_DETAIL)
-      ? COLLECTION_WAIT_MS_MAX
-      : CAPACITY_WAIT_MS_MAX;
-    const endsAt = this.#deadlineAt === Infinity ? since + limitMs : this.#deadlineAt;
-    const waitMs =
-      1 + fraction * Math.min(CAPACITY_BACKOFF_MS_MAX, BACKOFF_MS_INITIAL + now - since);
-    return now + waitMs + 1 <= endsAt ? waitMs : undefined;
+  #waitMsWithinDeadline(failure: CallFailure, now: Instant, fraction: number): number | undefined {
+    const failingMs = now - (this.#firstFailedAt ??= now);
+    const isOverBudget = failure.code === "OVERLOADED" && !this.#budget.take();
+    const initialMs = isOverBudget ? OVER_BUDGET_BACKOFF_MS : BACKOFF_MS_INITIAL;
+    const backoffMs = Math.min(BACKOFF_MS_MAX, initialMs + failingMs * BACKOFF_RATIO);
+    const waitMs = failure.retryAfterMs + fraction * backoffMs;
+    return now + waitMs + 1 <= this.#startBy(failure, now) ? waitMs : undefined;
   }
 
-  #mayRetry({ code }: CallFailure): boolean {
-    if (code === "OUTCOME_UNKNOWN" && this.#call !== undefined) return true;
+  #waitMsWithinCount(failure: CallFailure, now: Instant, fraction: number): number | undefined {
+    const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_INITIAL * 2 ** this.#retries);
+    const waitMs = failure.retryAfterMs + fraction * backoffMs;
+    if (now + waitMs + 1 > this.#deadlineAt) return undefined;
+    this.#isThrottled = !this.#isExemptFromBudget(failure) && !this.#budget.take();
+    return this.#isThrottled ? undefined : waitMs;
+  }
+
+  /** Returns the latest time for the next attempt. */
+  #startBy({ code, detail }: CallFailure, now: Instant): Instant {
+    const isResend = this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN";
+    // One read repair either replaces a damaged row or finds no intact copy.
+    if (code === "DAMAGED" && this.#retries > 0 && !isResend) return now;
+    const { timeoutMs } = this.#request;
+    if (timeoutMs > 0) return this.#deadlineAt - (isResend ? 0 : timeoutMs - lastStartMs(timeoutMs));
+    const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
+    const endsAt = this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
+    this.#outageSince = isResend || code === "OVERLOADED" ? undefined : (this.#outageSince ?? now);
+    return Math.min(endsAt, (this.#outageSince ?? Infinity) + OUTAGE_MS);
+  }
+
+  #mayRetry({ code, isFinal, isSettled }: CallFailure): boolean {
+    if (isFinal === true) return false;
+    if (code === "OUTCOME_UNKNOWN" && this.#call !== undefined) return isSettled !== true;
     return isRetryable(code, this.#request);
   }
 

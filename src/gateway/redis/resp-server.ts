@@ -107,7 +107,6 @@ export class RespServer implements RespServerState {
         layout: () => node.host.layout(),
         close: () => node.host.close(),
       },
-      waitsForCapacity: true,
       usesDefaultMode: () => true,
       retryBudget: retryBudget(),
       isClosed: false,

@@ -67,6 +67,7 @@ import {
 } from "../../core/storage/engine.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
+import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
@@ -1022,9 +1023,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.emit(this.slowRequests.add(slow));
   }
 
-  #rejection(): Failed {
-    if (this.#stopped !== undefined) return stoppedOutcome(this.#stopped.reason);
-    return failed("UNAVAILABLE", "the node is shutting down", { needed: 1, got: 0 });
+  #rejection(): CallFailure {
+    const failure =
+      this.#stopped === undefined
+        ? unavailable("the node is shutting down")
+        : stoppedOutcome(this.#stopped.reason);
+    return { ...failure, isFinal: true };
   }
 
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {

@@ -30,8 +30,7 @@ import { toGrammeError } from "../../../client/request/gramme-error.ts";
 
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
-/** The gateway retries failures without an effect, because Redis applications rarely do. */
-const RETRY_OPTIONS: AnyOptions = { retries: 4 };
+const NO_OPTIONS: AnyOptions = {};
 
 export type GatewayHost = Pick<
   Host,
@@ -160,7 +159,7 @@ export class SessionKeyspace implements Keyspace {
     const request = isUnchanged ? original : { ...original, ...options, mode };
     const rejection = this.#session.checkRequest(request);
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
-    new Call(scope, request, RETRY_OPTIONS, caller, this.#session.client).start();
+    new Call(scope, request, NO_OPTIONS, caller, this.#session.client).start();
   }
 }
 
@@ -173,7 +172,7 @@ export function scopeFor(scope: CallScope, { mode }: { readonly mode: string }):
 export function sendRequest(
   scope: CallScope,
   request: ClientRequest,
-  options: AnyOptions = RETRY_OPTIONS,
+  options: AnyOptions = NO_OPTIONS,
 ): Promise<SuccessOutcome> {
   return new Promise((resolve, reject) => {
     new Call(scope, request, options, { read: (done) => done, resolve, reject }).start();

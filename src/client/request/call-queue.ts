@@ -1,0 +1,155 @@
+/**
+ * Limits the calls that a store runs at once. The others wait in order, up to a total size.
+ *
+ * A call keeps its place among the running ones while it retries. A burst or an overload therefore
+ * lengthens this queue, where a call has no effect, and not the queues of the nodes.
+ */
+import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../core/retry/retries.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
+
+export interface CallLimits {
+  readonly inFlightMax: number;
+  /** The limit for running and waiting calls together. A sole call may exceed it. */
+  readonly inFlightBytesMax: number;
+}
+
+export const DEFAULT_CALL_LIMITS: CallLimits = {
+  inFlightMax: 1_024,
+  inFlightBytesMax: 256 * 1024 * 1024,
+};
+
+/** Half of what a node admits by default. */
+const RUNNING_BYTES_MAX = 32 * 1024 * 1024;
+/** Roughly the memory of a call apart from its data. */
+const CALL_BYTES = 1_024;
+const RETRY_AFTER_MS = 100;
+
+export interface QueuedCall {
+  /** The call must `finish` later. */
+  onAdmitted(hasWaited: boolean): void;
+  onRefused(failure: Failed): void;
+}
+
+export interface Waiter {
+  readonly call: QueuedCall;
+  readonly request: ClientRequest;
+  readonly since: number;
+  cancelTimer: (() => void) | undefined;
+  previous: Waiter | undefined;
+  next: Waiter | undefined;
+}
+
+export class CallQueue {
+  readonly #limits: CallLimits;
+  readonly #clock: ClientClock;
+  #first: Waiter | undefined = undefined;
+  #last: Waiter | undefined = undefined;
+  #running = 0;
+  #runningBytes = 0;
+  #waitingBytes = 0;
+  #progressAt = Number.NEGATIVE_INFINITY;
+  #onEmpty: (() => void) | undefined = undefined;
+
+  constructor(limits: CallLimits = DEFAULT_CALL_LIMITS, clock: ClientClock = SYSTEM_CLOCK) {
+    this.#limits = limits;
+    this.#clock = clock;
+  }
+
+  /** Admits or refuses the call now, or returns its place in the queue. */
+  add(call: QueuedCall, request: ClientRequest): Waiter | undefined {
+    const { inFlightBytesMax } = this.#limits;
+    const total = this.#runningBytes + this.#waitingBytes + sizeOf(request);
+    if (total > inFlightBytesMax && this.#running > 0) call.onRefused(full(inFlightBytesMax, total));
+    else if (this.#first === undefined && this.#hasRoom) this.#admit(call, request, false);
+    else return this.#append(call, request);
+    return undefined;
+  }
+
+  remove(waiter: Waiter): void {
+    const { previous, next } = waiter;
+    if (previous === undefined) this.#first = next;
+    else previous.next = next;
+    if (next === undefined) this.#last = previous;
+    else next.previous = previous;
+    waiter.previous = waiter.next = undefined;
+    waiter.cancelTimer?.();
+    this.#waitingBytes -= sizeOf(waiter.request);
+    if (this.#first === undefined) this.#onEmpty?.();
+  }
+
+  /** Ends a running call. A call without a timeout keeps waiting while others are being served. */
+  finish(request: ClientRequest, wasServed: boolean): void {
+    this.#running--;
+    this.#runningBytes -= sizeOf(request);
+    if (this.#first === undefined) return;
+    const now = this.#clock.now();
+    if (wasServed) this.#progressAt = now;
+    while (this.#first !== undefined && this.#hasRoom) {
+      const waiter: Waiter = this.#first;
+      const { timeoutMs } = waiter.request;
+      const startBy =
+        timeoutMs === 0
+          ? Math.max(waiter.since, this.#progressAt) + DEADLINE_MS_DEFAULT
+          : waiter.since + lastStartMs(timeoutMs);
+      if (now > startBy) {
+        this.#expire(waiter);
+      } else {
+        this.remove(waiter);
+        this.#admit(waiter.call, waiter.request, true);
+      }
+    }
+  }
+
+  /** Runs `close` as soon as no call waits. */
+  async whenEmpty(close: () => Promise<void>): Promise<void> {
+    if (this.#first !== undefined) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
+    return close();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#running < this.#limits.inFlightMax && this.#runningBytes < RUNNING_BYTES_MAX;
+  }
+
+  #admit(call: QueuedCall, request: ClientRequest, hasWaited: boolean): void {
+    this.#running++;
+    this.#runningBytes += sizeOf(request);
+    call.onAdmitted(hasWaited);
+  }
+
+  #append(call: QueuedCall, request: ClientRequest): Waiter {
+    const previous = this.#last;
+    const since = this.#clock.now();
+    const waiter: Waiter = { call, request, since, cancelTimer: undefined, previous, next: undefined };
+    if (previous === undefined) this.#first = waiter;
+    else previous.next = waiter;
+    this.#last = waiter;
+    this.#waitingBytes += sizeOf(request);
+    if (request.timeoutMs > 0) {
+      const waitMs = lastStartMs(request.timeoutMs);
+      waiter.cancelTimer = this.#clock.after(waitMs, () => this.#expire(waiter));
+    }
+    return waiter;
+  }
+
+  #expire(waiter: Waiter): void {
+    this.remove(waiter);
+    waiter.call.onRefused(EXPIRED);
+  }
+}
+
+const EXPIRED = failed(
+  "OVERLOADED",
+  "the call was not sent, because it waited too long for earlier calls of this store",
+  { retryAfterMs: RETRY_AFTER_MS },
+);
+
+function full(needed: number, got: number): Failed {
+  const detail = `the pending calls of this store would exceed ${needed} bytes (inFlightBytesMax)`;
+  return failed("OVERLOADED", detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });
+}
+
+function sizeOf({ key, value, context }: ClientRequest): number {
+  return CALL_BYTES + key.length + value.length + context.length;
+}
