@@ -36,6 +36,7 @@ import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchImport, formatImport } from "./import.ts";
 import { benchCache, formatCache } from "./cache.ts";
 import { benchContention } from "./contention.ts";
+import { benchOverload, formatOverload } from "./overload.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchWorkers, formatWorkers } from "./workers.ts";
@@ -170,6 +171,9 @@ switch (name) {
   case "contention":
     for await (const line of benchContention()) console.log(line);
     break;
+  case "overload":
+    await overload();
+    break;
   case "updates":
     await updates();
     break;
@@ -181,7 +185,7 @@ switch (name) {
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
-        "contention, lua, micro or simulation",
+        "contention, overload, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -340,6 +344,12 @@ async function jobs(): Promise<void> {
   const cells = await benchJobs(rounds().rounds, values["cpu-prof"], values.baseline);
   console.log(formatJobs(cells));
   record("jobs", cells);
+}
+
+async function overload(): Promise<void> {
+  const result = await benchOverload(positive("seconds", values.seconds ?? "5"));
+  console.log(formatOverload(result));
+  record("overload", [result]);
 }
 
 async function updates(): Promise<void> {

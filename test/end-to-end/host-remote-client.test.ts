@@ -14,7 +14,6 @@ import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { FakeNode } from "../support/fake-node.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";

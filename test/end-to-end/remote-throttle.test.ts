@@ -23,15 +23,16 @@ test("remote client: throttles requests to a node that rejects them all, and rep
   });
   const client = await RemoteClient.connect([full.address]);
   const outcomes: CallOutcome[] = [];
-  for (let count = 0; count < 200; count++) {
-    outcomes.push(await new Promise((resolve) => client.submit(GET, resolve)));
+  const send = (): Promise<CallOutcome> => new Promise((resolve) => client.submit(GET, resolve));
+  for (let count = 0; count < 20; count++) {
+    outcomes.push(...(await Promise.all(Array.from({ length: 10 }, send))));
   }
   assert.ok(outcomes.every((each) => each.kind === "failed" && each.code === "OVERLOADED"));
   const kept = outcomes.filter((each) => each.kind === "failed" && each.throttled === "throttle");
   const asked = full.received.filter(({ kind }) => kind === "forward-request").length;
   assert.equal(asked + kept.length, 200);
-  // After n rejections a request is sent with probability 1 / (n + 1): about six of 200.
-  assert.ok(asked >= 1 && asked < 40, `${asked} were sent`);
+  // The first ten are sent, the first of each later ten, and about three of the other 171.
+  assert.ok(asked >= 29 && asked < 60, `${asked} were sent`);
   await client.close();
   await full.stop();
 });

@@ -186,10 +186,10 @@ test("getMany: preserves the order and returns undefined for missing keys", asyn
 test("getMany: the timeout covers the whole call", async () => {
   const { bucket, backend } = createBucket(() => "silence");
   const keys = Array.from({ length: CONCURRENCY_MAX + 1 }, (_, index) => `k${index}`);
-  void bucket.getMany(keys, { timeoutMs: 50 });
+  void bucket.getMany(keys, { timeoutMs: 5_000 });
   await new Promise(setImmediate);
   assert.equal(backend.requests.length, CONCURRENCY_MAX);
-  for (const { timeoutMs } of backend.requests) assert.ok(timeoutMs > 0 && timeoutMs <= 50);
+  for (const { timeoutMs } of backend.requests) assert.ok(timeoutMs > 0 && timeoutMs <= 5_000);
 });
 
 test("ownersOf lists the replicas in preference order, and fullKey prefixes the bucket", () => {

@@ -136,8 +136,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     const now = performance.now();
     // A sole request is never dropped, so that a waiting call notices the end of an overload.
     const draw = this.#requests.isEmpty ? drawHighest : Math.random;
-    const rejection =
-      this.#requests.rejection(request) ?? this.#throttle.rejection(now, draw);
+    const rejection = this.#requests.rejection(request) ?? this.#throttle.rejection(now, draw);
     if (rejection !== undefined) return this.#requests.reject(settle, rejection);
     const pending = this.#requests.add(request, settle, undefined, now);
     this.#dispatch(pending, undefined, now);

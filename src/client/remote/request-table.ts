@@ -49,7 +49,7 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
   readonly route: Route;
   readonly deadline: Deadline = new Deadline(this);
   /** The time by which the node should respond. */
-  readonly respondBy: number;
+  respondBy: number;
   /**
    * The connection on which the request may have taken effect. It is unset if the request was never
    * sent or was rejected, which decides the outcome of a write after a timeout.
@@ -106,6 +106,8 @@ export class RequestTable<Route = undefined> implements TickTask {
   readonly #pending: IdTable<PendingRequest<Route>> = new IdTable(0, REQUEST_ID_END);
   /** Requests for which no connection is ready. */
   readonly #waiting: Set<PendingRequest<Route>> = new Set();
+  /** The requests of this tick, which have no deadline yet. */
+  readonly #added: PendingRequest<Route>[] = [];
   readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   #isClosing = false;
@@ -165,7 +167,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const respondBy = now + (request.timeoutMs || this.#limits.requestTimeoutMs);
     const pending = new PendingRequest(id, request, settle, route, this, respondBy);
     this.#pending.set(id, pending);
-    this.wheel.set(pending.deadline, respondBy + GRACE_MS);
+    this.#added.push(pending);
     this.#tick.schedule();
     return pending;
   }
@@ -284,6 +286,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   onTickEnd(): void {
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
+    if (this.#added.length > 0) this.#setDeadlines();
     this.#timer.schedule(this.wheel.earliest);
   }
 
@@ -296,6 +299,17 @@ export class RequestTable<Route = undefined> implements TickTask {
       this.fail(pending, lostResponse(hasNoEffect, CLIENT_CLOSED));
     }
     this.#timer.stop();
+  }
+
+  /** Requests leave at the end of the tick, so synchronous work until then must not count. */
+  #setDeadlines(): void {
+    const now = performance.now();
+    for (const pending of this.#added) {
+      if (this.#pending.get(pending.id) !== pending) continue;
+      pending.respondBy = now + (pending.request.timeoutMs || this.#limits.requestTimeoutMs);
+      this.wheel.set(pending.deadline, pending.respondBy + GRACE_MS);
+    }
+    this.#added.length = 0;
   }
 
   #remove(pending: PendingRequest<Route>): void {

@@ -32,20 +32,20 @@ export interface QueuedCall {
   onRefused(failure: Failed): void;
 }
 
-export interface Waiter {
+export interface QueuePlace {
   readonly call: QueuedCall;
   readonly request: ClientRequest;
   readonly since: number;
   cancelTimer: (() => void) | undefined;
-  previous: Waiter | undefined;
-  next: Waiter | undefined;
+  previous: QueuePlace | undefined;
+  next: QueuePlace | undefined;
 }
 
 export class CallQueue {
   readonly #limits: CallLimits;
   readonly #clock: ClientClock;
-  #first: Waiter | undefined = undefined;
-  #last: Waiter | undefined = undefined;
+  #first: QueuePlace | undefined = undefined;
+  #last: QueuePlace | undefined = undefined;
   #running = 0;
   #runningBytes = 0;
   #waitingBytes = 0;
@@ -58,16 +58,17 @@ export class CallQueue {
   }
 
   /** Admits or refuses the call now, or returns its place in the queue. */
-  add(call: QueuedCall, request: ClientRequest): Waiter | undefined {
+  add(call: QueuedCall, request: ClientRequest): QueuePlace | undefined {
     const { inFlightBytesMax } = this.#limits;
     const total = this.#runningBytes + this.#waitingBytes + sizeOf(request);
-    if (total > inFlightBytesMax && this.#running > 0) call.onRefused(full(inFlightBytesMax, total));
-    else if (this.#first === undefined && this.#hasRoom) this.#admit(call, request, false);
+    if (total > inFlightBytesMax && this.#running > 0) {
+      call.onRefused(full(inFlightBytesMax, total));
+    } else if (this.#first === undefined && this.#hasRoom) this.#admit(call, request, false);
     else return this.#append(call, request);
     return undefined;
   }
 
-  remove(waiter: Waiter): void {
+  remove(waiter: QueuePlace): void {
     const { previous, next } = waiter;
     if (previous === undefined) this.#first = next;
     else previous.next = next;
@@ -87,7 +88,7 @@ export class CallQueue {
     const now = this.#clock.now();
     if (wasServed) this.#progressAt = now;
     while (this.#first !== undefined && this.#hasRoom) {
-      const waiter: Waiter = this.#first;
+      const waiter: QueuePlace = this.#first;
       const { timeoutMs } = waiter.request;
       const startBy =
         timeoutMs === 0
@@ -118,10 +119,17 @@ export class CallQueue {
     call.onAdmitted(hasWaited);
   }
 
-  #append(call: QueuedCall, request: ClientRequest): Waiter {
+  #append(call: QueuedCall, request: ClientRequest): QueuePlace {
     const previous = this.#last;
     const since = this.#clock.now();
-    const waiter: Waiter = { call, request, since, cancelTimer: undefined, previous, next: undefined };
+    const waiter: QueuePlace = {
+      call,
+      request,
+      since,
+      cancelTimer: undefined,
+      previous,
+      next: undefined,
+    };
     if (previous === undefined) this.#first = waiter;
     else previous.next = waiter;
     this.#last = waiter;
@@ -133,7 +141,7 @@ export class CallQueue {
     return waiter;
   }
 
-  #expire(waiter: Waiter): void {
+  #expire(waiter: QueuePlace): void {
     this.remove(waiter);
     waiter.call.onRefused(EXPIRED);
   }

@@ -87,7 +87,9 @@ test("call: the retries option sets the number of retries", async () => {
 test("call: stops retrying when the retry budget is empty, and reports that in the error", async () => {
   const backend = new ScriptedBackend(() => NO_QUORUM);
   const scope = scopeFor(backend);
-  const calls = Array.from({ length: 300 }, () => call(backend, GET, { retries: 1 }, scope).catch((e) => e));
+  const calls = Array.from({ length: 300 }, () =>
+    call(backend, GET, { retries: 1 }, scope).catch((e) => e),
+  );
   const errors = (await Promise.all(calls)) as GrammeError[];
   const throttleReason = errors.filter((error) => error.throttleReason === "retry-budget");
   // The budget is capped at 100 retries, and all deposits happen before the first failure.
@@ -187,7 +189,7 @@ test("call: aborting during the backoff prevents the retry", async () => {
   const controller = new AbortController();
   const backend = new ScriptedBackend(() => {
     setImmediate(() => controller.abort());
-    return failed("OVERLOADED", "full", { retryAfterMs: 60_000 });
+    return failed("OVERLOADED", "full", { retryAfterMs: 9_000 });
   });
   await assert.rejects(call(backend, GET, { signal: controller.signal }), { code: "ABORTED" });
   assert.equal(backend.requests.length, 1);

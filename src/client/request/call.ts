@@ -17,9 +17,14 @@ import { Retries } from "../../core/retry/retries.ts";
 import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
-import { type ClientRequest, takesCallId, withCallId, withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  takesCallId,
+  withCallId,
+  withEnvelope,
+} from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
-import type { CallQueue, QueuedCall, Waiter } from "./call-queue.ts";
+import type { CallQueue, QueuedCall, QueuePlace } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
 import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
@@ -67,7 +72,7 @@ export class Call<T> implements QueuedCall {
   readonly #onAbort: (() => void) | undefined;
   readonly #deadlineAt: number;
   readonly #retriesMax: number | undefined;
-  #waiter: Waiter | undefined = undefined;
+  #waiter: QueuePlace | undefined = undefined;
   #isAdmitted = false;
   #retries: Retries | undefined = undefined;
   #id = 0;

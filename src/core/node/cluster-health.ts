@@ -287,6 +287,7 @@ class Assessment {
     }
     if (member.clockProblem !== "") add("clock-wrong", member.clockProblem);
     if (member.isDiskSlow) add("disk-slow", "has a slow disk");
+    if (member.isOverloaded) add("overloaded", "is overloaded, and refuses some requests");
     if (stalledBy.length > 0) {
       add("write-stall", `slows down writes, because its ${stalledBy[0]} backlog keeps growing`);
     }

@@ -64,6 +64,8 @@ export interface NodeCondition extends CoreCondition {
   readonly volatileHints: number;
   /** Whether the rows and indexes are close to their share of the memory, or fill it. */
   readonly isMemoryLow: boolean;
+  /** Whether the member has just refused requests for lack of capacity. */
+  readonly isOverloaded: boolean;
   /** Null unless the member's certificate expires soon, or has expired. */
   readonly certificate: { readonly expiresAt: string; readonly hasExpired: boolean } | null;
 }
@@ -93,6 +95,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   startsAlone: false,
   volatileHints: 0,
   isMemoryLow: false,
+  isOverloaded: false,
   certificate: null,
 };
 

@@ -784,6 +784,11 @@ export class Node {
     return this.#coordinator.openCount + this.#heldRequests + this.#peerEvents.leaveUnackedCount;
   }
 
+  /** When the coordinator last refused a request for lack of capacity. */
+  get refusedAt(): Instant {
+    return this.#coordinator.refusedAt;
+  }
+
   /** The number of further requests that fit the coordinator's limit of requests in flight. */
   get freeCapacity(): number {
     return this.#coordinator.freeCapacity;

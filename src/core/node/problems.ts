@@ -30,6 +30,7 @@ export type ProblemCode =
   | "write-stall"
   | "certificate-expired"
   | "hints-waiting"
+  | "overloaded"
   | "node-starting"
   | "join-missing"
   | "memory-low"
@@ -105,6 +106,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "write-stall": kind("warning", "WriteStall", "Write less, or add nodes."),
   "certificate-expired": kind("warning", "CertificateExpiryImminent", "Renew the certificate."),
   "hints-waiting": kind("warning", "HintsNotDelivered", "See gramme hints."),
+  overloaded: kind("notice", "Overloaded", "Send fewer requests, or add nodes."),
   "node-starting": kind("notice", "NodeNotReady", "Wait, and stop no other node meanwhile."),
   "join-missing": kind(
     "notice",

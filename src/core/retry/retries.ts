@@ -63,6 +63,7 @@ export class Retries {
   #outageSince: Instant | undefined = undefined;
   #call: CallId | undefined;
   #retries = 0;
+  #backoffMs = BACKOFF_MS_INITIAL;
   #wasLost = false;
   #isThrottled = false;
   #renewalsLeft = RENEWALS_MAX;
@@ -72,7 +73,12 @@ export class Retries {
    * If the call has no timeout, `deadlineAt` is Infinity and each attempt uses the node's default.
    * `retriesMax` replaces the default deadline.
    */
-  constructor(request: ClientRequest, retriesMax: number | undefined, deadlineAt: Instant, budget: RatioBudget) {
+  constructor(
+    request: ClientRequest,
+    retriesMax: number | undefined,
+    deadlineAt: Instant,
+    budget: RatioBudget,
+  ) {
     this.#budget = budget;
     this.#request = request;
     this.#call = request.call;
@@ -122,7 +128,7 @@ export class Retries {
 
   #waitMsWithinDeadline(failure: CallFailure, now: Instant, fraction: number): number | undefined {
     const failingMs = now - (this.#firstFailedAt ??= now);
-    const isOverBudget = failure.code === "OVERLOADED" && !this.#budget.take();
+    const isOverBudget = this.#failure!.code === "OVERLOADED" && !this.#budget.take();
     const initialMs = isOverBudget ? OVER_BUDGET_BACKOFF_MS : BACKOFF_MS_INITIAL;
     const backoffMs = Math.min(BACKOFF_MS_MAX, initialMs + failingMs * BACKOFF_RATIO);
     const waitMs = failure.retryAfterMs + fraction * backoffMs;
@@ -130,11 +136,12 @@ export class Retries {
   }
 
   #waitMsWithinCount(failure: CallFailure, now: Instant, fraction: number): number | undefined {
-    const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_INITIAL * 2 ** this.#retries);
-    const waitMs = failure.retryAfterMs + fraction * backoffMs;
+    const waitMs = failure.retryAfterMs + fraction * this.#backoffMs;
     if (now + waitMs + 1 > this.#deadlineAt) return undefined;
     this.#isThrottled = !this.#isExemptFromBudget(failure) && !this.#budget.take();
-    return this.#isThrottled ? undefined : waitMs;
+    if (this.#isThrottled) return undefined;
+    this.#backoffMs = Math.min(BACKOFF_MS_MAX, 2 * this.#backoffMs);
+    return waitMs;
   }
 
   /** Returns the latest time for the next attempt. */
@@ -143,9 +150,12 @@ export class Retries {
     // One read repair either replaces a damaged row or finds no intact copy.
     if (code === "DAMAGED" && this.#retries > 0 && !isResend) return now;
     const { timeoutMs } = this.#request;
-    if (timeoutMs > 0) return this.#deadlineAt - (isResend ? 0 : timeoutMs - lastStartMs(timeoutMs));
+    if (timeoutMs > 0) {
+      return this.#deadlineAt - (isResend ? 0 : timeoutMs - lastStartMs(timeoutMs));
+    }
     const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
-    const endsAt = this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
+    const endsAt =
+      this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
     this.#outageSince = isResend || code === "OVERLOADED" ? undefined : (this.#outageSince ?? now);
     return Math.min(endsAt, (this.#outageSince ?? Infinity) + OUTAGE_MS);
   }

@@ -88,6 +88,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   startsAlone: v.boolean(),
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
+  isOverloaded: v.boolean(),
   certificate: v.nullable(v.object({ expiresAt: v.string(), hasExpired: v.boolean() })),
 });
 

@@ -43,6 +43,7 @@ import {
 import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
 import { NO_WAITS, type RequestTiming } from "../../core/protocol/request-timing.ts";
 import {
+  canResend,
   type BucketMode,
   type ClientRequest,
   isReadOnly,
@@ -187,6 +188,11 @@ type ProcessCondition = Pick<
 const DEVICE_FULL_BYTES = 64 * 1024;
 /** A longer batch would leave the CPU's cache before it starts. Its frames still share a write. */
 const BATCH_REQUESTS_MAX = 64;
+/** An alarm that is this late follows a pause, and waits up to `GRACE_MS` for embedded writes. */
+const PAUSE_MS = 400;
+const GRACE_MS = 1_000;
+/** A node reports an overload for this long after it has refused a request. */
+const OVERLOAD_REPORT_MS = 5_000;
 /** More requests in flight would only add latency. */
 const PIPELINED_REQUESTS_MAX = 1_024;
 /** After this time in one tick, gets are queued, so that a loop of them lets timers and I/O run. */
@@ -271,6 +277,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #tick: Tick;
   #drainMs: number;
   readonly #alarm: DeadlineTimer;
+  /** The writes for which the alarm waits after a pause of this process. */
+  #grace: { readonly writes: readonly OpenRequest[]; readonly endsAt: number } | undefined;
+  #refusedAt = Number.NEGATIVE_INFINITY;
   readonly #open: IdTable<OpenRequest> = new IdTable(0, REQUEST_ID_END);
   /** The requests that the node still runs although their clients have left. They may be slow. */
   readonly #abandoned: Map<number, OpenRequest> = new Map();
@@ -317,7 +326,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.first = this;
     this.#drainMs = deps.drainMs;
     this.#layout = deps.layout;
-    this.#alarm = new DeadlineTimer(() => this.input((node, now) => node.advance(now, Date.now())));
+    this.#alarm = new DeadlineTimer(() => this.#onAlarm());
     this.#identityStore = deps.identityStore;
     this.#formatVersion = deps.identityStore?.formatVersion ?? FORMAT_INITIAL;
     this.#engine = deps.engine(this, () => this.#node.background.job("storage"));
@@ -334,6 +343,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
+        this.#refusedAt = performance.now();
         const open = this.#take(id);
         if (open !== undefined) this.#reject(open, failure);
       },
@@ -481,6 +491,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       ...HEALTHY,
       ...core,
       full: this.shortage,
+      isOverloaded:
+        performance.now() < Math.max(this.#refusedAt, this.#node.refusedAt) + OVERLOAD_REPORT_MS,
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
@@ -763,11 +775,34 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
         this.#layout = layout;
         this.#transport?.updateLayout(layout);
       }
-      if (!this.#isSuspended) this.#alarm.schedule(this.#node.nextDeadline);
+      if (!this.#isSuspended) this.#alarm.schedule(this.#graceEndsAt ?? this.#node.nextDeadline);
     }
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
     if (this.#closing !== undefined && this.#isIdle) this.#drain.finish();
+  }
+
+  /**
+   * Synchronous work of an application also pauses its embedded node. The application's writes
+   * then get some time to reach the disk, because a timeout would make their outcomes unknown.
+   */
+  #onAlarm(): void {
+    const firedAt = performance.now();
+    if (this.#grace === undefined && firedAt - (this.#node.nextDeadline ?? firedAt) > PAUSE_MS) {
+      const writes = this.#open
+        .ids()
+        .map((id) => this.#open.get(id)!)
+        .filter(({ client, request }) => client === LOCAL_CLIENT && !canResend(request));
+      this.#grace = { writes, endsAt: firedAt + GRACE_MS };
+    }
+    if (firedAt < (this.#graceEndsAt ?? firedAt)) return this.#tick.schedule();
+    this.#grace = undefined;
+    this.input((node, now) => node.advance(now, Date.now()));
+  }
+
+  get #graceEndsAt(): number | undefined {
+    const grace = this.#grace;
+    return grace?.writes.some(({ state }) => state === "running") ? grace.endsAt : undefined;
   }
 
   /** A journal must not take the space that writes need. */

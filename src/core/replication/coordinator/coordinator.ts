@@ -167,6 +167,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   /** The writes that are waiting in a write stall. */
   #stalled = 0;
   #stalledBytes = 0;
+  /** When a request was last refused because of the limits on requests in flight. */
+  refusedAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -842,17 +844,18 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       const detail =
         `node ${this.self} is already coordinating ${count} requests for all of its ` +
         `clients, and ${limitText}`;
-      return this.#overloaded(detail, value, count);
+      return this.#overloaded(now, detail, value, count);
     }
     const after = this.#inFlightBytes + bytes;
     if (after <= inFlightBytesMax || this.#inFlight === 0) return undefined;
     const detail =
       `the concurrent requests of all clients of node ${this.self} would total ${after} bytes, ` +
       `but request.inFlightBytesMax is ${inFlightBytesMax}`;
-    return this.#overloaded(detail, inFlightBytesMax, after);
+    return this.#overloaded(now, detail, inFlightBytesMax, after);
   }
 
-  #overloaded(detail: string, needed: number, got: number): Failed {
+  #overloaded(now: Instant, detail: string, needed: number, got: number): Failed {
+    this.refusedAt = now;
     this.#limit.onRejected();
     return failed("OVERLOADED", detail, { needed, got, retryAfterMs: this.#limit.retryAfterMs });
   }
