@@ -570,3 +570,21 @@ test("commit log: fencing tokens increase after a reset to the log of a lagging 
   const token = tokenOfPut();
   assert.ok(token > Math.max(...lost), `token ${token} follows ${lost.join(", ")}`);
 });
+
+test("commit log: a member that was still in the log expires with its large collection", () => {
+  const { sim, client, first, run } = started({
+    collections: { rowLimits: { parts: 1, bytes: 1_024 } },
+  });
+  const list = { kind: "mutate", key: KEY, type: "list" } as const;
+  const push = { kind: "push", end: "last", value: "v" } as const;
+  run(first, { ...list, steps: [push, push, { kind: "expire-after", ms: 3_000 }] });
+  sim.runFor(1_000);
+  const stop = dropMessages(sim, ({ kind }) => kind === "commit-log");
+  client.send({ ...list, steps: [push] }, first, {}, () => {});
+  sim.runFor(100);
+  sim.node(first).crash();
+  sim.node(first).restart();
+  sim.runFor(20_000);
+  stop();
+  assert.equal(run(first, { kind: "query", key: KEY, type: "list" }).reply?.size, 0);
+});

@@ -16,6 +16,7 @@ import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 export interface CollectionsDeps extends BackgroundDeps {
   readonly coordinator: () => Coordinator;
   readonly pending: PendingRows;
+  readonly completeLog: (now: Instant, partition: number) => boolean;
   readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }
@@ -54,7 +55,11 @@ export function createCollections(
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, done) => {
         const value = encodeMutation({ dataType: undefined, steps: [] });
-        const isLinearizable = node.layout().catalogue.of(key)?.mode === "linearizable";
+        const { catalogue, partitioner } = node.layout();
+        const mode = catalogue.of(key)?.mode;
+        // Without a declared mode, the key may have a linearizable write that no row shows yet.
+        if (mode === undefined && !node.completeLog(now, partitioner.of(key))) return done(now);
+        const isLinearizable = mode === "linearizable";
         const reading = isLinearizable ? { mode: "linearizable" as const } : { r: "all" as const };
         const request = clientRequest({
           operation: "mutate",

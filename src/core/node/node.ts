@@ -220,6 +220,7 @@ export class Node {
       ...this.#backgroundDeps(),
       coordinator: () => this.#coordinator,
       pending: this.#pending,
+      completeLog: (now, partition) => this.logs.complete(now, partition),
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });

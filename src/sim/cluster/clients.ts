@@ -438,7 +438,9 @@ export class Clients {
   #preferredCoordinator({ key, region, mode, attempts }: RecordedEntry): SimulatedHost | undefined {
     const { hosts, layout, regionOf } = this.#deps;
     const isUsable = ({ id, isUp }: SimulatedHost): boolean => isUp && regionOf(id) === region;
-    const avoided = mode === "linearizable" ? attempts.at(-1)!.node : undefined;
+    const last = attempts.at(-1)!;
+    if (last.failure === "STALE_CALL") return this.#hosts.get(last.node);
+    const avoided = mode === "linearizable" ? last.node : undefined;
     const owners = layout()
       .ownersOf(key)
       .filter((owner) => isUsable(this.#hosts.get(owner)!));

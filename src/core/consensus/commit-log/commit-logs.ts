@@ -158,6 +158,16 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     leader.awaitTerm(now, until, resume);
   }
 
+  /**
+   * Returns true if no entry of an earlier term can still reach the rows. Otherwise it takes the
+   * ballot, so that a later call can.
+   */
+  complete(now: Instant, partition: number): boolean {
+    if (this.#env.store.log(partition).tail === undefined || this.termOf(partition)) return true;
+    this.awaitTerm(now, partition, now + ABANDONED_MS.first, () => {});
+    return false;
+  }
+
   shouldLead(now: Instant, partition: number): boolean {
     return now >= this.#fullUntil && this.#canVote(partition);
   }
