@@ -20,14 +20,19 @@ export const CONTROL = "control";
 /** The error of ioredis for a command that has lost its connection. */
 export const CONNECTION_CLOSED = "Connection is closed.";
 
-export function redisClient(port: number): ModelClient {
-  const redis = new Redis(port, "127.0.0.1", {
+/** The connection never sends a command twice, and opens only when it is told to. */
+export function redisConnection(port: number): Redis {
+  return new Redis(port, "127.0.0.1", {
     lazyConnect: true,
     retryStrategy: null,
     enableOfflineQueue: false,
     autoResendUnfulfilledCommands: false,
     commandTimeout: 60_000,
   }).on("error", () => {});
+}
+
+export function redisClient(port: number): ModelClient {
+  const redis = redisConnection(port);
   const get: Call = (key) => redis.get(key);
   const increment: Call = (key) => redis.incr(key);
   const lock: KeyCalls = {

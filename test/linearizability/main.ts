@@ -4,11 +4,11 @@
  */
 import { parseArgs } from "node:util";
 import { goProgram } from "../support/programs.ts";
+import { integer, NODES_MIN, refuse } from "./flags.ts";
 import { runSchedule } from "./run-schedule.ts";
 import { SCHEDULES } from "./schedules.ts";
 
 const NAMES = Object.keys(SCHEDULES).join();
-const NODES_MIN = 3;
 const { values } = parseArgs({
   options: {
     schedule: { type: "string", default: NAMES },
@@ -34,15 +34,4 @@ async function work(): Promise<void> {
     console.log(text);
     if (!isClean) process.exitCode = 1;
   }
-}
-
-function integer(flag: string, text: string, min: number): number {
-  const value = Number(text);
-  if (Number.isInteger(value) && value >= min) return value;
-  return refuse(`${flag} must be an integer of at least ${min} (got ${text})`);
-}
-
-function refuse(problem: string): never {
-  console.error(problem);
-  process.exit(2);
 }

@@ -4,10 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
 import type { RunningProcess } from "../support/cli.ts";
-import { GrowingCluster } from "../support/growing-cluster.ts";
-import { at, freePorts } from "../support/ports.ts";
 import { CONNECTION_CLOSED, CONTROL, redisClient, typeScriptClient } from "./clients.ts";
 import { checkWithPorcupine, type KeyVerdict, nowUs, type RecordedCall } from "./history.ts";
+import { startDefaultNodes } from "./nodes.ts";
 import { type ClusterSchedule, type ScheduleEnv, SCHEDULES } from "./schedules.ts";
 import { RecordedWorkload } from "./workload.ts";
 
@@ -33,8 +32,6 @@ interface Recording {
   /** The error that has ended the schedule early, if there was one. */
   readonly errors: readonly string[];
 }
-
-const SILENT_LINKS = new URL("silent-links.js", import.meta.url).href;
 
 export async function runSchedule(
   name: string,
@@ -73,12 +70,7 @@ async function record(
   directory: string,
 ): Promise<Recording> {
   const count = nodes + schedule.spares;
-  const [redisPorts, httpPorts] = [await freePorts(count), await freePorts(count)];
-  const cluster = await GrowingCluster.start(nodes, count, [], {
-    hasDefaultSizes: true,
-    ownArgs: (node) => ["--redis", at(redisPorts[node]!), "--http", at(httpPorts[node]!)],
-    env: { NODE_OPTIONS: `--import ${SILENT_LINKS}` },
-  });
+  const { cluster, redisPorts, httpPorts } = await startDefaultNodes(nodes, count);
   const members = Array.from({ length: nodes }, (_, node) => node);
   const steps: ScheduleStep[] = [];
   const errors: string[] = [];

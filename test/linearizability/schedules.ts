@@ -4,9 +4,8 @@ import { randomInt } from "node:crypto";
 import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { gramme } from "../support/cli.ts";
-import { eventually } from "../support/eventually.ts";
 import { type GrowingCluster, output } from "../support/growing-cluster.ts";
-import { at } from "../support/ports.ts";
+import { cutLinks, safeToStop, STEP_WITHIN_MS } from "./nodes.ts";
 
 export interface ScheduleEnv {
   readonly cluster: GrowingCluster;
@@ -36,7 +35,6 @@ export const SCHEDULES: Readonly<Record<string, ClusterSchedule>> = {
   partition: { isPlanned: false, rounds: 5, spares: 0, run: partition },
 };
 
-const STEP_WITHIN_MS = 300_000;
 /** Some faults end before the other nodes have detected them, and others long after that. */
 const FAULT_MS = { min: 1_000, max: 7_000 };
 
@@ -96,31 +94,20 @@ async function pause(env: ScheduleEnv, round: number): Promise<void> {
 }
 
 async function partition(env: ScheduleEnv, round: number): Promise<void> {
-  const { cluster, members, step } = env;
-  const separate = (side: readonly number[]): void => {
-    for (const node of members) {
-      const others = members.filter((other) => side.includes(other) !== side.includes(node));
-      const ports = others.map((other) => Number(cluster.addresses[other]!.split(":")[1]));
-      cluster.running(node).process.stdin!.write(`${JSON.stringify(ports)}\n`);
-    }
-  };
+  const { cluster, step } = env;
   const nodes = minority(env, round);
   step(`cut off ${names(nodes)}`);
-  separate(nodes);
+  cutLinks(cluster, (from, to) => nodes.includes(from) !== nodes.includes(to));
   await sleep(randomInt(FAULT_MS.min, FAULT_MS.max));
   step(`reconnect ${names(nodes)}`);
-  separate([]);
+  cutLinks(cluster, () => false);
 }
 
 async function stopWhenSafe(
   { cluster, httpPorts, step }: ScheduleEnv,
   node: number,
 ): Promise<void> {
-  const check = async (): Promise<void> => {
-    const response = await fetch(`http://${at(httpPorts[node]!)}/v1/safe-to-stop`);
-    assert.equal(response.status, 200, await response.text());
-  };
-  await eventually(`n${node} is safe to stop`, check, STEP_WITHIN_MS);
+  await safeToStop(httpPorts, node);
   step(`stop n${node}`, [node]);
   assert.equal(await cluster.running(node).stop(), 0, `n${node} did not stop cleanly`);
 }

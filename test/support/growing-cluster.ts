@@ -21,6 +21,8 @@ export interface GrowingOptions {
   /** Extra arguments for one node, such as the address of a listener. */
   readonly ownArgs?: (index: number) => readonly string[];
   readonly env?: Readonly<Record<string, string>>;
+  /** The program that `startMember` runs instead of the CLI. */
+  readonly cli?: string | undefined;
 }
 
 export class GrowingCluster {
@@ -67,7 +69,13 @@ export class GrowingCluster {
 
   /** Starts or restarts a node and waits until it is ready. */
   async startMember(index: number, args: readonly string[] = []): Promise<void> {
-    const running = await RunningProcess.start([...this.argsOf(index), ...args], this.#options.env);
+    const { env, cli } = this.#options;
+    const running = await RunningProcess.start(
+      [...this.argsOf(index), ...args],
+      env,
+      undefined,
+      cli,
+    );
     this.#running.set(index, running);
   }
 
