@@ -1,5 +1,5 @@
 /**
- * Entry point of `npm run bench`. By default it runs the benchmarks `stores` and `commands`. The
+ * Entry point of `npm run bench`. By default it runs `stores`, `failover` and `commands`. The
  * first argument selects one benchmark; bench/README.md describes them all.
  *
  *     npm run bench -- stores memory durable       only these cases of the comparison
@@ -43,7 +43,8 @@ import { benchWorkers, formatWorkers } from "./workers.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
 import { benchAttacks, formatAttacks } from "./attacks.ts";
-import { type CaseResult, CASES, runCase } from "./stores/comparison.ts";
+import { type CaseResult, CASES, runCase, withDataDirectory } from "./stores/comparison.ts";
+import { benchFailover, formatFailover, publishFailover } from "./stores/failover.ts";
 import { detailTable, headlineTable, publish } from "./stores/report.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
@@ -82,6 +83,7 @@ const [name] = positionals;
 switch (name) {
   case undefined:
     await stores([]);
+    await failover();
     await commands([]);
     break;
   case "commands":
@@ -89,6 +91,9 @@ switch (name) {
     break;
   case "stores":
     await stores(positionals.slice(1));
+    break;
+  case "failover":
+    await failover();
     break;
   case "micro":
     micro(benchMicro());
@@ -185,7 +190,7 @@ switch (name) {
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
-        "contention, overload, lua, micro or simulation",
+        "contention, overload, failover, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -201,13 +206,21 @@ async function stores(chosen: readonly string[]): Promise<void> {
   const plan = { ...rounds("10"), keys: Math.ceil(positive("keys", values.keys, 1e8)) };
   const cases: CaseResult[] = [];
   for (const one of chosen.length === 0 ? all : chosen) {
-    const result = await runCase(CASES[one]!, plan);
+    const result = await withDataDirectory((dir) => runCase(CASES[one]!, plan, dir));
     console.log(`\n${result.title}\n\n${detailTable(result)}\n`);
     cases.push(result);
   }
   console.log(headlineTable(cases));
   record("stores", cases);
   if (chosen.length === 0 && !values["no-record"]) publish(cases);
+}
+
+async function failover(): Promise<void> {
+  exitOnSignals();
+  const results = await benchFailover();
+  console.log(formatFailover(results));
+  record("failover", results);
+  if (!values["no-record"]) publishFailover(results);
 }
 
 async function commands(chosen: readonly string[]): Promise<void> {

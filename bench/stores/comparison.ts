@@ -4,7 +4,7 @@
  *
  *     for each case    start and fill its stores
  *       for each load    warm up, then rounds in the order a b c, c b a, a b c, …
- *                      read the memory usage, then kill each leader
+ *                      read the memory usage
  */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,7 +13,7 @@ import { type Measured, measuredOf } from "../record.ts";
 import { startEtcd } from "./etcd.ts";
 import { startGrammeNative, startGrammeRedis } from "./gramme.ts";
 import { startKvrocks } from "./kvrocks.ts";
-import { gapAfterKill, type Load, preload, type Round, runRound } from "./load.ts";
+import { type Load, preload, type Round, runRound } from "./load.ts";
 import { startNats } from "./nats.ts";
 import { residentMiB, versionOf } from "./processes.ts";
 import { startRedis } from "./redis.ts";
@@ -39,7 +39,6 @@ export interface StoreResult {
   /** By the name of the load. */
   readonly loads: Record<string, Record<keyof Round, Measured>>;
   residentMiB: number;
-  gapMs: number | undefined;
 }
 
 interface Contender {
@@ -53,7 +52,6 @@ interface Case {
   readonly title: string;
   readonly contenders: readonly Contender[];
   readonly loads: Readonly<Record<string, Load>>;
-  readonly killsLeader: boolean;
 }
 
 const put: Load = { operation: "put", callers: 64 };
@@ -76,7 +74,6 @@ export const CASES: Readonly<Record<string, Case>> = {
       "put, pipelines of 16": { ...put, pipeline: 16 },
       "get, pipelines of 16": { ...get, pipeline: 16 },
     },
-    killsLeader: true,
   },
   durable: {
     title: "Durable",
@@ -86,7 +83,6 @@ export const CASES: Readonly<Record<string, Case>> = {
       { name: "Kvrocks, synced, WAIT 1", program: "kvrocks", start: startKvrocks },
     ],
     loads: { put, "put, 256 connections": { ...put, callers: 256 }, get },
-    killsLeader: false,
   },
   linearizable: {
     title: "Linearizable",
@@ -99,7 +95,6 @@ export const CASES: Readonly<Record<string, Case>> = {
       { name: "etcd", program: "etcd", start: startEtcd },
     ],
     loads: { put, get },
-    killsLeader: true,
   },
 };
 
@@ -114,13 +109,23 @@ function redisAndValkey(isDurable: boolean): readonly Contender[] {
   });
 }
 
-export async function runCase(
-  { title, contenders, loads, killsLeader }: Case,
-  plan: ComparisonPlan,
-): Promise<CaseResult> {
-  const root = mkdtempSync(join(tmpdir(), "gramme-bench-"));
-  const removeData = (): void => rmSync(root, { recursive: true, force: true, maxRetries: 3 });
+export async function withDataDirectory<T>(run: (dir: string) => Promise<T>): Promise<T> {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-bench-"));
+  const removeData = (): void => rmSync(dir, { recursive: true, force: true, maxRetries: 3 });
   process.once("exit", removeData);
+  try {
+    return await run(dir);
+  } finally {
+    process.off("exit", removeData);
+    removeData();
+  }
+}
+
+export async function runCase(
+  { title, contenders, loads }: Case,
+  plan: ComparisonPlan,
+  root: string,
+): Promise<CaseResult> {
   const running: Running[] = [];
   const missing: string[] = [];
   try {
@@ -137,7 +142,7 @@ export async function runCase(
       const store = await start(dir);
       running.push({
         store,
-        result: { name, version, loads: {}, residentMiB: 0, gapMs: undefined },
+        result: { name, version, loads: {}, residentMiB: 0 },
       });
       await preload(store, plan.keys);
     }
@@ -146,14 +151,9 @@ export async function runCase(
       await measure(running, name, load, plan);
     }
     for (const { store, result } of running) result.residentMiB = residentMiB(store.pids);
-    for (const { store, result } of running) {
-      if (killsLeader) result.gapMs = await gapAfterKill(store, plan.keys);
-      await store.stop();
-    }
     return { title, ...plan, stores: running.map(({ result }) => result), missing };
   } finally {
     await Promise.all(running.map(({ store }) => store.stop()));
-    removeData();
   }
 }
 

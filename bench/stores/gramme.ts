@@ -35,6 +35,7 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
   const connections = new Connections<RespClient>();
   const store = storeOf(
     nodes,
+    "db0",
     (caller) => connections.get(caller, () => new RespClient(ports[caller % NODE_COUNT]!)),
     async () => connections.close(),
   );
@@ -61,13 +62,12 @@ export async function startGrammeNative(
       if ((await bucket.get(key))?.length !== value.length) throw new Error(`${key} is missing`);
     },
   };
-  const store = storeOf(
+  return storeOf(
     nodes,
+    bucket.name,
     () => client,
     () => db.close(),
   );
-  const coordinator = nodes.processes.find(({ id }) => id === bucket.ownersOf("any key")[0])!;
-  return { ...store, leader: async () => coordinator.pid };
 }
 
 async function profile(
@@ -89,7 +89,8 @@ async function profile(
 }
 
 function storeOf<C extends Client>(
-  { processes }: Nodes,
+  { processes, addresses }: Nodes,
+  bucket: string,
   client: (caller: number) => C,
   disconnect: () => Promise<void>,
 ): Store<C> {
@@ -97,7 +98,11 @@ function storeOf<C extends Client>(
   return {
     pids,
     client: async (caller) => client(caller),
-    leader: async () => pids[0]!,
+    async leader() {
+      await using db = await connect(addresses);
+      const [coordinator] = db.bucket(bucket, bytes).ownersOf("any key");
+      return processes.find(({ id }) => id === coordinator)!.pid;
+    },
     async stop() {
       await disconnect();
       await Promise.all(processes.map((node) => node.kill()));

@@ -1,7 +1,7 @@
 /**
  * The load generator for all compared stores. Each caller sends a request for a random key, waits
- * for the response, and sends the next. A failed request ends the run, except after a kill and
- * while a store is filled.
+ * for the response, and sends the next. A failed request ends the run, except while a store is
+ * filled.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { cpuMicroseconds } from "./processes.ts";
@@ -32,13 +32,7 @@ export interface Round {
 const PRELOAD_CALLERS = 64;
 /** Work that a store defers for this long counts toward its round, not toward the next store's. */
 const SETTLE_MS = 200;
-const STALLED_AFTER_MS = 60_000;
-/** Not a multiple of the node count, so that adding it to a caller selects another node. */
-const WRITERS = 16;
-const ATTEMPT_TIMEOUT_MS = 250;
-const RETRY_MS = 5;
-const BEFORE_KILL_MS = 500;
-const AFTER_KILL_MS_MIN = 2_000;
+export const STALLED_AFTER_MS = 60_000;
 
 export async function preload(store: Store, keys: number): Promise<void> {
   for (let caller = 0; caller < NODE_COUNT; caller++) {
@@ -89,46 +83,10 @@ export async function runRound(
   };
 }
 
-/**
- * Kills the leader during writes. Returns the longest time in milliseconds that any writer waited
- * between two acknowledgements. After an error or a timeout, a writer retries through another node.
- */
-export async function gapAfterKill(store: Store, keys: number): Promise<number> {
-  const leader = await store.leader();
-  let killedAt = Infinity;
-  let longestMs = 0;
-  const write = async (_: unknown, firstCaller: number): Promise<void> => {
-    let caller = firstCaller;
-    let client = await store.client(caller);
-    for (let ackedAt = performance.now(); ackedAt < killedAt + AFTER_KILL_MS_MIN;) {
-      const key = keyOf(Math.floor(Math.random() * keys));
-      try {
-        await within(ATTEMPT_TIMEOUT_MS, client.put(key));
-      } catch (error) {
-        if (performance.now() > ackedAt + STALLED_AFTER_MS) throw error;
-        await sleep(RETRY_MS);
-        caller += WRITERS;
-        client = await store.client(caller);
-        continue;
-      }
-      const now = performance.now();
-      if (now > killedAt) longestMs = Math.max(longestMs, now - ackedAt);
-      ackedAt = now;
-    }
-  };
-  const kill = async (): Promise<void> => {
-    await sleep(BEFORE_KILL_MS);
-    killedAt = performance.now();
-    process.kill(leader, "SIGKILL");
-  };
-  await Promise.all([...Array.from({ length: WRITERS }, write), kill()]);
-  return longestMs;
-}
-
 function clientsOf(store: Store, callers: number): Promise<Client[]> {
   return Promise.all(Array.from({ length: callers }, (_, caller) => store.client(caller)));
 }
 
-function keyOf(index: number): string {
+export function keyOf(index: number): string {
   return `key${100_000_000 + index}`;
 }

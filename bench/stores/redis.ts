@@ -1,6 +1,6 @@
 /**
  * A Redis or Valkey primary with two replicas. Three Sentinels are added before the primary is
- * killed.
+ * killed or paused.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 /** Formats the comparison as Markdown, and writes it to the benchmarks page and the README. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { type Measured, measuredOf } from "../record.ts";
+import type { Measured } from "../record.ts";
 import { type Bar, barChart } from "./bar-chart.ts";
 import type { CaseResult, ComparisonPlan, StoreResult } from "./comparison.ts";
 
@@ -10,17 +10,16 @@ const PAGE = "docs/reference/benchmarks.md";
 /** The summary that the README shows. */
 export function headlineTable(cases: readonly CaseResult[]): string {
   const rows = cases.flatMap(({ title, stores }) =>
-    stores.map(({ name, loads: { put, get }, residentMiB, gapMs }, index) => [
+    stores.map(({ name, loads: { put, get }, residentMiB }, index) => [
       index === 0 ? title : "",
       name,
       rate(put!.perSecond.median),
       duration(put!.p99Ms.median),
       rate(get!.perSecond.median),
       `${residentMiB.toFixed(0)} MiB`,
-      gapMs === undefined ? "" : duration(gapMs),
     ]),
   );
-  const head = ["Case", "Store", "Puts/s", "Put p99", "Gets/s", "RSS", "Gap after `kill -9`"];
+  const head = ["Case", "Store", "Puts/s", "Put p99", "Gets/s", "RSS"];
   return [table(head, rows), ...cases.flatMap(({ missing }) => missing)].join("\n\n");
 }
 
@@ -50,22 +49,26 @@ export function publish(cases: readonly CaseResult[]): void {
   const sections = cases.flatMap((one) => {
     const groups = loadsOf(one.stores).map(([load, measured]) => ({
       title: `${load} (operations per second)`,
-      bars: measured.map((store) => barOf(store, store.loads[load]!.perSecond, rate)),
+      bars: measured.map((store) => barOf(store, store.loads[load]!.perSecond)),
     }));
     return [`### ${one.title}`, plot(one.title, barChart(one.title, groups)), detailTable(one)];
   });
-  const bars = cases
-    .flatMap((one) => one.stores.filter(({ gapMs }) => gapMs !== undefined))
-    .map((store) => barOf(store, measuredOf([store.gapMs!]), duration));
-  const gaps = barChart("Failover", [{ title: "longest gap after kill -9", bars }]);
   const stores = cases.flatMap((one) => one.stores);
   const summary = [headlineTable(cases), conditions(cases[0]!, stores)];
-  const page = [...summary, ...sections, "### Failover", plot("Failover", gaps)];
-  replaceResults("stores", summary, page);
+  replaceResults("stores", summary, [...summary, ...sections]);
 }
 
 export function conditions(
   { keys, rounds, seconds }: ComparisonPlan,
+  stores: readonly Pick<StoreResult, "name" | "version">[],
+): string {
+  return (
+    `Measured on ${new Date().toISOString().slice(0, 10)} with ${rate(keys)} keys, as the median ` +
+    `of ${rounds} rounds of ${seconds} s.\n${machineAndVersions(stores)}`
+  );
+}
+
+export function machineAndVersions(
   stores: readonly Pick<StoreResult, "name" | "version">[],
 ): string {
   const others = stores
@@ -73,8 +76,6 @@ export function conditions(
     .map(({ name, version }) => `${/\w+/.exec(name)![0]} ${version}`);
   const versions = [`Node.js ${process.versions.node}`, ...new Set(others)].join(", ");
   return [
-    `Measured on ${new Date().toISOString().slice(0, 10)} with ${rate(keys)} keys, as the median ` +
-      `of ${rounds} rounds of ${seconds} s.`,
     `All processes shared ${cpus().length} cores (${cpus()[0]?.model}).`,
     `The versions were ${versions}.`,
   ].join("\n");
@@ -86,9 +87,9 @@ function loadsOf(stores: readonly StoreResult[]): [string, StoreResult[]][] {
   return names.map((name) => [name, stores.filter(({ loads }) => name in loads)]);
 }
 
-function barOf(store: StoreResult, value: Measured, format: (value: number) => string): Bar {
+function barOf(store: StoreResult, value: Measured): Bar {
   const isHighlighted = store.version === undefined;
-  return { label: store.name, value, text: format(value.median), isHighlighted };
+  return { label: store.name, value, text: rate(value.median), isHighlighted };
 }
 
 /** Writes the image and returns its Markdown. */
@@ -131,7 +132,7 @@ function rate(value: number): string {
   return value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
 }
 
-function duration(ms: number): string {
+export function duration(ms: number): string {
   return ms < 1_000 ? `${rounded(ms)} ms` : `${rounded(ms / 1_000)} s`;
 }
 
