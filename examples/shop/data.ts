@@ -1,7 +1,6 @@
 /** The data layer of the shop. docs/how-to/model-your-data.md explains its design. */
 import { createHash, randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
-import { GrammeError, json, type Store, text } from "gramme/client";
+import { json, type Store, text } from "gramme/client";
 import * as v from "valibot";
 
 export const Email = v.pipe(v.string(), v.trim(), v.toLowerCase(), v.email(), v.maxLength(254));
@@ -41,7 +40,7 @@ export async function openShop(db: Store) {
   await points.configure({ mode: "linearizable" });
 
   const sessions = db.bucket("sessions", text).withKeys<string>();
-  await sessions.configure({ ttlMs: 30 * 60_000 });
+  await sessions.configure({ mode: "linearizable", ttlMs: 30 * 60_000 });
 
   /** Awards a point per dollar. The order's key records the award, so a repeat has no effect. */
   async function award(key: OrderKey, { status, cents }: Order) {
@@ -58,7 +57,7 @@ export async function openShop(db: Store) {
     /** Fails with `UNIQUE_VIOLATION` if another user has the email address. */
     async signUp(user: User) {
       const userId = randomUUID();
-      await repeat(() => users.put(userId, user));
+      await users.put(userId, user);
       return userId;
     },
     findUserId: async (email: string) => (await byEmail.find([email]))?.key,
@@ -66,11 +65,11 @@ export async function openShop(db: Store) {
 
     async startSession(userId: string) {
       const token = randomUUID();
-      await repeat(() => sessions.put(hash(token), userId));
+      await sessions.put(hash(token), userId);
       return token;
     },
     userIdOf: (token: string) => sessions.get(hash(token)),
-    endSession: (token: string) => repeat(() => sessions.delete(hash(token))),
+    endSession: (token: string) => sessions.delete(hash(token)),
 
     productsIn: (category: string) => byCategory.range({ prefix: [category] }).toArray(),
     ordersOf: (userId: string) => byUser.range({ prefix: [userId], ...NEWEST }).toArray(),
@@ -83,48 +82,29 @@ export async function openShop(db: Store) {
       if (product === undefined) return undefined;
       const key: OrderKey = [userId, randomUUID()];
       const order = { item: product.name, cents: product.cents, createdAt: Date.now() };
-      await repeat(() =>
-        orders.transaction(async (tx) => {
-          if (!(await tx.has(key))) tx.put(key, { ...order, status: "open" });
-        }),
-      );
+      await orders.put(key, { ...order, status: "open" });
       return key[1];
     },
 
     /** Moves an order to a status if it has the previous one. Returns the status it has then. */
     advance: (key: OrderKey, status: keyof typeof PREVIOUS) =>
-      repeat(() =>
-        orders.transaction(async (tx) => {
-          const order = await tx.get(key);
-          if (order?.status !== PREVIOUS[status]) return order?.status;
-          tx.put(key, { ...order, status });
-          return status;
-        }),
-      ),
+      orders.transaction(async (tx) => {
+        const order = await tx.get(key);
+        if (order?.status !== PREVIOUS[status]) return order?.status;
+        tx.put(key, { ...order, status });
+        return status;
+      }),
 
     /** Awards the points of paid orders. Of all processes that call this, one does the work. */
     async runWorker() {
       for await (const change of orders.changes({ consumer: "points", snapshot: true })) {
-        if (change.type === "put") await repeat(() => award(change.key, change.value));
+        if (change.type === "put") await award(change.key, change.value);
         if (change.type !== "gap") continue;
-        for await (const { key, value } of orders.scan()) await repeat(() => award(key, value));
+        for await (const { key, value } of orders.scan()) await award(key, value);
       }
     },
     watch: () => Promise.all([orders.watch(), points.watch()]),
   };
-}
-
-/** The write of a node that fails may or may not be stored, so `write` must be idempotent. */
-async function repeat<Result>(write: () => Promise<Result>): Promise<Result> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await write();
-    } catch (error) {
-      if (!GrammeError.is(error) || attempt === 10) throw error;
-      if (!error.retryable && error.code !== "OUTCOME_UNKNOWN") throw error;
-      await sleep(100 * attempt);
-    }
-  }
 }
 
 /** Keys appear in the console and in backups, so the bucket must not contain usable tokens. */
