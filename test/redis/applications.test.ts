@@ -18,8 +18,6 @@ import { applicationPython, debianProgram } from "../support/programs.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
 const JOBS = 60;
-/** `jobs.rb` delays every job whose number is a multiple of this. */
-const DELAYED_EVERY = 10;
 const VICTIM = 2;
 const WITHIN_MS = 60_000;
 const python = applicationPython();
@@ -174,7 +172,8 @@ async function sendAcrossKill(application: Application, node: number): Promise<n
   let afterKill = 0;
   sender.stdin!.write("\n");
   for await (const line of lines) {
-    if (line !== "") acknowledged.push(Number(line));
+    assert.notEqual(line, "", `a call failed: ${logs[application]}`);
+    acknowledged.push(Number(line));
     killer.onAcknowledged(application, acknowledged.length);
     // An application that started early slows down, so that its backlog stays small.
     if (!killer.isDone && acknowledged.length > JOBS) await sleep(100);
@@ -187,33 +186,15 @@ async function sendAcrossKill(application: Application, node: number): Promise<n
 
 async function assertAllRun(application: Application, worker: string[]): Promise<void> {
   writeFileSync(join(scratch, application), "");
-  let restarts = 0;
-  const first = start(application, 1, worker);
-  first.stdout!.resume();
-  // RQ's worker exits after an error of a plain command.
-  if (application === "rq") {
-    first.once("exit", (code) => {
-      if (code === null) return;
-      restarts++;
-      start(application, 1, worker).stdout!.resume();
-    });
-  }
+  start(application, 1, worker).stdout!.resume();
   const acknowledged = await sendAcrossKill(application, 0);
   await eventually(
     `every acknowledged ${application} job runs`,
     async () => {
       const done = readFileSync(join(scratch, application), "utf8").split("\n").map(Number);
       const missing = acknowledged.filter((each) => !done.includes(each));
-      // Celery and RQ take a job with one command and record it with the next. As with Redis, they
-      // lose it if they are interrupted in between.
-      let interruptions =
-        restarts + logs[application].split("Connection to broker lost").length - 1;
-      // Sidekiq's scheduler moves a delayed job in the same way, and reconnects without a message.
-      if (application === "sidekiq" && missing.every((job) => job % DELAYED_EVERY === 0)) {
-        interruptions = 1;
-      }
       assert.ok(
-        missing.length <= interruptions,
+        missing.length === 0,
         `${logs[application].slice(-2_000)}\n${missing.join()} did not run`,
       );
     },
@@ -241,10 +222,8 @@ describe("when the coordinator of their keys is killed", { concurrency: true }, 
     t.after(() => Promise.all([queue.close(), ...workers.map((worker) => worker.close(true))]));
     const acknowledged: number[] = [];
     for (let number = 0, afterKill = 0; afterKill < JOBS / 3; number++) {
-      await queue.add("job", number).then(
-        () => acknowledged.push(number),
-        () => {},
-      );
+      await queue.add("job", number);
+      acknowledged.push(number);
       killer.onAcknowledged("bullmq", acknowledged.length);
       if (killer.isDone) afterKill++;
       else if (number > JOBS) await sleep(30);
@@ -259,15 +238,15 @@ describe("when the coordinator of their keys is killed", { concurrency: true }, 
     await eventually("every acknowledged job runs", assertDone, WITHIN_MS);
   });
 
-  test("Celery loses no acknowledged job that is still in its queue", python, () => {
+  test("Celery loses no acknowledged job", python, () => {
     return assertAllRun("celery", [python.path, "-m", "celery", "-A", "jobs", "worker"]);
   });
 
-  test("Sidekiq loses no acknowledged job that is still in its queue", sidekiq, () => {
+  test("Sidekiq loses no acknowledged job", sidekiq, () => {
     return assertAllRun("sidekiq", [sidekiq.path, "-r", "./jobs.rb"]);
   });
 
-  test("RQ loses no acknowledged job that is still in its queue", python, () => {
+  test("RQ loses no acknowledged job", python, () => {
     const url = `redis://127.0.0.1:${portOf(1)}`;
     // RQ forks for each job, and each fork would otherwise import the application again.
     const program = "import jobs; from rq.cli import main; main()";
@@ -277,8 +256,7 @@ describe("when the coordinator of their keys is killed", { concurrency: true }, 
   test("django-redis loses no acknowledged increment of two processes", python, async () => {
     const sums = (await Promise.all([0, 1].map((node) => sendAcrossKill("django", node)))).flat();
     const stored = Number(await cluster.connect(nodes[0]!).get(":1:hits"));
-    // Each process can have had one increment with an unknown outcome.
-    assert.ok(stored >= sums.length && stored <= sums.length + 2, `${stored} of ${sums.length}`);
+    assert.equal(stored, sums.length);
   });
 });
 

@@ -197,10 +197,9 @@ test("blocking: no element is lost when a node is killed", async () => {
   };
   const jobs = keys.flatMap((key) => Array.from({ length: 50 }, (_, at) => `${key}:${at}`));
   for (const job of jobs) pending.add(job);
-  // An earlier test has paused two nodes. A repeated push only adds jobs that are done twice.
   for (const key of keys) {
     const own = jobs.filter((job) => job.startsWith(key));
-    await until("the jobs", async () => (await first.lpush(key, ...own)) > 0);
+    assert.equal(await first.lpush(key, ...own), own.length);
   }
   for (let at = 0; at < 9; at++) work(cluster.connect(at % 3)).catch(() => {});
   await until("all jobs", () => pending.size === 0, 40_000);

@@ -48,20 +48,15 @@ const seeds = [{ host: "127.0.0.1", port: slotPort }];
 
 testAll("all nodes up");
 
-test("ioredis: loses no acknowledged write when a coordinator is killed, on either listener", async (t) => {
+test("ioredis: no write fails or is lost when a coordinator is killed, on either listener", async (t) => {
   const bySlots = new Cluster(seeds).on("error", () => {});
   t.after(() => bySlots.disconnect());
   const writers = [bySlots, cluster.clients[0]].map(async (client, index) => {
-    const acknowledged: number[] = [];
     for (let i = 0; i < 200; i++) {
       if (i === 50) cluster.nodes[2]!.kill("SIGKILL");
-      await client.set(`w${index}:${i}`, i).then(
-        () => acknowledged.push(i),
-        (error: Error) => assert.match(error.message, /^OUTCOME_UNKNOWN/),
-      );
+      await client.set(`w${index}:${i}`, i);
     }
-    assert.ok(acknowledged.length >= 199, "only the write that is in flight at the kill may fail");
-    for (const i of acknowledged) assert.equal(await client.get(`w${index}:${i}`), `${i}`);
+    for (let i = 0; i < 200; i++) assert.equal(await client.get(`w${index}:${i}`), `${i}`);
   });
   await Promise.all(writers);
   await eventually("CLUSTER SLOTS omits the killed node", async () => {

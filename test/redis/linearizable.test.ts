@@ -103,6 +103,8 @@ interface Transfer {
 class Bank {
   /** The number of transfers that each node has acknowledged. */
   readonly acknowledged: number[] = NODES.map(() => 0);
+  /** The errors of the transfers through each node. */
+  readonly errors: string[][] = NODES.map(() => []);
   readonly #name: string;
   readonly #accounts: readonly string[];
   readonly #transfers: Transfer[] = [];
@@ -205,6 +207,7 @@ class Bank {
       transfer.outcome = isApplied ? "acknowledged" : "refused";
       if (isApplied) this.acknowledged[node]!++;
     } catch (error) {
+      this.errors[node]!.push(String(error));
       if (error instanceof ReplyError && !/OUTCOME_UNKNOWN/.test(String(error))) {
         transfer.outcome = "refused";
       }
@@ -235,6 +238,11 @@ test("linearizable: Lua transfers lose no money while one node of three is cut o
   });
   await untilEachHasMore(NODES);
   t.diagnostic(await bank.close());
+  assert.deepEqual(
+    bank.errors.toSpliced(isolated, 1),
+    [[], []],
+    "no transfer of the majority fails",
+  );
 });
 
 test("linearizable: a bank keeps its total under kills, pauses and partitions", async (t) => {

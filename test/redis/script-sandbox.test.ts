@@ -10,7 +10,7 @@ import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { RawRedisClient, redisNode, shardDatabase } from "../support/raw-redis-client.ts";
+import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
 
 declare const WebAssembly: { Module: () => object };
 
@@ -102,10 +102,10 @@ test("scripts: other work runs between the compilations of a pipeline or a block
   assert.deepEqual(isSameSlice, [false, false, false, false]);
 });
 
-test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
+test("scripts: in an available database, unknown outcomes close the connection, unless another command has run", async (t) => {
   // Only in a sharded bucket does a plain command run alongside a script.
   await using node = await redisNode();
-  await shardDatabase(node.server);
+  await node.server.catalogue.change("available", { database: 0, mode: "overwrite" });
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;
@@ -123,8 +123,30 @@ test("scripts: unknown outcomes close the connection, unless another command has
   assert.match(await open.send(script, script, "INCR n"), /^(-OUTCOME_UNKNOWN .*\s+){2}:1/);
 });
 
-test("blocks: an unknown outcome closes the connection, and a read is sent again", async (t) => {
+test("scripts: a lost response repeats neither a write nor a message", async (t) => {
   await using node = await redisNode();
+  const { backend } = node.server.scope;
+  const submit = backend.submit.bind(backend);
+  let lost = 0;
+  t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
+    if (request.call?.isResent !== false) return submit(request, settle);
+    lost++;
+    return submit(request, () => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+  });
+  using subscriber = new RawRedisClient(node.port);
+  await subscriber.send("HELLO 3", "SUBSCRIBE news");
+  const publish = t.mock.method(node.server.channels, "publish");
+  using client = new RawRedisClient(node.port);
+  const script = `EVAL "redis.call('PUBLISH', 'news', 'a') return redis.call('INCR', KEYS[1])" 1 n`;
+  const replies = await client.send("INCR n", script, "MULTI", "INCR n", "EXEC", "GET n");
+  assert.equal(replies, ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n");
+  assert.equal(publish.mock.callCount(), 1);
+  assert.ok(lost >= 3);
+});
+
+test("blocks: in an available database, an unknown outcome closes the connection, and a read is sent again", async (t) => {
+  await using node = await redisNode();
+  await node.server.catalogue.change("db0", { mode: "overwrite" });
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;

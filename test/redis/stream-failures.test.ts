@@ -184,11 +184,7 @@ test("streams: a group processes every entry although its coordinator is killed"
   const consume = async (node: number): Promise<void> => {
     const client = cluster.connect(node);
     while (!isDone) {
-      try {
-        await finish(client, await read(client, `g c${node} COUNT 3 BLOCK 500 STREAMS jobs >`));
-      } catch (error) {
-        assert.match(String(error), /OUTCOME_UNKNOWN|QUORUM_NOT_MET|UNAVAILABLE|OVERLOADED/);
-      }
+      await finish(client, await read(client, `g c${node} COUNT 3 BLOCK 500 STREAMS jobs >`));
     }
   };
 
@@ -201,12 +197,11 @@ test("streams: a group processes every entry although its coordinator is killed"
   for (let job = 0; acknowledged.length < 120; job++) {
     const added = call(producer, `XADD jobs * job ${job}`);
     if (job === 60) killed = cluster.kill(victim);
-    await added.then(
-      () => acknowledged.push(`${job}`),
-      () => {},
-    );
+    await added;
+    acknowledged.push(`${job}`);
   }
   await killed;
+  assert.equal(await producer.xlen("jobs"), acknowledged.length);
   await eventually("every entry is processed", async () => {
     const [, claimed] = (await call(survivor, "XAUTOCLAIM jobs g rescuer 200 -")) as [
       string,

@@ -5,7 +5,7 @@ import { integer, NODES_MIN, refuse } from "../flags.ts";
 import { CLIENT_KINDS, NODE_FAULTS, runFaults } from "./run-faults.ts";
 
 const FAULT_MS = { min: 200, max: 4_000, long: 30_000 };
-/** It has no common factor with the number of kinds, so the long faults are of each kind in turn. */
+/** It has no common factor with the number of kinds, so each kind gets a long fault. */
 const LONG_FAULT_EVERY = 17;
 /** In nine faults of ten, the longest call must take less than this. */
 const LONGEST_CALL_MS = 400;
