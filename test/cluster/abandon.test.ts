@@ -82,3 +82,15 @@ test("stall: requests that expired during a stall are dropped and counted, later
   for (const { message } of toB) node.receive(cluster.now + 3_400, cluster.names[0]!, message);
   assert.deepEqual(cluster.at("b").values(KEY), ["v"], "accepted once the backlog has been read");
 });
+
+test("stall: a forwarded linearizable request is not dropped after a stall", () => {
+  const cluster = new SmallCluster();
+  cluster.submit("b", { operation: "get", mode: "linearizable" });
+  const [forward] = cluster.drop({ to: "a" });
+  assert.equal(forward?.message.kind, "forward-request");
+  const { node } = cluster.at("a");
+  node.start(cluster.now);
+  node.advance(cluster.now + 10_000, cluster.now);
+  node.receive(cluster.now + 10_000, cluster.names[1]!, forward.message);
+  assert.deepEqual(cluster.at("a").eventsOf("message-dropped"), []);
+});

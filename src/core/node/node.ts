@@ -334,7 +334,9 @@ export class Node {
   }
 
   #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
-    const timely = batch.filter(({ from, request: { timeoutMs } }) => {
+    const timely = batch.filter(({ from, request: { timeoutMs, mode } }) => {
+      // Its forwarder stops sending during a stall, so a linearizable request is probably new.
+      if (mode === "linearizable") return true;
       // A timeout of 0 selects the default. It does not mean that the request has expired.
       const isLate = timeoutMs > 0 && this.#load.hasExpired(now, timeoutMs);
       if (isLate) this.#drop(from, "expired");

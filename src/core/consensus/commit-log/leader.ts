@@ -216,7 +216,9 @@ export class Leader implements TermOwner, DeadlineTarget {
   #startTerm(now: Instant, { request, voters, tail, startedAt }: Election): void {
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
-    this.#roundMs = now - startedAt;
+    // Within one region, an election that had to be resent has measured a fault and not a round.
+    const isRound = now - startedAt < RESEND_MS.min || this.#env.layout().regions.length > 1;
+    if (isRound) this.#roundMs = now - startedAt;
     this.#term = new Term(this.#env, this, request.ballot, voters, this.#roundMs);
     this.#term.complete(now, tail ?? firstTail(this.#env.wallMs()));
   }

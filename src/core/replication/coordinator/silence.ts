@@ -3,7 +3,7 @@
  * power cut. Only requests that can be resent use it, so a wrong verdict costs just an election.
  *
  *     no response for a tick ──▶ ping at every tick ──no pong within the limit──▶ silent
- *                                                      responsive ◀──any pong──────┘
+ *                                                      responsive ◀──a new pong────┘
  *
  * A slow request does not make its peer silent, because the peer still answers pings. The silence
  * is counted in ticks, so a pause of this node counts as one. Verdicts that follow each other
@@ -31,6 +31,8 @@ interface WatchedPeer {
   roundTripMs: number;
   /** The ticks since the last response. */
   ticks: number;
+  /** Whether the peer has sent a pong since it was last found silent. */
+  isBack: boolean;
 }
 
 export class SilentPeers implements SilenceWatch {
@@ -77,9 +79,14 @@ export class SilentPeers implements SilenceWatch {
     if (peer === undefined || sentAt === undefined) return false;
     peer.pings.delete(id);
     peer.ticks = 0;
+    if (!peer.isBack) {
+      // The peer must first handle the messages that have waited for it. A new ping follows those.
+      peer.isBack = true;
+      peer.pings.clear();
+      this.#ping(now, node, peer);
+      return true;
+    }
     peer.roundTripMs = Math.min(now - sentAt, ROUND_TRIP_MS_MAX);
-    // The pings of the silence have waited for its end, so the round trip is measured again.
-    if (liveness.isSilent(node)) this.#ping(now, node, peer);
     liveness.setSilent(node, false);
     liveness.onLateResponse(node);
     return true;
@@ -94,6 +101,7 @@ export class SilentPeers implements SilenceWatch {
       pings: new Map(),
       roundTripMs: isNear ? 0 : ROUND_TRIP_MS_MAX,
       ticks: 0,
+      isBack: true,
     };
     this.#peers.set(node, peer);
     return peer;
@@ -112,6 +120,7 @@ export class SilentPeers implements SilenceWatch {
       if ((peer.ticks - 2) * TICK_MS.waiting < this.#limitMs(peer)) return;
       this.#factor = Math.min(2 * this.#factor, BACKOFF.factorMax);
       this.#verdictAt = now;
+      peer.isBack = false;
       liveness.setSilent(node, true);
       this.#env.effects.emit({ kind: "peer-silent", peer: node });
     }

@@ -55,8 +55,7 @@ const SORTED_SET: Poppable = {
   ops: new CollectionOps("sorted-set"),
   ends: ["MIN", "MAX"],
   format: ([name, value]) => [nameReply(name), new DoubleReply(scoreOf(value))],
-  concurrencyNote:
-    "Like ZPOPMIN. If its node dies before the reply, the member may be lost.",
+  concurrencyNote: "Like ZPOPMIN. If its node dies before the reply, the member may be lost.",
 };
 
 export const BLOCKING_COMMANDS: readonly BlockingCommand[] = [
