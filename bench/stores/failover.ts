@@ -46,8 +46,9 @@ export async function benchFailover(): Promise<readonly FailoverResult[]> {
           const store = await start(dir);
           try {
             await preload(store, KEYS);
-            if (program === undefined)
+            if (program === undefined) {
               await runRound(store, { operation: "put", callers: WRITERS }, KEYS, WARM_UP_SECONDS);
+            }
             trials.push(await runTrial(store, signal));
           } finally {
             await store.stop();

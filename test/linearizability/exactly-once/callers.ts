@@ -16,13 +16,24 @@ export interface Period {
   readonly wrong: string[];
 }
 
-const AFTER_FAILURE_MS = 50;
+const PAUSE_MS = 50;
 const CHECKS_AT_ONCE = 32;
 
 export class CallLog {
   readonly periods: Period[] = [];
   readonly #finalChecks: Map<string, () => Promise<void>> = new Map();
   readonly #totals: Map<string, { sent: number; readonly replies: Set<number> }> = new Map();
+  readonly #callsPerSecond: number;
+  /** The time by which the calls so far are within the rate. */
+  #freeAt = 0;
+
+  constructor(callsPerSecond: number) {
+    this.#callsPerSecond = callsPerSecond;
+  }
+
+  async awaitRate(): Promise<void> {
+    while (performance.now() < this.#freeAt) await sleep(Math.random() * PAUSE_MS);
+  }
 
   begin(name: string): Period {
     this.periods.push({
@@ -57,6 +68,7 @@ export class CallLog {
   /** Like `call`, but the duration does not count. */
   async blockingCall<T>(name: string, reply: Promise<T>): Promise<T> {
     this.period.calls++;
+    this.#freeAt = Math.max(this.#freeAt, performance.now()) + 1_000 / this.#callsPerSecond;
     try {
       return await reply;
     } catch (cause) {
@@ -133,6 +145,7 @@ export class RoutineCaller {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
+      await this.#log.awaitRate();
       try {
         await this.#routine(this.#log, `${this.#name}-${this.#failures}`, ++this.#round);
       } catch (error) {
@@ -140,7 +153,7 @@ export class RoutineCaller {
         // The contents of its keys are now unknown, so the caller takes new ones.
         this.#failures++;
         this.#round = 0;
-        await sleep(AFTER_FAILURE_MS);
+        await sleep(PAUSE_MS);
       }
     }
   }

@@ -3,7 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NODE_FAULTS, runFaults } from "./run-faults.ts";
 
-const PLAN = { nodes: 3, callsPerFault: 0, clients: ["linearizable", "redis"] };
+const PLAN = {
+  nodes: 3,
+  callsPerFault: 0,
+  callsPerSecond: Infinity,
+  clients: ["linearizable", "redis"],
+};
 
 test("exactly once: no call fails or acts twice when one node fails", async (t) => {
   const lines: string[] = [];

@@ -122,8 +122,9 @@ export const REDIS_ROUTINES: Record<string, (redis: Redis, connect: () => Redis)
     };
   },
   streams: (redis) => async (log, key, round) => {
-    if (round === 1)
+    if (round === 1) {
       await log.expect("XGROUP", redis.xgroup("CREATE", key, "g", "$", "MKSTREAM"), "OK");
+    }
     const id = await log.call("XADD", redis.xadd(key, "MAXLEN", STREAM_ENTRIES, "*", "n", round));
     const read = redis.xreadgroup("GROUP", "g", "c", "STREAMS", key, ">");
     await log.expect("XREADGROUP", read, [[key, [[id, ["n", `${round}`]]]]]);
