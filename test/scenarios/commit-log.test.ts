@@ -65,14 +65,16 @@ test("commit log: an abandoned entry reaches the rows without a request", () => 
 });
 
 test("commit log: a leader that was paused does not answer from its old rows", () => {
-  const { sim, first, second, put, get, check } = started();
+  const { sim, first, second, run, put, get, check } = started();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).pause();
   sim.runFor(10_000);
   assert.equal(put(second, "2"), "ok");
   sim.network.partition([first]);
   sim.node(first).resume();
-  assert.equal(get(first), undefined);
+  const { call, reply } = run(first, { kind: "get", key: KEY });
+  assert.equal(call.attempts[0]!.failure, "QUORUM_NOT_MET");
+  assert.deepEqual(reply?.values, ["2"], "the client has asked another node");
   sim.network.heal();
   sim.runFor(5_000);
   assert.deepEqual(get(first), ["2"]);
