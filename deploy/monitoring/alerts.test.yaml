@@ -222,6 +222,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="node-slow"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="node-slow"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeNodeSlow, eval_time: 9m, exp_alerts: [] }
+      - alertname: GrammeNodeSlow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A node responds much more slowly than the others.
+              runbook: docs/reference/alerts.md#grammenodeslow
+
+  - interval: 1m
+    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="clock-wrong"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="clock-wrong"}

@@ -171,6 +171,14 @@ groups:
           summary: "A node has a full disk, and stores no more data."
           runbook: docs/reference/alerts.md#grammediskfull
 
+      - alert: GrammeNodeSlow
+        expr: max by (namespace, job) (gramme_problems{code="node-slow"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node responds much more slowly than the others."
+          runbook: docs/reference/alerts.md#grammenodeslow
+
       - alert: GrammeDiskSlow
         expr: gramme_disk_degraded == 1
         for: 10m

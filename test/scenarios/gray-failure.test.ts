@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
 
@@ -76,12 +77,77 @@ test("pause: a coordinator paused past its deadline still responds exactly once"
   assert.deepEqual(read.entry.returned, ["v"]);
 });
 
-test("slow node: requests through other nodes stay fast", () => {
+/** Stops the node for 45 of every 50 ms, until the returned function is called. */
+function throttle(sim: Simulation, node: string): () => void {
+  let isOver = false;
+  const cycle = (): void => {
+    if (isOver) return;
+    sim.node(node).pause();
+    sim.after(45, () => sim.node(node).resume());
+    sim.after(50, cycle);
+  };
+  cycle();
+  return () => void (isOver = true);
+}
+
+function slowNodes(sim: Simulation): string[] {
+  return sim.nodes.filter((node) => sim.node(node).condition!.isSlow);
+}
+
+for (const mode of ["overwrite", "siblings", "linearizable"] as const) {
+  test(`slow node (${mode}): it loses its keys, so requests through other nodes are fast`, () => {
+    const sim = cluster();
+    const client = new CommandClient(sim, mode);
+    const [slow, ...others] = sim.replicas(client.keyOf("k"));
+    const tookMs = (at: number): number => {
+      const from = sim.now;
+      const put = { kind: "put", key: "k", value: `v${at}` } as const;
+      const command = at % 4 < 2 ? put : ({ kind: "get", key: "k" } as const);
+      assert.equal(client.run(command, others[at % 2]!)?.status, "ok");
+      return sim.now - from;
+    };
+    tookMs(0);
+    throttle(sim, slow!);
+    sim.runFor(15_000);
+    for (let at = 1; at < 10; at++) tookMs(at);
+    for (let at = 10; at < 40; at++) assert.ok(tookMs(at) < 25, `request ${at}`);
+    assert.deepEqual(slowNodes(sim), [slow]);
+  });
+}
+
+test("slow node: it stays degraded while it is slow, and recovers later the second time", () => {
   const sim = cluster();
-  sim.node("n3").slow(100);
-  assert.ok(longestMs(sim, 100, "put") < 20);
-  longestMs(sim, 20, "get");
-  assert.ok(longestMs(sim, 100, "get") < 20);
+  const isHealthy = (): boolean => slowNodes(sim).length === 0;
+  for (const recoveryMs of [10_000, 20_000]) {
+    const stop = throttle(sim, "n3");
+    sim.runFor(15_000);
+    for (let second = 0; second < 60; second++) {
+      assert.deepEqual(slowNodes(sim), ["n3"]);
+      sim.runFor(1_000);
+    }
+    stop();
+    sim.runFor(recoveryMs - 6_000);
+    assert.equal(isHealthy(), false);
+    sim.runFor(8_000);
+    assert.equal(isHealthy(), true);
+  }
+});
+
+test("slow node: equal slowness, single pauses and a distant region degrade no node", () => {
+  const [equal, paused] = [cluster(), cluster()];
+  for (const [at, node] of equal.nodes.entries()) equal.after(17 * at, () => throttle(equal, node));
+  for (const [at, pauseMs] of [500, 1_500, 3_000].entries()) {
+    paused.after(8_000 * at, () => paused.node("n3").pause());
+    paused.after(8_000 * at + pauseMs, () => paused.node("n3").resume());
+  }
+  const regions = ["eu", "eu", "eu", "us"];
+  const distant = new Simulation({ seed: 1, nodes: 4, replicas: 1, regions, regionDelayMs: 100 });
+  for (const sim of [equal, paused, distant]) {
+    for (let step = 0; step < 6; step++) {
+      sim.runFor(5_000);
+      assert.deepEqual(slowNodes(sim), []);
+    }
+  }
 });
 
 test("silent crash: requests stay fast although no connection was closed", () => {

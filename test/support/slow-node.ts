@@ -1,5 +1,5 @@
 /**
- * Simulates one node becoming ten times slower, and measures clients that use a `siblings` bucket
+ * Simulates one node becoming ten times slower, and measures clients that use the default bucket
  * through the other nodes.
  */
 import { Random } from "#src/core/base/random.ts";
@@ -24,13 +24,13 @@ const BASE_SLOWDOWN = 2;
 const SLOW_FACTOR = 10;
 const PHASE_MS = 10_000;
 /** Time for the nodes to detect the slow peer. */
-const DETECTION_MS = 2_000;
+const DETECTION_MS = 10_000;
 const KEYS = 200;
 
 export function slowNodeScenario({ seed, config, perSecond }: SlowNodeOptions): SlowNodeResult {
   const sim = new Simulation({ seed, nodes: 5, config: config ?? {} });
   for (const name of sim.nodes) sim.node(name).slow(BASE_SLOWDOWN);
-  sim.runFor(DETECTION_MS);
+  sim.runFor(2_000);
   const random = new Random(seed).fork("slow node");
   const slow = sim.nodes.at(-1)!;
   const load = new SteadyLoad(sim, {
@@ -38,7 +38,6 @@ export function slowNodeScenario({ seed, config, perSecond }: SlowNodeOptions): 
     perSecond,
     keys: KEYS,
     valueBytes: 10,
-    hasSiblings: true,
     excludedNodes: [slow],
   });
   const before = load.during(PHASE_MS);

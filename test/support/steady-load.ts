@@ -13,8 +13,6 @@ export interface SteadyLoadOptions {
   readonly perSecond: number;
   readonly keys: number;
   readonly valueBytes: number;
-  /** Uses a `siblings` bucket, which any replica coordinates. Its values expire soon. */
-  readonly hasSiblings?: boolean;
   /** Nodes that receive no client requests. */
   readonly excludedNodes?: readonly NodeId[];
 }
@@ -62,15 +60,13 @@ export class SteadyLoad {
   }
 
   #sendRequest(): ClientOperation {
-    const { random, keys, excludedNodes = [], hasSiblings = false } = this.#options;
-    const mode = hasSiblings ? "siblings" : "overwrite";
+    const { random, keys, excludedNodes = [] } = this.#options;
+    const mode = "overwrite";
     const key = `k${random.integer(keys)}`;
     const owners = this.#sim.replicas(keyIn(mode, key));
     const node = random.pick(owners.filter((owner) => !excludedNodes.includes(owner)));
     const client = this.#sim.client("steady", { mode });
-    return random.chance(0.5)
-      ? client.get(key, { node })
-      : client.put(key, this.#value, { node, ttlMs: hasSiblings ? 1_000 : 0 });
+    return random.chance(0.5) ? client.get(key, { node }) : client.put(key, this.#value, { node });
   }
 }
 

@@ -286,6 +286,7 @@ class Assessment {
       add("rows-damaged", `has ${formatCount(damaged.length, "damaged row")}`, 0);
     }
     if (member.clockProblem !== "") add("clock-wrong", member.clockProblem);
+    if (member.isSlow) add("node-slow", "responds slowly");
     if (member.isDiskSlow) add("disk-slow", "has a slow disk");
     if (member.isOverloaded) add("overloaded", "is overloaded, and refuses some requests");
     if (stalledBy.length > 0) {

@@ -26,6 +26,8 @@ export interface CoreCondition {
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
+  /** Whether the member responds much more slowly than the others. */
+  readonly isSlow: boolean;
   readonly isDiskSlow: boolean;
   /** The kinds of background work whose backlog slows down writes. */
   readonly stalledBy: readonly string[];
@@ -77,6 +79,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   sloppyQuorums: false,
   disconnected: [],
   full: null,
+  isSlow: false,
   isDiskSlow: false,
   stalledBy: [],
   refilling: [],

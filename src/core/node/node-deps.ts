@@ -26,6 +26,8 @@ export interface NodeDeps {
   readonly membership: MembershipConfig;
   readonly antiEntropy: AntiEntropyConfig;
   readonly tombstoneGc: TombstoneGcConfig;
+  /** Whether the process is working at capacity. A host without a real CPU omits it. */
+  readonly isBusy?: () => boolean;
   /** Overrides the sizes and the memory limit of large collections. */
   readonly collections?: Partial<CollectionsConfig>;
   /** Timing and limits for layout changes. */

@@ -52,6 +52,7 @@ import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import { type LoadReport, LoadMonitor } from "../replication/admission/load-monitor.ts";
+import { SlowNodes } from "../replication/admission/slow-nodes.ts";
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
@@ -139,6 +140,7 @@ export class Node {
   readonly #handler: ReplicaHandler;
   readonly #coordinator: Coordinator;
   readonly #load: LoadMonitor;
+  readonly #slowNodes: SlowNodes;
   readonly #peerEvents: PeerEventDispatcher;
   readonly #wall: WallTime = new WallTime();
   readonly #clocks: ClockAgreement;
@@ -195,8 +197,10 @@ export class Node {
     this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = this.#createMembership(deps);
     this.#clocks = this.#createClocks();
-    this.#peers = new Reachability(this.#membership, (id) =>
-      this.#load.disk.isDegraded(this.#now, id),
+    this.#slowNodes = this.#createSlowNodes(deps);
+    this.#peers = new Reachability(
+      this.#membership,
+      (id) => this.#slowNodes.isSlow(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
     );
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
@@ -471,6 +475,7 @@ export class Node {
       case "ping":
         return this.#peerEvents.onPing(from, message.id);
       case "pong":
+        if (this.#slowNodes.onPong(now, from, message.id)) return undefined;
         this.#peerEvents.onPong(from, message.id);
         return this.#coordinator.onPong(now, from, message.id);
       case "forward-request":
@@ -485,6 +490,8 @@ export class Node {
         return this.#peerEvents.onGoodbye(now, from);
       case "located":
         return this.#membership.onAddress(from, message.generation, message.address);
+      case "slow-node":
+        return this.#slowNodes.receive(now, from, message);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
       case "condition":
@@ -575,6 +582,7 @@ export class Node {
         peer.id === id || this.isConnected(peer.id) ? [] : [peer.id],
       ),
       full: this.#deps.rows.isFull === true ? "disk" : null,
+      isSlow: this.#slowNodes.isSlow(now, id),
       isDiskSlow: disk.isDegraded,
       stalledBy: shares.flatMap(({ kind, writeStall }) => (writeStall > 0 ? [kind] : [])),
       refilling: remaining === 0 ? [] : partitionsWhere(layout, (each) => this.isRefilling(each)),
@@ -858,7 +866,10 @@ export class Node {
       seeds: deps.seeds,
       clocks: {
         reading: () => this.#wall.reading(this.#now),
-        onProbed: (...probed) => this.#clocks.onProbed(...probed),
+        onProbed: (now, peer, reading, askedAt) => {
+          this.#clocks.onProbed(now, peer, reading, askedAt);
+          this.#slowNodes.onProbed(now, peer, now - askedAt);
+        },
       },
       deadlines: this.#deadlines,
       effects: {
@@ -1037,6 +1048,18 @@ export class Node {
         const partition = this.layout.partitioner.of(key);
         return this.#replica.receive({ partition, key }, record, { to: deps.id, id });
       },
+    });
+  }
+
+  #createSlowNodes(deps: NodeDeps): SlowNodes {
+    return new SlowNodes({
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.#deadlines,
+      layout: () => this.layout,
+      isConnected: (node) => this.#peers.isConnected(node),
+      nextId: () => this.#coordinator.nextId(),
+      isBusy: () => deps.isBusy?.() === true,
     });
   }
 

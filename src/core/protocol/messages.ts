@@ -286,6 +286,13 @@ export interface DiskHealthMessage {
   readonly isDegraded: boolean;
 }
 
+/** A report that the receiver is slow, or the sender's announcement that it is slow itself. */
+export interface SlowNodeMessage {
+  readonly kind: "slow-node";
+  /** The time for which the sender stays degraded, or 0 in a report. */
+  readonly degradedMs: number;
+}
+
 export type ReplicationMessage =
   | Hello
   | Goodbye
@@ -309,6 +316,7 @@ export type ReplicationMessage =
   | PongMessage
   | ForwardRequest
   | ForwardResponse
+  | SlowNodeMessage
   | DiskHealthMessage;
 
 export function hello(
@@ -452,6 +460,10 @@ export function forwardResponse(
   timing?: RequestTiming,
 ): ForwardResponse {
   return { kind: "forward-response", id, outcome, timing };
+}
+
+export function slowNodeMessage(degradedMs: number): SlowNodeMessage {
+  return { kind: "slow-node", degradedMs };
 }
 
 export function diskHealthMessage(latencyMs: number, isDegraded: boolean): DiskHealthMessage {

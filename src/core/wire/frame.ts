@@ -58,6 +58,7 @@ export const FRAME_KIND = {
   writeRelay: 37,
   requestWithDigest: 38,
 
+  slowNode: 39,
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,
   gcEnvelope: 42,

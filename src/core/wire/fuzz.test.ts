@@ -144,6 +144,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
   sizeLimitEnvelope: messageReencoder(FRAME_KIND.sizeLimitEnvelope),
+  slowNode: messageReencoder(FRAME_KIND.slowNode),
   diskHealth: messageReencoder(FRAME_KIND.diskHealth),
   layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
   provisionalLayout: messageReencoder(FRAME_KIND.provisionalLayout),

@@ -322,6 +322,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     "gc-epoch-response",
     gcEnvelope({ kind: "gc-epoch-response", id: 7, gcEpoch: 300, remainingMs: 9 }),
   ],
+  ["slow-node", messages.slowNodeMessage(300)],
   ["disk-health", messages.diskHealthMessage(300, true)],
   ["condition", { kind: "condition", id: 7, isRequest: true, json: Uint8Array.of(0x7b, 0x7d) }],
   [
@@ -850,7 +851,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 64]]);
+  const kindsByVersion = new Map([[1, 65]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

@@ -177,6 +177,7 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
     )
     .map((args) => messages.forwardRequest(...args)),
   clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
+  slowNode: integer.map(messages.slowNodeMessage),
   diskHealth: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
   condition: fc.record(
     { kind: fc.constant("condition"), id: integer, isRequest: fc.boolean(), json: fc.uint8Array() },

@@ -12,6 +12,7 @@
  *     read-repair    │ epoch │ gcEpoch │ key │ record … │
  *     hint           │ id u64 │ epoch │ gcEpoch │ remainingMs │ target │ stamp │ rows │
  *     hint-read      │ id u64 │ epoch │ remainingMs │ target │ key │
+ *     slow-node      │ degradedMs │
  *     disk-health    │ latencyMs │ degraded u8 │
  *
  *     rows           │ count │ count × (key │ delta blob) │ key │ delta … │
@@ -51,6 +52,7 @@ import {
   type RequestBatch,
   type ForwardResponse,
   type ForwardRequest,
+  type SlowNodeMessage,
   type DiskHealthMessage,
   type ReadResponse,
   type HintMessage,
@@ -66,6 +68,7 @@ import {
   BATCH_ENTRIES_MAX,
   NO_ROWS,
   digestMatch,
+  slowNodeMessage,
   diskHealthMessage,
   hint,
   ping,
@@ -156,6 +159,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeKeyWatchEnvelope(writer, message);
     case "size-limit":
       return encodeSizeLimitEnvelope(writer, message);
+    case "slow-node":
+      return encodeSlowNode(writer, message);
     case "disk-health":
       return encodeDiskHealth(writer, message);
     case "condition":
@@ -232,6 +237,13 @@ export function decodeMessage(
       return decodeClientRequest(reader, kind === FRAME_KIND.requestWithDigest);
     case FRAME_KIND.clientResponse:
       return decodeClientResponse(reader);
+    default:
+      return decodeSubsystemMessage(kind, reader);
+  }
+}
+
+function decodeSubsystemMessage(kind: number, reader: ByteReader): Message | undefined {
+  switch (kind) {
     case FRAME_KIND.membershipEnvelope:
       return decodeMembershipEnvelope(reader);
     case FRAME_KIND.antiEntropyEnvelope:
@@ -246,6 +258,8 @@ export function decodeMessage(
       return decodeKeyWatchEnvelope(reader);
     case FRAME_KIND.sizeLimitEnvelope:
       return decodeSizeLimitEnvelope(reader);
+    case FRAME_KIND.slowNode:
+      return decodeSlowNode(reader);
     case FRAME_KIND.diskHealth:
       return decodeDiskHealth(reader);
     case FRAME_KIND.condition:
@@ -692,6 +706,17 @@ function decodeCondition(reader: ByteReader): ConditionMessage | undefined {
   const json = reader.raw(reader.remaining);
   if (!reader.finished || flag > 1) return undefined;
   return { kind: "condition", id, isRequest: flag === 1, json };
+}
+
+function encodeSlowNode(writer: ByteWriter, { degradedMs }: SlowNodeMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.slowNode);
+  writer.varint(degradedMs);
+  endFrame(writer, frame);
+}
+
+function decodeSlowNode(reader: ByteReader): SlowNodeMessage | undefined {
+  const degradedMs = reader.varint();
+  return reader.finished ? slowNodeMessage(degradedMs) : undefined;
 }
 
 function encodeDiskHealth(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {

@@ -70,6 +70,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   sloppyQuorums: v.boolean(),
   disconnected: NAMES,
   full: v.nullable(v.picklist(["disk", "memory"])),
+  isSlow: v.boolean(),
   isDiskSlow: v.boolean(),
   stalledBy: NAMES,
   refilling: PARTITIONS,

@@ -69,6 +69,7 @@ import {
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
+import { BusyMeter } from "./busy-meter.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
@@ -349,7 +350,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       },
     });
     const isVolatile = deps.identityStore === undefined;
-    this.#node = new Node({ ...deps, isVolatile, rows: this.#engine, effects: this });
+    const meter = new BusyMeter();
+    const isBusy = (): boolean => meter.isBusy();
+    this.#node = new Node({ ...deps, isBusy, isVolatile, rows: this.#engine, effects: this });
     this.health = new HealthMonitor({
       self: this.id,
       layout: () => this.layout(),

@@ -130,6 +130,7 @@ export class OutboundLanes {
 export function laneOf(message: Message, isLowPriority: boolean): number {
   switch (message.kind) {
     case "membership":
+    case "slow-node":
     case "disk-health":
     case "condition":
     case "layout-request":

@@ -119,6 +119,8 @@ export function messageDigest(message: Message): number {
         mix(50, textDigest(message.payload.kind)),
         "id" in message.payload ? message.payload.id : 0,
       );
+    case "slow-node":
+      return mix(39, message.degradedMs);
     case "disk-health":
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
     case "rebalance":

@@ -12,6 +12,7 @@ const TOPICS: Partial<Record<Message["kind"], Topic>> = {
   "read-repair": "repair",
   "anti-entropy": "anti-entropy",
   membership: "gossip",
+  "slow-node": "gossip",
   "disk-health": "gossip",
   "tombstone-gc": "gc",
   "size-limit": "gossip",

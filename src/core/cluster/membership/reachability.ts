@@ -2,7 +2,7 @@
  * Ranks peers for routing, by combining this node's own traffic with the failure detector's view.
  *
  *     connected, and not dead or left      reachable
- *     connected, with a slow disk          reachable, but ranked lower
+ *     connected, and degraded              reachable, but ranked lower
  *     connected, and suspect               ranked as if a request had just timed out
  *     not connected, or dead, or left      unreachable: fallbacks are used
  *
@@ -16,14 +16,14 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Membership } from "./membership.ts";
 import { Peers } from "./peers.ts";
 
-/** A peer with a slow disk is ranked as if its latency were this many times higher. */
+/** A degraded peer is ranked as if its latency were this many times higher. */
 const DEGRADED_COST_FACTOR = 8;
 
 export class Reachability extends Peers {
   readonly #membership: Membership;
   readonly #isDegraded: (id: NodeId) => boolean;
 
-  /** `isDegraded` returns true for a peer that has reported a slow disk. */
+  /** `isDegraded` returns true for a peer that has announced that it or its disk is slow. */
   constructor(membership: Membership, isDegraded: (id: NodeId) => boolean) {
     super();
     this.#membership = membership;

@@ -38,7 +38,7 @@ import type { TimerEnv } from "./request-timer.ts";
 export interface Liveness {
   isConnected(node: NodeId): boolean;
   /**
-   * Whether the node's disk is slow. It then coordinates or acts as a fallback only as a last
+   * Whether the node or its disk is slow. It then coordinates or acts as a fallback only as a last
    * resort.
    */
   isDegraded(node: NodeId): boolean;

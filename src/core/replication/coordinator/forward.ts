@@ -510,8 +510,8 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
 }
 
 /**
- * Returns the node that should coordinate the request. Outside linearizable buckets, one with a
- * degraded disk comes last. Every node knows which disks those are, so all of them choose alike.
+ * Returns the node that should coordinate the request. A degraded one comes last. Every node knows
+ * which nodes those are, so all of them choose alike.
  */
 export function firstResponsive(
   { self, liveness }: CoordinatorEnv,
@@ -524,7 +524,7 @@ export function firstResponsive(
       continue;
     }
     if (node !== self && !(liveness.isConnected(node) && liveness.isResponsive(node))) continue;
-    if (request.mode === "linearizable" || !liveness.isDegraded(node)) return node;
+    if (!liveness.isDegraded(node)) return node;
     degraded ??= node;
   }
   return degraded;
