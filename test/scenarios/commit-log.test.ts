@@ -590,3 +590,20 @@ test("commit log: a member that was still in the log expires with its large coll
   stop();
   assert.equal(run(first, { kind: "query", key: KEY, type: "list" }).reply?.size, 0);
 });
+
+test("commit log: a read that finds the header of a large collection damaged misses no member", () => {
+  const { sim, client, first, run } = started({
+    collections: { rowLimits: { parts: 2, bytes: 1_024 } },
+  });
+  const set = { key: KEY, type: "set" } as const;
+  for (const name of ["a", "b", "c", "d", "e"]) {
+    run(first, {
+      kind: "mutate",
+      ...set,
+      steps: [{ kind: "put", name, value: "", when: "always" }],
+    });
+  }
+  sim.runFor(200);
+  assert.ok(sim.node(first).damage(client.keyOf(KEY)));
+  assert.equal(run(first, { kind: "query", ...set }).reply?.size, 5);
+});

@@ -390,10 +390,10 @@ export class PreparedKeys {
 
   /** Returns the `readAt` of an earlier read in this term, if that still holds. */
   #currentAt(now: Instant, key: Key, term: LogTerm): number | undefined {
+    // Finding the damage takes the row out of a collection's index, so it must come first.
+    if (this.row(key) === DAMAGED) return undefined;
     const collection = this.collection(now, key);
-    if (collection === undefined) {
-      return term.isCurrent(key) && this.row(key) !== DAMAGED ? -1 : undefined;
-    }
+    if (collection === undefined) return term.isCurrent(key) ? -1 : undefined;
     const { syncedIn } = collection;
     const isCurrent = syncedIn?.term === term && syncedIn.generation === generationOf(collection);
     return isCurrent && collection.digest() !== undefined ? syncedIn.generation : undefined;
