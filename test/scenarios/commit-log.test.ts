@@ -400,7 +400,9 @@ test("commit log: a leader turns to a replica that has returned when the other o
   sim.node(third).restart();
   sim.runFor(3_000);
   dropMessages(sim, ({ kind }, _to, from) => from === second && kind !== "membership");
-  assert.equal(run(first, { kind: "get", key: "{0}unread" }).status, "ok");
+  const { status, call } = run(first, { kind: "get", key: "{0}unread" });
+  assert.equal(status, "ok");
+  assert.ok(call.completedAt! - call.invokedAt < 400);
 });
 
 test("commit log: a cut link between two replicas fails no read across regions", () => {

@@ -145,7 +145,7 @@ export class Retries {
   }
 
   /** Returns the latest time for the next attempt. */
-  #startBy({ code, detail }: CallFailure, now: Instant): Instant {
+  #startBy({ code, detail, got }: CallFailure, now: Instant): Instant {
     const isResend = this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN";
     // One read repair either replaces a damaged row or finds no intact copy.
     if (code === "DAMAGED" && this.#retries > 0 && !isResend) return now;
@@ -156,7 +156,10 @@ export class Retries {
     const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
     const endsAt =
       this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
-    this.#outageSince = isResend || code === "OVERLOADED" ? undefined : (this.#outageSince ?? now);
+    // A leader reports no count if a majority is connected, but has been too slow.
+    const isLate = this.#request.mode === "linearizable" && code === "QUORUM_NOT_MET" && got === 0;
+    const isTemporary = isResend || isLate || code === "OVERLOADED";
+    this.#outageSince = isTemporary ? undefined : (this.#outageSince ?? now);
     return Math.min(endsAt, (this.#outageSince ?? Infinity) + OUTAGE_MS);
   }
 

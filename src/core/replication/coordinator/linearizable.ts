@@ -37,6 +37,8 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 
 /** How long a request waits for an election across regions before it is routed again. */
 const REROUTE_MS = 500;
+/** How long a read of only some replicas waits before it looks for further voters. */
+const VOTERS_MS = 50;
 const STORED_IN_PART = "the write was stored in part, so repeat it";
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
@@ -161,8 +163,19 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   onDeadline(now: Instant): void {
     const { id, deadlineAt } = this.admitted;
-    if (now < deadlineAt) this.env.restart(now, id);
-    else this.expire(now);
+    if (now >= deadlineAt) return this.expire(now);
+    if (this.#term === undefined) return this.env.restart(now, id);
+    this.env.deadlines.set(this.deadline, deadlineAt);
+    if (!this.keys.isReading || this.#hasCommitted || this.#term.isOver) return;
+    this.#term.confirm(deadlineAt, (at) => {
+      if (this.hasResponded || this.#hasCommitted || !this.keys.isReading) return;
+      if (this.#hasNewVoters) this.#startOver(at);
+    });
+  }
+
+  get #hasNewVoters(): boolean {
+    const all = (1 << this.admitted.replicas.length) - 1;
+    return (this.#term!.responders & all & ~this.#readable) !== 0;
   }
 
   expire(now: Instant): void {
@@ -203,6 +216,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       if (failure === undefined) this.proceed(at);
       else this.#onReadFailed(at, failure);
     };
+    // Across regions, every read takes longer, and a second one would not fit into the timeout.
+    if (mask !== all && admitted.regions === undefined) {
+      env.deadlines.set(this.deadline, Math.min(now + VOTERS_MS, admitted.deadlineAt));
+    }
     this.#term = term;
     this.keys = new PreparedKeys(env, reading, onReady, term);
     this.proceed(now);
@@ -219,7 +236,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.keys.close(now);
     term.confirm(this.admitted.deadlineAt, (at) => {
       if (this.hasResponded) return;
-      if (term.isOver || (term.responders & all & ~this.#readable) !== 0) this.#startOver(at);
+      if (term.isOver || this.#hasNewVoters) this.#startOver(at);
       else this.#finish(at, failure);
     });
   }
