@@ -69,7 +69,13 @@ import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
 import { firstResponsive, ForwardOperation } from "./forward.ts";
-import { HandoverWait, hasLocalRole, isConnecting, roleOfRequest } from "./handover-wait.ts";
+import {
+  canConflict,
+  HandoverWait,
+  hasLocalRole,
+  isConnecting,
+  roleOfRequest,
+} from "./handover-wait.ts";
 import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
@@ -726,8 +732,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { replicas, request, forwarder } = admitted;
     const { liveness, self } = this;
     if (admitted.runsHere === true) return false;
-    // A node that passes a request on may have skipped the coordinator, which it cannot reach.
-    if (request.declined !== 0) return !this.#isFirstResponsive(admitted);
+    // A node that passes a write on may have skipped the coordinator, which it cannot reach.
+    if (request.declined !== 0 && canConflict(request)) return !this.#isFirstResponsive(admitted);
     // A node without the key could not know that the put needs the preferred coordinator.
     const isUnrouted =
       admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);

@@ -165,12 +165,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { id, deadlineAt } = this.admitted;
     if (now >= deadlineAt) return this.expire(now);
     if (this.#term === undefined) return this.env.restart(now, id);
-    this.env.deadlines.set(this.deadline, deadlineAt);
-    if (!this.keys.isReading || this.#hasCommitted || this.#term.isOver) return;
-    this.#term.confirm(deadlineAt, (at) => {
-      if (this.hasResponded || this.#hasCommitted || !this.keys.isReading) return;
-      if (this.#hasNewVoters) this.#startOver(at);
-    });
+    const isReading = this.keys.isReading && !this.#hasCommitted;
+    if (isReading && (this.#term.isOver || this.#hasNewVoters)) return this.#startOver(now);
+    // The responses to a confirmation show which replicas vote.
+    if (isReading) this.#term.confirm(deadlineAt, () => {});
+    const nextAt = isReading ? now + VOTERS_MS : Infinity;
+    this.env.deadlines.set(this.deadline, Math.min(nextAt, deadlineAt));
   }
 
   get #hasNewVoters(): boolean {
