@@ -46,9 +46,10 @@ class HintDurabilityChecker extends BaseChecker {
     this.observe({
       onHint: (node, write) => this.#onHint(node, write),
       // A restart may undo writes and removals that were not durable, or lose durable hints.
-      onRestart: (node) => this.#reload(node),
+      onRestart: (node) => this.#reload(node, "durableHint"),
       onFault: (kind, node) => {
-        if (kind === "row-damaged") this.#reload(node!);
+        // The durable row may be a damaged hint that a pending write has already replaced.
+        if (kind === "row-damaged") this.#reload(node!, "hint");
       },
     });
   }
@@ -77,10 +78,10 @@ class HintDurabilityChecker extends BaseChecker {
   }
 
   /** Reloads the node's hints from disk. They may be of any age. */
-  #reload(node: NodeId): void {
+  #reload(node: NodeId, source: "hint" | "durableHint"): void {
     const nodeHints = new Map<Key, StoredHint>();
     for (const key of this.run.keys) {
-      const row = this.run.durableHint(node, key);
+      const row = this.run[source](node, key);
       const hint = row === DAMAGED ? undefined : hintOf(row);
       if (hint !== undefined) nodeHints.set(key, { hint, storedAt: 0 });
     }
