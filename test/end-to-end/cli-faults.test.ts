@@ -1,6 +1,7 @@
 /** Kills and stops node processes, and checks the effect on clients and on leftover processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect, GrammeError, text, type Store } from "gramme/client";
 import { Dev, gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
@@ -126,6 +127,9 @@ test("cli: a frozen node is shown as down and does not block requests", async ()
   const pid = (await dev.pids()).get("n1")!;
   try {
     process.kill(pid, "SIGSTOP");
+    // For a second after a node's last response, its peers forward to it without a ping. In an
+    // available bucket, such a write has an unknown outcome (docs/reference/known-limitations.md).
+    await sleep(1_200);
     await using store = await connect(dev.addresses, LONG_TIMEOUTS);
     const bucket = store.bucket("frozen", text);
     const options = { signal: AbortSignal.timeout(WAIT_MS) };
