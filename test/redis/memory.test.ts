@@ -60,6 +60,9 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
     for (const seconds of [900, 800]) await node.run([`EXPIRE k1 ${seconds}`]);
     reply = (await node.run([`SET rest${index} ${"x".repeat(15_000)}`]))[0]!;
   }
+  // The size of the log keeps changing a little, so the last write must end well above the limit.
+  await node.run(["DEL k200 k201"]);
+  assert.deepEqual(await node.run([`SET last ${"x".repeat(60_000)}`]), ["+OK"]);
   assert.match((await node.run(["HSET h c 3"]))[0]!, /^-OOM /);
   assert.deepEqual(await node.run(["STRLEN k0", "HDEL h a", "EXPIRE k0 99"]), [
     ":15000",
