@@ -214,7 +214,7 @@ test("settings: fallbackDelayMs sets the wait for an unresponsive replica", () =
     const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs } });
     sim.runFor(200);
     for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
-    sim.client("c").put("key", "value");
+    sim.client("c").put("key", "value", { mode: "siblings" });
     sim.runFor(500);
     assert.equal(sim.eventCount("fallback-requested") > 0, asked, `${fallbackDelayMs}`);
   }
@@ -224,7 +224,7 @@ test("settings: a large write waits longer than fallbackDelayMs before it uses f
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs: 100 } });
   sim.runFor(200);
   for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
-  sim.client("c").put("key", "x".repeat(4 * MIB));
+  sim.client("c").put("key", "x".repeat(4 * MIB), { mode: "siblings" });
   sim.runFor(300);
   assert.equal(sim.eventCount("fallback-requested"), 0);
   sim.runFor(200);

@@ -103,13 +103,11 @@ class HistoryBuilder {
   }
 
   /** Stores the value of the last put under a second dot, and returns the context of that. */
-  repeat(first: CausalContext, isLogged: boolean): CausalContext {
+  repeat(first: CausalContext): CausalContext {
     const dot = this.rows[0]!.dots.at(-1)!;
     const second = { ...dot, n: ++this.#dots };
     const delta = putDelta(first, second);
     for (const owner of this.rows.keys()) this.rows[owner] = this.rows[owner]!.join(delta);
-    const event = { kind: "overwrite-repeated", key: KEY, first: dot, second } as const;
-    if (isLogged) this.events.push({ node: REPLICAS[0]!, at: ++this.#at, event });
     return delta.context;
   }
 
@@ -193,16 +191,14 @@ test("chaos checkers: accept a correct history", () => {
   assert.deepEqual(builder.violatedRules(), []);
 });
 
-test("chaos checker replayed-values: allows a second dot only if the coordinator has logged it", () => {
-  for (const isLogged of [true, false]) {
-    const builder = new HistoryBuilder();
-    const first = builder.put("v1", EMPTY_CONTEXT, UNKNOWN);
-    builder.get(["v1"], first);
-    const second = builder.repeat(first, isLogged);
-    builder.delete(first, { inputContext: first });
-    builder.get(["v1"], second);
-    assert.equal(builder.violatedRules().includes("replayed-values"), !isLogged);
-  }
+test("chaos checker replayed-values: detects a value that returns under a second dot", () => {
+  const builder = new HistoryBuilder();
+  const first = builder.put("v1", EMPTY_CONTEXT, UNKNOWN);
+  builder.get(["v1"], first);
+  const second = builder.repeat(first);
+  builder.delete(first, { inputContext: first });
+  builder.get(["v1"], second);
+  assert.ok(builder.violatedRules().includes("replayed-values"));
 });
 
 test("chaos checker lost-writes: detects an acknowledged write that no replica has", () => {

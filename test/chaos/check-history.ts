@@ -26,7 +26,7 @@ const CHECKERS: readonly ((run: RunView, eventLog: EventLog) => Checker)[] = [
   convergence,
   sessions,
   regularReads,
-  (run, eventLog) => replayedValues(run, (key, context) => eventLog.lacksSecondDot(key, context)),
+  replayedValues,
   requestLeaks,
 ];
 

@@ -8,7 +8,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import {
   type CausalContext,
-  contains,
   EMPTY_CONTEXT,
   joinContexts,
 } from "#src/core/model/causality/context.ts";
@@ -16,10 +15,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 
-export type LoggedEvent = Extract<
-  NodeEvent,
-  { kind: "tombstone-collected" | "vector-pruned" | "overwrite-repeated" }
->;
+export type LoggedEvent = Extract<NodeEvent, { kind: "tombstone-collected" | "vector-pruned" }>;
 
 export interface EventLogEntry {
   readonly node: NodeId;
@@ -45,18 +41,9 @@ export class EventLog {
   removedBefore(key: Key, time: number): CausalContext {
     let removed = EMPTY_CONTEXT;
     for (const { at, event } of this.#byKey.get(key) ?? []) {
-      if (at < time && "context" in event) removed = joinContexts(removed, event.context);
+      if (at < time) removed = joinContexts(removed, event.context);
     }
     return removed;
-  }
-
-  /** Whether the context has the first dot of a repeated overwrite, but not its second one. */
-  lacksSecondDot(key: Key, context: CausalContext): boolean {
-    return (this.#byKey.get(key) ?? []).some(({ event }) => {
-      if (event.kind !== "overwrite-repeated") return false;
-      const { first, second } = event;
-      return contains(context, first, first.n) && !contains(context, second, second.n);
-    });
   }
 }
 

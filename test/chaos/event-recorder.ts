@@ -12,7 +12,6 @@ import type { LoggedEvent } from "./event-log.ts";
 const KINDS: ReadonlySet<string> = new Set<LoggedEvent["kind"]>([
   "tombstone-collected",
   "vector-pruned",
-  "overwrite-repeated",
 ]);
 const file = process.env["CHAOS_EVENT_LOG"]!;
 

@@ -66,7 +66,7 @@ test("stall: requests that expired during a stall are dropped and counted, later
   const { node } = cluster.at("b");
   node.start(cluster.now);
   const short = { timeoutMs: 300, value: Uint8Array.of(118) };
-  const put = cluster.submit("a", { operation: "put", ...short });
+  const put = cluster.submit("a", { operation: "put", mode: "siblings", ...short });
   cluster.submit("a", { operation: "get", ...short });
   const toB = cluster.drop({ to: "b" });
   cluster.run();

@@ -208,7 +208,7 @@ test("atomic batch: each item has its own context and TTL", () => {
 test("atomic batch: concurrent batches have the same order in every key", () => {
   const cluster = new SmallCluster();
   cluster.failOver(TWO);
-  cluster.submit("b", { operation: "put", key: TWO, value: bytesOf("ahead"), wallMs: 9000 });
+  cluster.submit("b", { operation: "put", key: TWO, value: bytesOf("ahead"), wallMs: 9000, w: 1 });
   cluster.drop();
   cluster.submit("b", batch([put(ONE, "b"), put(TWO, "b")]));
   cluster.submit("a", batch([put(ONE, "a"), put(TWO, "a")], { wallMs: 5000 }));

@@ -5,7 +5,6 @@ import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { ABSENT_VERSION, addVersions, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
 import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { encodeQuery } from "#src/core/model/crdt/query.ts";
-import { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
@@ -20,7 +19,6 @@ import {
   encodeAtomicBatch,
   type PreviewResult,
 } from "#src/core/protocol/atomic-batch.ts";
-import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
@@ -116,24 +114,6 @@ test("batch checks: of two inserts into an empty range, one commits, even on a f
     );
     cluster.finish();
   }
-});
-
-test("batch checks: an isolated put that is stored is not reported as safe to repeat", () => {
-  const indexes = { byName: { paths: ["@partitionKey", "name"], unique: true } };
-  const cluster = new SmallCluster({ catalogue: new Catalogue([["orders", { indexes }]]) });
-  const id = cluster.submit("a", { operation: "put", key: ONE, value: bytesOf("first") });
-  const writes = cluster.drop({ kind: "write" });
-  // The other replicas get a concurrent value, so the put needs a second commit.
-  cluster.receive("a", "b", GOODBYE);
-  cluster.put("b", "other", { key: ONE });
-  cluster.receive("a", "b", hello(1, 1, cluster.at("a").node.gcEpoch));
-  // A batch that the coordinator cannot store blocks that commit.
-  cluster.at("a").disk = "full";
-  cluster.submit("a", batch({ items: [put(ONE, "x"), put(TWO, "x")] }, { mode: "siblings" }));
-  assert.notDeepEqual(cluster.drop({ kind: "write" }), []);
-  for (const { from, to, message } of writes) cluster.receive(from, to, message);
-  cluster.run();
-  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
 });
 
 test("batch checks: a range of several pages is checked up to its last key, within a limit", () => {

@@ -5,7 +5,7 @@ import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/sma
 
 test("delete: without a context, removes all values and reports that the key existed", () => {
   const cluster = clusterWith("x");
-  assert.deepEqual(deletedBy(cluster.delete("b")), { existed: true, held: 0b011, needed: 2 });
+  assert.deepEqual(deletedBy(cluster.delete("b")), { existed: true, held: 0b110, needed: 2 });
   for (const name of "abc") {
     assert.equal(kindOrCode(cluster.get(name)), "not-found");
     assert.ok(cluster.at(name).record().isTombstone);
@@ -125,9 +125,10 @@ test("delete: a late response to the read does not count as an acknowledgment", 
   cluster.deliver({ to: "c" });
   cluster.deliver({ from: "c" });
   cluster.complete();
-  assert.ok(cluster.at("a").record().isTombstone);
+  assert.equal(cluster.waiting({ kind: "write" }).length, 2);
   for (const { message } of late) cluster.receive("b", "a", message);
-  assert.ok(!cluster.replies.has(id), "only the coordinator has stored the delete");
+  assert.ok(!cluster.replies.has(id), "no replica has stored the delete");
+  assert.ok(!cluster.at("a").record().isTombstone);
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "deleted");
   cluster.finish();
@@ -161,7 +162,7 @@ test("delete: a timeout is QUORUM_NOT_MET in the read phase and OUTCOME_UNKNOWN 
   cluster.complete();
   cluster.drop();
   cluster.advance(100);
-  assert.deepEqual(numbersOf(cluster.reply(writing)), ["OUTCOME_UNKNOWN", 2, 1]);
+  assert.deepEqual(numbersOf(cluster.reply(writing)), ["OUTCOME_UNKNOWN", 2, 0]);
   cluster.finish();
 });
 
@@ -179,6 +180,7 @@ test("delete: fails immediately when a required replica disconnects during the w
   const cluster = clusterWith("x");
   const { context } = cluster.get("a");
   const id = cluster.submit("a", { operation: "delete", context, w: "all" });
+  cluster.acceptProposals("b");
   cluster.disconnect("a", "c");
   assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
   cluster.finish();

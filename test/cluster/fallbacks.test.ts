@@ -24,6 +24,7 @@ function beside(cluster: SmallCluster): Key {
 
 function firstFallback(cluster: SmallCluster): string {
   cluster.submit("a", { operation: "put", key: beside(cluster), value: bytesOf("v"), w: 3 });
+  cluster.acceptProposals("c");
   const [hint] = cluster.drop({ kind: "hint" });
   return hint!.to;
 }
@@ -89,6 +90,7 @@ test("fallbacks: a read tries the next fallback when the first does not respond"
 test("fallbacks: a late acknowledgment from a replaced fallback counts", () => {
   const cluster = withoutB(2);
   const id = cluster.submit("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
+  cluster.acceptProposals("c");
   const [first] = cluster.waiting({ kind: "hint" });
   const late = cluster.transit.filter(({ to }) => to === first!.to);
   cluster.drop({ to: first!.to });

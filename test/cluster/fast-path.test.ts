@@ -158,5 +158,5 @@ test("fast path: a promoted put counts fallbacks only if its bucket has sloppy q
   cluster.advance(DEFAULT_CONFIG.requestTimeoutMs);
   assert.deepEqual(kindsOf(cluster, ids), ["stored", "OUTCOME_UNKNOWN"]);
   const strict = cluster.reply(ids[1]!);
-  assert.equal(strict?.kind === "failed" && strict.got, 1);
+  assert.equal(strict?.kind === "failed" && strict.got, 0);
 });

@@ -180,7 +180,8 @@ test("forward: pings a replica without recent traffic before forwarding to it", 
 test("forward: an unresponsive replica costs one fallback delay, or half the time of a write", () => {
   for (const operation of ["get", "put", "delete"] as const) {
     const cluster = quietCluster();
-    const id = cluster.submit("x", { operation, timeoutMs: 3_000 });
+    const mode = operation === "get" ? "siblings" : "overwrite";
+    const id = cluster.submit("x", { operation, mode, timeoutMs: 3_000 });
     const { fallbackDelayMs } = DEFAULT_CONFIG;
     for (const [silent, halfMs] of [
       ["a", 1_500],
@@ -198,7 +199,7 @@ test("forward: an unresponsive replica costs one fallback delay, or half the tim
     const [forwarded] = cluster.at("x").eventsOf("request-forwarded");
     assert.equal(forwarded?.to, "c");
     cluster.advance(5_000);
-    cluster.submit("x", { operation });
+    cluster.submit("x", { operation, mode });
     assert.deepEqual(
       cluster.waiting({ kind: "ping" }).map(({ to }) => to),
       ["c"],

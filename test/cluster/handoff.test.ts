@@ -38,6 +38,7 @@ test("handoff: rotates through unresponsive fallbacks when each request has time
   const requested: string[] = [];
   const put = (): void => {
     cluster.submit("a", { operation: "put", w: 3, timeoutMs: 100 });
+    cluster.acceptProposals("b");
     requested.push(...cluster.drop({ kind: "hint" }).map(({ to }) => to));
     cluster.run();
     cluster.advance(100);
@@ -47,6 +48,7 @@ test("handoff: rotates through unresponsive fallbacks when each request has time
   assert.deepEqual(requested.slice(3), requested.slice(0, 3));
   // A fallback that responds is preferred over those that do not.
   cluster.submit("a", { operation: "put", w: 3, timeoutMs: 100 });
+  cluster.acceptProposals("b");
   const [hint] = cluster.waiting({ kind: "hint" });
   cluster.run();
   cluster.advance(100);

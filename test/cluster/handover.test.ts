@@ -18,15 +18,16 @@ test("handover: a request before the first connection does not waive a grant", (
     deadlines: new DeadlineWheel(),
     random: new Random(1),
     layout: () => layout,
+    latencyMs: () => 1,
     busyRoles: () => new Set(),
   });
-  const waiter = { needs: (peer: string) => peer === "b", onGrant: () => {} };
+  const waiter = { needs: (peer: string) => peer === "b", asks: () => false, onGrant: () => {} };
   assert.equal(handover.claim(600, 0, waiter), -Infinity);
   handover.onPeerUp(700, nodeId("c"));
   assert.equal(handover.claim(701, 0, waiter), 700, "b may still be the coordinator");
 });
 
-test("handover: a read of the previous coordinator shows no incomplete overwrite", () => {
+test("handover: a read of the previous coordinator shows nothing of an overwrite that the replicas refuse", () => {
   const cluster = new SmallCluster();
   cluster.failOver();
   cluster.put("b", "old");
@@ -41,15 +42,16 @@ test("handover: a read of the previous coordinator shows no incomplete overwrite
   assert.equal(valuesOf(cluster.reply(id)).length, 1);
 });
 
-test("handover: a read of all replicas shows no incomplete overwrite", () => {
+test("handover: a read of all replicas shows nothing of an overwrite that the replicas refuse", () => {
   const cluster = new SmallCluster();
   cluster.putWithoutA("old");
   cluster.submit("a", { operation: "put", value: bytesOf("new") });
   cluster.deliver({ from: "a" });
+  assert.deepEqual(valuesOf(cluster.get("b", { r: "all" })), ["old"]);
   assert.deepEqual(valuesOf(cluster.get("b", { r: "all" })), ["new"]);
 });
 
-test("handover: a range shows no incomplete overwrite", () => {
+test("handover: a range shows nothing of an overwrite that the replicas refuse", () => {
   const cluster = new SmallCluster();
   const key = tupleKeyOf("orders", ["ada", 1]);
   cluster.putWithoutA("old", key);
@@ -61,7 +63,7 @@ test("handover: a range shows no incomplete overwrite", () => {
     value,
   });
   assert.ok(outcome.kind === "result");
-  assert.deepEqual(decodeRangeResult(outcome.result)!.entries[0]!.values.map(textOf), ["new"]);
+  assert.deepEqual(decodeRangeResult(outcome.result)!.entries[0]!.values.map(textOf), ["old"]);
 });
 
 test("handover: a write with a short timeout does not replace a coordinator that pauses", () => {

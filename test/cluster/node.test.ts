@@ -20,8 +20,7 @@ test("node: a write rejected for a stale epoch continues once the coordinator ha
   cluster.complete();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
-  const [rejected] = cluster.waiting({ kind: "rejected", from: "b" });
-  assert.ok(rejected?.message.kind === "rejected" && rejected.message.reason === "stale-epoch");
+  assert.equal(cluster.waiting({ kind: "proposal-refused", from: "b" }).length, 1);
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "stored");
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);

@@ -156,16 +156,14 @@ test("put: is acknowledged only when W distinct replicas have stored it durably"
   cluster.drop({ kind: "write", to: "c" });
   for (const member of cluster.members.values()) member.isDiskHeld = true;
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "the coordinator's disk write has not completed");
-  cluster.at("a").isDiskHeld = false;
-  cluster.run();
-  assert.ok(!cluster.replies.has(id), "only one replica has stored it");
   cluster.transit.push(toB!);
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "the second replica's disk write has not completed");
+  assert.deepEqual(cluster.at("a").values(), [], "the coordinator stores last");
   cluster.at("b").isDiskHeld = false;
+  cluster.run();
+  assert.ok(!cluster.replies.has(id), "the coordinator's disk write has not completed");
+  cluster.at("a").isDiskHeld = false;
   cluster.complete();
-  cluster.deliver({ kind: "write-ack", from: "b" });
   const stored = cluster.reply(id);
   assert.equal(stored.kind, "stored");
   assert.deepEqual(stored.kind === "stored" && stored.receipt, {
@@ -225,7 +223,8 @@ test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have ta
   cluster.advance(299);
   assert.ok(!cluster.replies.has(id));
   cluster.advance(1);
-  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 1]);
+  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 0]);
+  cluster.advance(1_000);
   assert.deepEqual(valuesOf(cluster.get("b")), ["x"]);
   cluster.finish();
 });
@@ -233,13 +232,13 @@ test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have ta
 test("put: fails immediately when a required replica disconnects", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: "all" });
-  cluster.complete();
+  cluster.acceptProposals("b");
   cluster.disconnect("a", "c");
   assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 3, 1]);
   cluster.finish();
 });
 
-test("put: an acknowledgment from a replica considered disconnected still counts", () => {
+test("put: an acknowledgment from a replica considered disconnected counts only as a vote", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
   cluster.deliver({ kind: "write" });
@@ -249,6 +248,9 @@ test("put: an acknowledgment from a replica considered disconnected still counts
   cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
   cluster.at("a").complete();
+  assert.deepEqual(cluster.at("a").values(), ["x"]);
+  assert.ok(!cluster.replies.has(id), "the replica may have lost its disk since");
+  cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "stored");
   cluster.finish();
 });
@@ -297,20 +299,20 @@ test("put: a coordinator whose disk was full never reuses a dot", () => {
   assert.equal(kindOrCode(cluster.put("a", "after", { w: "all" })), "stored");
   const dots = cluster.at("a").eventsOf("dot-minted");
   const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
-  // The row on a never saw the second write, so the third one is written twice to replace it.
-  assert.deepEqual([names.length, new Set(names).size], [4, 4]);
+  // The row on a never saw the second write, so the third one is refused until it has read.
+  assert.deepEqual([names.length, new Set(names).size], [3, 3]);
   assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after"]);
   cluster.finish();
 });
 
-test("put: overwrites of two coordinators both write again, and at least one value survives", () => {
+test("put: overwrites of two coordinators that have read the same rows remain as siblings", () => {
   const cluster = new SmallCluster({ owners: 4 });
   cluster.failOver();
   const ids = ["a", "b"].map((at) => cluster.submit(at, { operation: "put", value: bytesOf(at) }));
   cluster.deliver({ from: "b", to: "d" });
   cluster.run();
   for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
-  for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 2);
+  for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 1);
   assert.deepEqual(valuesOf(cluster.get("c")).toSorted(), ["a", "b"]);
   cluster.finish();
 });

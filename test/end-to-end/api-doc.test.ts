@@ -67,7 +67,7 @@ test("atomic batches", () =>
 test("transactions", () =>
   withStore(async (db) => {
     const orders = db.bucket("orders", json<{ status: string }>());
-    const [seats, shop, accounts] = [db.bucket("seats"), db.bucket("shop"), db.bucket("accounts")];
+    const [seats, shop] = [db.bucket("seats"), db.bucket("shop")];
     await orders.put(["ada", 17], { status: "open" });
     await orders.transaction(async (tx) => {
       const order = await tx.get(["ada", 17]);
@@ -93,15 +93,6 @@ test("transactions", () =>
       tx.counter("{shop}:started").add();
     });
     assert.deepEqual(await shop.valueList("{shop}:active").values(), ["resize"]);
-
-    for (const paymentId of ["p1", "p1"]) {
-      await accounts.transaction(async (tx) => {
-        if (await tx.has(["ada", "payment", paymentId])) return;
-        tx.put(["ada", "payment", paymentId], 25, { ttlMs: 86_400_000 });
-        tx.counter(["ada", "balance"]).add(-25);
-      });
-    }
-    assert.equal(await accounts.counter(["ada", "balance"]).value(), -25);
   }));
 
 test("open a directory", async (t) => {

@@ -1,8 +1,7 @@
 /** Kills and stops node processes, and checks the effect on clients and on leftover processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { connect, GrammeError, text, type Store } from "gramme/client";
+import { connect, text, type Store } from "gramme/client";
 import { Dev, gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, untilFree } from "../support/ports.ts";
@@ -46,10 +45,7 @@ for (const victim of ["n0", "n1", "n2"]) {
   });
 }
 
-/**
- * Each worker writes its own keys and checks that it reads back every acknowledged write. The one
- * put that it has in flight when a node is killed may have an unknown outcome.
- */
+/** Each worker writes its own keys and checks that it reads back every acknowledged write. */
 class Load {
   isDone = false;
   readonly failures: string[] = [];
@@ -62,18 +58,13 @@ class Load {
 
   async run(worker: number): Promise<void> {
     const bucket = this.#store.bucket("load", text);
-    let hasUnknown = false;
     for (let count = 1; !this.isDone; count++) {
       const key = `worker ${worker} key ${count % KEYS}`;
-      let isStored = false;
       try {
         await bucket.put(key, `${count}`);
-        isStored = true;
         assert.equal(await bucket.get(key), `${count}`);
       } catch (error) {
-        const isExcused = !isStored && !hasUnknown && GrammeError.is(error, "OUTCOME_UNKNOWN");
-        if (isExcused) hasUnknown = true;
-        else this.failures.push(`${key}: ${String(error)}`);
+        this.failures.push(`${key}: ${String(error)}`);
       }
       this.#counts[worker] = count;
     }
@@ -127,9 +118,6 @@ test("cli: a frozen node is shown as down and does not block requests", async ()
   const pid = (await dev.pids()).get("n1")!;
   try {
     process.kill(pid, "SIGSTOP");
-    // For a second after a node's last response, its peers forward to it without a ping. In an
-    // available bucket, such a write has an unknown outcome (docs/reference/known-limitations.md).
-    await sleep(1_200);
     await using store = await connect(dev.addresses, LONG_TIMEOUTS);
     const bucket = store.bucket("frozen", text);
     const options = { signal: AbortSignal.timeout(WAIT_MS) };

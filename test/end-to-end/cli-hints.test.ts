@@ -94,15 +94,7 @@ test("hints: a node killed under load receives every missed write when it return
       dev,
       ({ keys, nodes }) => keys === 0 && nodes.every(({ isCounted }) => isCounted),
     );
-    // Only the writes that are in flight at the kill may fail, and only with an unknown outcome.
-    const [, results] = await Promise.all([
-      kill(dev, "n2"),
-      Promise.allSettled(startWrites(store, "while")),
-    ]);
-    for (const result of results) {
-      if (result.status === "fulfilled") continue;
-      assert.equal((result.reason as { code: string }).code, "OUTCOME_UNKNOWN");
-    }
+    await Promise.all([kill(dev, "n2"), writeAll(store, "while")]);
     await writeAll(store, "after");
 
     // Wait until hints for merely slow nodes are delivered, and those for n2 are idle between their

@@ -91,7 +91,8 @@ async function slowRequestsOf(key: string): Promise<readonly SlowRequest[]> {
 }
 
 test("top: a request of any port is listed once, with its key and its client", async () => {
-  await db.put("secret-native", "v");
+  // A slow put with a call ID would be resent, which is a second request.
+  await db.put("secret-native", "v", { w: "one" });
   await request("kv/default/secret-http");
   const baseUrl = `http://${at(grpc)}`;
   const transports = {

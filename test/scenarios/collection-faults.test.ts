@@ -72,7 +72,7 @@ for (const operation of ["query", "mutate"] as const) {
       const sim = start(0);
       const [first, second] = replicasOf(sim);
       const stopDropping = dropMessages(sim, ({ kind }, to) => kind === "write" && to === first);
-      send(sim, { ...mutation(puts(0, 100)), forwarded: true }, second);
+      send(sim, { ...mutation(puts(0, 100)), w: 1, forwarded: true }, second);
       stopDropping();
       // The first replica gets only the header, so its delete covers the marker but no chunk.
       answered(sim, submit(sim, { operation: "get" }));
@@ -120,7 +120,7 @@ test("collection faults: a read finds a live chunk behind many tombstones withou
   const sim = start(1_024);
   const [first, second] = replicasOf(sim);
   const stopDropping = dropMessages(sim, ({ kind }, to) => kind === "write" && to === first);
-  send(sim, { ...mutation(puts(1_024, 1_030)), forwarded: true }, second);
+  send(sim, { ...mutation(puts(1_024, 1_030)), w: 1, forwarded: true }, second);
   stopDropping();
   answered(sim, submit(sim, { operation: "get" }));
   sim.runFor(10);
@@ -162,7 +162,7 @@ for (const syncMs of [1, 80]) {
       clientRequest({ operation: "mutate", key, value });
     const script = encodeScript([increment(counter), increment(log)], true);
     const run = (request: ClientRequest): ClientOperation =>
-      sim.client("c").send(request, first!, 0);
+      sim.client("c").send({ ...request, w: 1 }, first!, 0);
     sim.node(first!).fillDisk();
     const stopDropping = dropMessages(sim, ({ kind }) => kind === "write");
     run(clientRequest({ operation: "transaction", key: counter, value: script }));
@@ -350,7 +350,7 @@ test("collection faults: a script sees the previous one although their coordinat
   const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
   const add = encodeMutation({ dataType: "text", steps: [step] });
   const value = encodeScript([clientRequest({ operation: "mutate", key, value: add })], true);
-  const request = clientRequest({ operation: "transaction", key, value });
+  const request = clientRequest({ operation: "transaction", key, value, w: 1 });
   // The replicas do not have the first write when the second script reads them.
   let writes = 0;
   dropMessages(sim, ({ kind }) => kind === "write" && ++writes <= 2);

@@ -1,42 +1,54 @@
 /**
- * Writes to a linearizable bucket with the default settings, while one node fails. Each reply of an
- * increment is the previous count, so the replies of one server are 0, 1, 2 and so on.
+ * Writes with the default settings, while one node fails. Each reply of an increment is
+ * the previous count, so the replies of one server are 0, 1, 2 and so on.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StoredReplies } from "#src/core/consensus/commit-log/stored-replies.ts";
+import { bucketOf } from "#src/core/model/ring/key.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
+import { Votes } from "#src/core/replication/coordinator/votes.ts";
+import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Command } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
 const INCREMENT: Command = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
 const GET: Command = { kind: "get", key: "k" };
 
-function started(options: Partial<SimulationOptions> = {}) {
+const MODES = ["linearizable", "overwrite"] as const;
+type Mode = (typeof MODES)[number];
+
+function testModes(title: string, body: (mode: Mode) => void): void {
+  for (const mode of MODES) test(`exactly once, ${mode}: ${title}`, () => body(mode));
+}
+
+function started(mode: Mode, options: Partial<SimulationOptions> = {}) {
   const network = { ...RELIABLE_NETWORK, delayMs: 2, delayMsMean: 1, inOrder: true };
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, network, wire: true, ...options });
   sim.runFor(3_000);
-  const client = new CommandClient(sim, "linearizable");
+  const client = new CommandClient(sim, mode);
   const key = client.keyOf("k");
   const replicas = [...sim.replicas(key)];
   const ballots = new Set<string>();
   client.run(GET, replicas[0]!);
   sim.observe({
     onSend: (_from, _to, envelope) => {
+      if (mode === "overwrite" && envelope.kind === "handover") ballots.add(`${sim.now}`);
       for (const message of envelope.kind === "commit-log" ? envelope.messages : []) {
         if (message.kind === "log-promised") ballots.add(JSON.stringify(message.ballot));
       }
     },
   });
-  return { sim, client, key, replicas, ballots };
+  return { sim, mode, client, key, replicas, ballots };
 }
 
 type Cluster = ReturnType<typeof started>;
@@ -58,7 +70,10 @@ function countDuring({ sim, client }: Cluster, nodes: readonly string[], run: ()
   isRunning = false;
   sim.runFor(3_000);
   assert.ok(replies.length > 10);
-  assert.deepEqual(new Set(replies), new Set(replies.keys()), "a reply is wrong");
+  const wrong = replies.filter(
+    (reply, at) => !(Number(reply) < replies.length) || replies.indexOf(reply) < at,
+  );
+  assert.deepEqual(wrong, [], `a reply is wrong: ${wrong.join()}`);
   assert.deepEqual(client.run(GET, nodes[0]!)!.reply!.values, [`${replies.length}`]);
   return longestMs;
 }
@@ -98,15 +113,15 @@ const FAULTS: Record<string, (sim: Simulation, node: string) => () => void> = {
 };
 
 /** The seed selects the moment, the length and the victim of the fault. */
-function longestCallOf(fault: string, nodes: number, seed: number): number {
-  const cluster = started({ seed, nodes });
+function longestCallOf(mode: Mode, fault: string, nodes: number, seed: number): number {
+  const cluster = started(mode, { seed, nodes });
   const { sim, replicas } = cluster;
   const victim = replicas[seed % 5 === 4 ? 1 : 0]!;
   const others = sim.nodes.filter((node) => node !== victim);
   return countDuring(cluster, others, () => {
     sim.runFor(100 + seed);
     // The clients of the victim make it compete for the log.
-    const reader = sim.client("reader", { mode: "linearizable", node: victim });
+    const reader = sim.client("reader", { mode, node: victim });
     for (let ms = 0; ms < 1_500; ms += 20) sim.after(ms, () => void reader.get("k"));
     const end = FAULTS[fault]!(sim, victim);
     sim.runFor([30, 150, 500, 1_500][seed % 4]!);
@@ -114,6 +129,26 @@ function longestCallOf(fault: string, nodes: number, seed: number): number {
     sim.runFor(500);
   });
 }
+
+const BUGS = {
+  linearizable: {
+    blindResend: () =>
+      patchMethod(LinearizableOperation.prototype, "isFirstOfCall", () => () => true),
+    missingFence: () =>
+      patchMethod(LinearizableOperation.prototype, "mustStoreReply", () => () => false),
+    lostFence: () =>
+      patchMethod(StoredReplies.prototype, "add", (original) => {
+        return function (this: StoredReplies, now, partition, sequence, entry) {
+          original.call(this, now, partition, sequence, { ...entry, fenceMs: 0 });
+        };
+      }),
+  },
+  overwrite: {
+    blindResend: () => patchMethod(Coordinator.prototype, "mustSettle", () => () => false),
+    missingFence: () => patchMethod(Votes.prototype, "check", () => () => undefined),
+    lostFence: () => patchMethod(Votes.prototype, "floorMs", () => () => 0),
+  },
+};
 
 function withBug<T>(undo: Undo, run: () => T): T {
   try {
@@ -124,23 +159,28 @@ function withBug<T>(undo: Undo, run: () => T): T {
 }
 
 for (const fault of Object.keys(FAULTS)) {
-  test(`exactly once: no call fails, waits long or acts twice if a node ${fault}`, () => {
+  testModes(`no call fails, waits long or acts twice if a node ${fault}`, (mode) => {
     for (let seed = 0; seed < 10; seed++) {
-      const longestMs = longestCallOf(fault, seed < 5 ? 3 : 5, seed);
-      // Unlike TCP, the simulated network does not repeat what a very short partition has dropped.
-      const isDropped = seed % 4 === 0 && /cut off|cannot/.test(fault);
+      const longestMs = longestCallOf(mode, fault, seed < 5 ? 3 : 5, seed);
+      // Unlike TCP, the simulated network does not repeat what a short partition has dropped.
+      const isShort = seed % 4 < (mode === "linearizable" ? 1 : 3);
+      const isDropped = isShort && /cut off|cannot/.test(fault);
       assert.ok(longestMs < (isDropped ? 1_200 : 400), `seed ${seed}: ${longestMs} ms`);
     }
   });
 }
 
-test("exactly once: a blind resend counts twice", () => {
-  const undo = patchMethod(LinearizableOperation.prototype, "isFirstOfCall", () => () => true);
-  withBug(undo, () => assert.throws(() => longestCallOf("pauses", 3, 2), /a reply is wrong/));
+testModes("a blind resend counts twice", (mode) => {
+  const undo = BUGS[mode].blindResend();
+  withBug(undo, () =>
+    assert.throws(() => {
+      for (let seed = 0; seed < 10; seed++) longestCallOf(mode, "is killed", 3, seed);
+    }, /a reply is wrong/),
+  );
 });
 
-function electionsWithCutLink(other: number): number {
-  const cluster = started({ nodes: 5 });
+function electionsWithCutLink(mode: Mode, other: number): number {
+  const cluster = started(mode, { nodes: 5 });
   const { sim, replicas, ballots } = cluster;
   let elections = 0;
   countDuring(cluster, sim.nodes, () => {
@@ -153,21 +193,21 @@ function electionsWithCutLink(other: number): number {
   return elections;
 }
 
-test("exactly once: replicas that cannot reach each other do not take turns as the leader", () => {
-  for (const other of [1, 2]) assert.equal(electionsWithCutLink(other), 0);
+testModes("replicas that cannot reach each other do not take turns as the leader", (mode) => {
+  for (const other of [1, 2]) assert.equal(electionsWithCutLink(mode, other), 0);
   const undo = patchMethod(Coordinator.prototype, "needsSecondView", () => () => false);
-  assert.ok(withBug(undo, () => electionsWithCutLink(1)) > 10);
+  assert.ok(withBug(undo, () => electionsWithCutLink(mode, 1)) > 10);
 });
 
-test("exactly once: healthy regions that are 200 ms apart keep their leader", () => {
-  const cluster = started({ replicas: 1, regions: ["a", "b", "c"], regionDelayMs: 100 });
+testModes("healthy regions that are 200 ms apart keep their leader", (mode) => {
+  const cluster = started(mode, { replicas: 1, regions: ["a", "b", "c"], regionDelayMs: 100 });
   countDuring(cluster, cluster.sim.nodes, () => cluster.sim.runFor(20_000));
   assert.equal(cluster.ballots.size, 0);
 });
 
 /** Sends a delete with this ID, and returns whether the key existed, or the error. */
-function deleteAs({ sim, key }: Cluster, call: CallId): boolean | string {
-  const request = clientRequest({ operation: "delete", key, mode: "linearizable", call });
+function deleteAs({ sim, key, mode }: Cluster, call: CallId): boolean | string {
+  const request = clientRequest({ operation: "delete", key, mode, call });
   const operation = sim.client("deletes").send(request, sim.replicas(key)[0]!);
   assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
   const outcome = operation.outcome!;
@@ -182,9 +222,9 @@ function hasKey({ sim, client }: Cluster): boolean {
   return client.run(GET, sim.members[0]!)!.reply!.values!.length > 0;
 }
 
-test("exactly once: a resent call that changes nothing still stops its first request", () => {
+testModes("a resent call that changes nothing still stops its first request", (mode) => {
   const survives = (): boolean => {
-    const cluster = started();
+    const cluster = started(mode);
     const call = newCall(cluster);
     assert.equal(deleteAs(cluster, { ...call, isResent: true }), false);
     cluster.client.run(INCREMENT, "n1");
@@ -192,7 +232,7 @@ test("exactly once: a resent call that changes nothing still stops its first req
     return hasKey(cluster);
   };
   assert.ok(survives());
-  const undo = patchMethod(LinearizableOperation.prototype, "mustStoreReply", () => () => false);
+  const undo = BUGS[mode].missingFence();
   assert.ok(!withBug(undo, survives));
 });
 
@@ -219,9 +259,9 @@ const LOSSES: readonly (readonly [string, (cluster: Cluster) => void, boolean | 
 ];
 
 for (const [loss, cause, expected] of LOSSES) {
-  test(`exactly once: a call does not act again after ${loss}`, () => {
+  testModes(`a call does not act again after ${loss}`, (mode) => {
     const resend = (): readonly unknown[] => {
-      const cluster = started({ nodes: 6, members: 3 });
+      const cluster = started(mode, { nodes: 6, members: 3 });
       cluster.client.run(INCREMENT, "n1");
       const call = newCall(cluster);
       assert.equal(deleteAs(cluster, call), true);
@@ -232,17 +272,15 @@ for (const [loss, cause, expected] of LOSSES) {
       return [deleteAs(cluster, { ...call, isResent: true }), hasKey(cluster)];
     };
     assert.deepEqual(resend(), [expected, true]);
-    const undo = patchMethod(StoredReplies.prototype, "add", (original) => {
-      return function (this: StoredReplies, now, partition, sequence, entry) {
-        original.call(this, now, partition, sequence, { ...entry, fenceMs: 0 });
-      };
-    });
+    // In an available bucket, the other replicas are asked in any case.
+    if (mode === "overwrite" && expected === true) return;
+    const undo = BUGS[mode].lostFence();
     assert.deepEqual(withBug(undo, resend), [true, false], "a lost fence must be noticed");
   });
 }
 
-test("exactly once: a call does not act again after its reply has been forgotten", () => {
-  const cluster = started();
+testModes("a call does not act again after its reply has been forgotten", (mode) => {
+  const cluster = started(mode);
   cluster.client.run(INCREMENT, "n1");
   const call = newCall(cluster);
   assert.equal(deleteAs(cluster, call), true);
@@ -253,11 +291,128 @@ test("exactly once: a call does not act again after its reply has been forgotten
   assert.ok(hasKey(cluster));
 });
 
-test("exactly once: a call ID from a wrong clock is refused", () => {
-  const cluster = started();
+testModes("a call ID from a wrong clock is refused", (mode) => {
+  const cluster = started(mode);
   cluster.client.run(INCREMENT, "n1");
   for (const offsetMs of [-60_000, 60_000]) {
     assert.equal(deleteAs(cluster, newCall(cluster, offsetMs)), "STALE_CALL");
   }
   assert.ok(hasKey(cluster));
+});
+
+test("exactly once: a coordinator that stores first brings a resent write back", () => {
+  const total = (): readonly string[] => {
+    const { sim, client, replicas } = started("overwrite");
+    const deliver = dropMessages(sim, ({ kind }) => kind === "write");
+    client.send(INCREMENT, replicas[1]!, {}, () => {});
+    sim.runFor(50);
+    sim.node(replicas[0]!).crash();
+    deliver();
+    sim.runFor(1_000);
+    sim.node(replicas[0]!).restart();
+    sim.runFor(1_000);
+    return client.run(GET, replicas[0]!)!.reply!.values!;
+  };
+  assert.deepEqual(total(), ["1"]);
+  const undo = patchMethod(WriteOperation.prototype, "proposes", () => () => false);
+  assert.deepEqual(withBug(undo, total), ["2"]);
+});
+
+test("exactly once: a late copy of a resent call that has changed nothing does not act", () => {
+  const survives = (): boolean => {
+    const cluster = started("overwrite");
+    const call = { ...newCall(cluster), isResent: true };
+    assert.equal(deleteAs(cluster, call), false);
+    cluster.client.run(INCREMENT, "n1");
+    deleteAs(cluster, call);
+    return hasKey(cluster);
+  };
+  assert.ok(survives());
+  const undo = patchMethod(WriteOperation.prototype, "mustStoreReply", () => () => false);
+  assert.ok(!withBug(undo, survives));
+});
+
+test("exactly once: a call stays fenced after its partition has moved", () => {
+  const survives = (): boolean => {
+    const cluster = started("overwrite", { nodes: 6, members: 3 });
+    const call = newCall(cluster);
+    assert.equal(deleteAs(cluster, { ...call, isResent: true }), false);
+    cluster.client.run(INCREMENT, "n1");
+    moveAway(cluster);
+    deleteAs(cluster, call);
+    deleteAs(cluster, { ...call, isResent: true });
+    return hasKey(cluster);
+  };
+  assert.ok(survives());
+  assert.ok(
+    !withBug(
+      patchMethod(Votes.prototype, "onLayout", () => () => {}),
+      survives,
+    ),
+  );
+});
+
+testModes("a node whose links stall does not become a second coordinator", (mode) => {
+  for (let seed = 0; seed < 9; seed++) {
+    const cluster = started(mode, { seed });
+    const { sim, replicas } = cluster;
+    const [victim, ms] = [replicas[seed % 3]!, 700 - 60 * seed];
+    countDuring(cluster, [...replicas, ...replicas], () => {
+      sim.runFor(100);
+      for (const [at, node] of replicas.filter((each) => each !== victim).entries()) {
+        sim.network.clog(node, victim, ms - 100 * at);
+        sim.network.clog(victim, node, ms - 100 * at);
+      }
+      sim.runFor(ms + 200);
+    });
+  }
+});
+
+testModes("a pending delete with an old context does not cause a dot to be reused", (mode) => {
+  for (const pauseMs of [0, 100]) {
+    const { sim, key, replicas } = started(mode);
+    const dots: string[] = [];
+    sim.observe({
+      onEvent: (_, event) =>
+        void (event.kind === "dot-minted" && dots.push(`${event.epoch}#${event.n}`)),
+    });
+    const client = sim.client("c", { mode, node: replicas[0]! });
+    const first = client.put("k", "1");
+    for (const next of [() => client.put("k", "2"), () => client.delete("k")]) {
+      sim.runFor(100);
+      next();
+    }
+    const isCollected = (): boolean => replicas.every((node) => sim.row(node, key) === undefined);
+    assert.ok(sim.runUntil(isCollected, { within: 600_000 }));
+    client.delete("k", { context: first.context });
+    sim.runFor(pauseMs);
+    client.put("k", "3");
+    sim.runFor(100);
+    assert.equal(new Set(dots).size, 3, dots.join());
+  }
+});
+
+test("exactly once: a key that batches keep proposing can still be deleted", () => {
+  const { sim, client } = started("overwrite");
+  const hot = '["t","hot"]';
+  const [node] = sim.replicas(client.keyOf(hot));
+  const next = (at: number): void => {
+    const commands = [`["t",${at}]`, hot].map((key) => ({ kind: "put", key, value: "1" }) as const);
+    client.send({ kind: "batch", commands }, node!, {}, () => sim.after(1, () => next(at)));
+  };
+  for (let at = 0; at < 64; at++) sim.after(at / 4, () => next(at));
+  sim.runFor(100);
+  assert.equal(client.run({ kind: "delete", key: hot }, node!)!.call.attempts.length, 1);
+});
+
+testModes("a resent call has a known outcome after its bucket has changed its mode", (mode) => {
+  const cluster = started(mode);
+  const { sim, key } = cluster;
+  cluster.client.run(INCREMENT, "n1");
+  const call = newCall(cluster);
+  assert.equal(deleteAs(cluster, call), true);
+  sim.changeBucket(bucketOf(key), { mode: "siblings" }, "n1", () => {});
+  sim.runFor(1_000);
+  assert.equal(deleteAs(cluster, { ...call, isResent: true }), true);
+  assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "MODE_MISMATCH");
 });

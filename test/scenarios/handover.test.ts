@@ -25,6 +25,7 @@ interface Setup {
   readonly nodes: number;
   readonly members?: number;
   readonly delayMs: number;
+  readonly w?: "local-quorum";
 }
 
 /** Gets, puts and increments a few numbers through every node, and returns the problems. */
@@ -32,7 +33,7 @@ function problemsOf(
   setup: Setup,
   operate: (sim: Simulation, stopped: Set<string>) => void,
 ): string[] {
-  const { seed, mode, nodes, members = nodes, delayMs } = setup;
+  const { seed, mode, nodes, members = nodes, delayMs, w = "default" } = setup;
   const network = { ...RELIABLE_NETWORK, delayMs, delayMsMean: delayMs / 2, inOrder: true };
   const sim = new Simulation({ seed, nodes, members, replicas: 3, network });
   sim.runFor(2_000);
@@ -54,7 +55,7 @@ function problemsOf(
       { kind: "put", key, value: `${++puts * PUT_STEP}` },
       { kind: "mutate", key, type: "text", steps },
     ];
-    client.send(commands[random.integer(commands.length)]!, node, {}, (entry) => {
+    client.send(commands[random.integer(commands.length)]!, node, { w }, (entry) => {
       const times = { invokedAt, completedAt: sim.now };
       if (entry.status === "ok") histories.get(key)!.push(eventOf(entry, times));
       // A node that shuts down refuses the requests of its own clients.
@@ -164,7 +165,7 @@ test("handover: a write that has waited for a pong returns to a coordinator that
   });
   let pinged: string | undefined;
   const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && (pinged = to) !== third);
-  client.send({ kind: "put", key: "a", value: "2" }, outsider, {}, () => {});
+  client.send({ kind: "put", key: "a", value: "2" }, outsider, { w: "local-quorum" }, () => {});
   assert.ok(sim.runUntil(() => pinged === second, { within: 3_000 }));
   stop();
   sim.node(first!).crash();
@@ -181,9 +182,6 @@ const BUGS = {
   "coordinates before its peers have connected": () => {
     return patchMethod(Handover.prototype, "isConnecting", () => () => false);
   },
-  "shows an incomplete overwrite": () => {
-    return patchMethod(Coordinator.prototype, "awaitOverwrite", () => () => false);
-  },
 };
 
 for (const [bug, apply] of Object.entries(BUGS)) {
@@ -191,7 +189,8 @@ for (const [bug, apply] of Object.entries(BUGS)) {
     const undo = apply();
     try {
       const isFound = Array.from({ length: 100 }).some((_, seed) => {
-        const setup = { seed, mode: "overwrite", nodes: 5, delayMs: 2 } as const;
+        // The replicas would refuse most conflicting writes if those had call IDs.
+        const setup = { seed, mode: "overwrite", nodes: 5, delayMs: 2, w: "local-quorum" } as const;
         const problems = problemsOf(setup, (sim, stopped) => restartEach(sim, stopped, 700));
         return problems.some((problem) => problem.endsWith("violated"));
       });

@@ -39,13 +39,13 @@ test("partition: before detection, a write on the minority side is OUTCOME_UNKNO
   const put = client.put("k", "maybe", { node: "n1", timeoutMs: 500 });
   sim.runFor(1_000);
   assert.equal(put.entry.code, "OUTCOME_UNKNOWN");
-  assert.deepEqual(put.outcome?.kind === "failed" && [put.outcome.needed, put.outcome.got], [2, 1]);
+  assert.deepEqual(put.outcome?.kind === "failed" && [put.outcome.needed, put.outcome.got], [2, 0]);
 
-  // The write may still appear, because the coordinator stored it.
+  // No other replica has accepted the write, so the coordinator has not stored it.
   sim.network.heal();
   const read = client.get("k", { r: "all" });
   sim.runFor(500);
-  assert.deepEqual(read.entry.returned, ["maybe"]);
+  assert.deepEqual(read.entry.returned, []);
 });
 
 test("partition: writes on both sides remain siblings until a client merges them (2-1)", () => {
@@ -92,7 +92,7 @@ test("partition: a write whose acknowledgments are lost is OUTCOME_UNKNOWN (one-
   assert.deepEqual(read.entry.returned, ["stored"]);
 });
 
-test("partition: a coordinator isolated during a put keeps the value (isolate)", () => {
+test("partition: a coordinator isolated during a put brings no sibling back (isolate)", () => {
   const sim = cluster();
   const client = sim.client("c1");
   // The write is in flight to n2 and n3 when the coordinator is isolated.
@@ -112,12 +112,12 @@ test("partition: a coordinator isolated during a put keeps the value (isolate)",
   sim.runFor(1_000);
   assert.equal(put.entry.status, "info");
 
-  // The other nodes never saw the write, so their next write does not replace it.
+  // The other nodes never saw the write, so their next write cannot replace it.
   const other = client.put("k", "others", { node: "n2" });
   sim.runFor(1_000);
   assert.equal(other.entry.status, "ok");
   partition.heal();
   const read = client.get("k", { r: "all" });
   sim.runFor(500);
-  assert.deepEqual(read.entry.returned?.toSorted(), ["cut", "others"]);
+  assert.deepEqual(read.entry.returned?.toSorted(), ["others"]);
 });

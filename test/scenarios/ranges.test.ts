@@ -150,7 +150,9 @@ test("ranges: a page that a client has seen is on a quorum", () => {
   const [first, second] = sim.replicas(keyIn("overwrite", nameOf(0)));
   dropMessages(sim, ({ kind }) => kind === "read-repair" || kind === "anti-entropy");
   const deliver = dropMessages(sim, ({ kind }) => kind === "write");
-  for (const index of [1, 2]) sim.client(`w${index}`).put(nameOf(index), "new", { node: first! });
+  for (const index of [1, 2]) {
+    sim.client(`w${index}`).put(nameOf(index), "new", { node: first!, w: 1 });
+  }
   sim.runFor(5_000);
   deliver();
   assert.deepEqual(pagesOf(sim, ALL, { node: first! }), [["v0", "new", "new"]]);

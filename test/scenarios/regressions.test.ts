@@ -69,7 +69,7 @@ test("regression: read repair propagates the tombstone, not the deleted row (Scy
 test("regression: a failed write that is in the log is reported as unknown and may appear (Scylla 6082)", () => {
   const { sim } = new CheckedSimulation({ nodes: 3, storage: "log" });
   sim.runFor(200);
-  sim.network.partition(["n1"]);
+  sim.network.partition(["n2", "n3"], ["n1"], { direction: "one-way" });
   const alone = sim.client("c").put("k", "maybe", { node: "n1", timeoutMs: 300 });
   sim.runFor(50);
   sim.node("n1").crash();

@@ -204,7 +204,7 @@ test("sequences: a write that a pause has delayed beyond its timeout is not comm
   assert.deepEqual(client.run(readAll(key), second)?.reply?.parts?.length, 1);
 });
 
-test("sequences: an overwrite is not acknowledged while its conflict is unresolved", () => {
+test("sequences: an overwrite fails without an effect if its conflict cannot be resolved", () => {
   const { sim, client, replicas } = started();
   const [stale, first, second] = replicas;
   whileDown(sim, stale, () => client.run(incrBy(5), first));
@@ -212,7 +212,7 @@ test("sequences: an overwrite is not acknowledged while its conflict is unresolv
   sim.runFor(20);
   const ended = sendUntilReading(sim, client, set("100"), stale, stale);
   sim.node(first).crash();
-  assert.equal(ended().status, "info");
+  assert.equal(ended().status, "fail");
 });
 
 test("sequences: a write without a read quorum reports no error of its outdated row", () => {
@@ -234,20 +234,14 @@ for (const [title, removal] of [
 ] as const) {
   test(`sequences: a repeated ${title} is acknowledged only once W replicas store it`, () => {
     const { sim, client, replicas } = started();
-    const [first, ...others] = replicas;
+    const [first] = replicas;
     client.run(sadd("kept", "m"), first);
     sim.runFor(100);
-    for (let attempt = 0; attempt < 2; attempt++) {
-      // The read arrives, and everything that the coordinator sends after it is lost.
-      for (const node of others) sim.network.hold(node, first);
-      const ended = sendUntilReading(sim, client, removal, first, first);
-      sim.runFor(4);
-      const partition = sim.network.partition([first], others, { direction: "one-way" });
-      for (const node of others) sim.network.release(node, first);
-      assert.equal(ended().status, "info");
-      partition.heal();
-      sim.runFor(30);
-    }
+    const deliver = dropMessages(sim, ({ kind }) => kind === "write" || kind === "read-repair");
+    client.send(removal, first, { w: 1 }, () => {});
+    sim.runFor(30);
+    assert.equal(client.run(removal, first)!.status, "info");
+    deliver();
   });
 }
 

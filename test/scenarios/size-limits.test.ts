@@ -227,7 +227,7 @@ test("size limit: a tiny cache rejects the part of a burst that it cannot evict 
   const puts = names("k", 400).map((key) => sim.client("c").put(key, "v", { node: "n1" }));
   assert.ok(sim.runUntil(() => puts.every(({ isDone }) => isDone), { within: 10_000 }));
   const results = puts.map(({ outcome }) => (outcome?.kind === "failed" ? outcome.code : "ok"));
-  assert.deepEqual([...new Set(results)], ["ok", "OVERLOADED"]);
+  assert.deepEqual(new Set(results), new Set(["ok", "OVERLOADED"]));
   sim.runFor(1_000);
   assert.ok(liveCount(sim) <= 20);
 });
@@ -358,6 +358,7 @@ test("size limit: values count again when they return after a clock is set back"
 test("size limits: reports that arrive out of order do not cause ever more reports", () => {
   const network = { delayMsMean: 100, inOrder: false };
   const sim = cluster(CACHE, { nodes: 7, network, config: { requestTimeoutMs: 10_000 } });
+  sim.runFor(1_000);
   write(sim, names("k", 40));
   let reports = 0;
   sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "size-limit" && reports++) });

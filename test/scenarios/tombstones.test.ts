@@ -160,6 +160,7 @@ test("tombstones: a late hint does not resurrect the value (Scylla 23712)", () =
   sim.node(third!).crash();
   sim.runFor(1_000);
   done(sim, client.put(KEY, "v", { node: preferred! }));
+  sim.runFor(10);
   assert.ok(sim.hints.length > 0);
   done(sim, client.delete(KEY, { node: second! }));
   const { node: hintHolder } = sim.hints[0]!;

@@ -369,6 +369,13 @@ export class SmallCluster {
     return taken.length;
   }
 
+  /** Lets one replica store and acknowledge the writes that wait for it. */
+  acceptProposals(replica: string): void {
+    this.deliver({ kind: "write", to: replica });
+    this.at(replica).complete();
+    this.deliver({ kind: "write-ack", from: replica });
+  }
+
   /** Completes the pending writes of all disks that are not held. */
   complete(): boolean {
     const members = [...this.members.values()].filter(({ isDiskHeld }) => !isDiskHeld);

@@ -283,17 +283,17 @@ test("update: retries with the value from a conflict, a limited number of times"
   assert.equal(hopeless.backend.requests.length, 4);
 });
 
-test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
+test("update: resends after OUTCOME_UNKNOWN, without calling the function again", async () => {
   let changes = 0;
   const { bucket, backend } = createBucket(({ operation }) =>
     operation === "get" ? foundTexts(["1"]) : UNKNOWN,
   );
   await assert.rejects(
-    bucket.update("k", (n) => `${Number(n) + ++changes}`),
+    bucket.update("k", (n) => `${Number(n) + ++changes}`, { retries: 2 }),
     { code: "OUTCOME_UNKNOWN", retryable: false },
   );
   assert.equal(changes, 1);
-  assert.equal(backend.requests.length, 2);
+  assert.equal(backend.requests.length, 4);
 });
 
 test("transaction: a lost response is OUTCOME_UNKNOWN only if it has written something", async () => {

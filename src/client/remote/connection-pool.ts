@@ -92,6 +92,8 @@ export class ConnectionPool {
         this.#directTo(node)?.connect();
       } else if (connection.silentSince !== undefined) continue;
       else if (connection.isIsolated) isolated ??= connection;
+      // Another replica would only forward a write with a call ID to the slow one.
+      else if (request.call !== undefined) return connection;
       else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
     }

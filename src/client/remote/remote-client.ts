@@ -77,8 +77,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
-  /** How far the cluster's wall time is ahead of this machine's, once a node has objected. */
-  #clockOffsetMs = 0;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
   /**
@@ -122,10 +120,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     const { layout } = this.#cache;
     assert(layout !== undefined, "a connected client must have a layout");
     return layout;
-  }
-
-  wallMs(): number {
-    return Date.now() + this.#clockOffsetMs;
   }
 
   get callLimits(): RemoteOptions {
@@ -252,7 +246,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     else this.#throttle.onAccepted();
     if (outcome.kind === "failed") {
       const { code } = outcome;
-      if (code === "STALE_CALL") this.#clockOffsetMs = outcome.got - Date.now();
       if (code === "UNAVAILABLE" && !outcome.isSettled) {
         connection.onLeaving();
         return this.#dispatch(pending, connection, now);

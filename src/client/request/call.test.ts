@@ -111,10 +111,13 @@ test("call: does not retry a permanent failure", async () => {
   assert.equal(backend.requests.length, 1);
 });
 
-test("call: does not retry a put after OUTCOME_UNKNOWN", async () => {
+test("call: does not retry a put without a call ID after OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend(() => UNKNOWN);
 
-  await assert.rejects(call(backend, PUT), { code: "OUTCOME_UNKNOWN", retryable: false });
+  await assert.rejects(call(backend, { ...PUT, w: "one" }), {
+    code: "OUTCOME_UNKNOWN",
+    retryable: false,
+  });
   assert.equal(backend.requests.length, 1);
 });
 

@@ -19,10 +19,11 @@ import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
   type ClientRequest,
-  takesCallId,
+  isReadOnly,
   withCallId,
   withEnvelope,
 } from "../../core/protocol/requests.ts";
+import { callTimeOf, onStaleCall, wallMsOf } from "./call-ids.ts";
 import type { AnyOptions } from "./call-options.ts";
 import type { CallQueue, QueuedCall, QueuePlace } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
@@ -125,8 +126,9 @@ export class Call<T> implements QueuedCall {
 
   /** The call ID is made only now, because a node refuses an old one. */
   #submitFirst(hasWaited: boolean): void {
-    if (takesCallId(this.#request)) {
-      const call = newCallId(this.#wallMs, clockOf(this.#scope).random());
+    const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
+    if (callMs !== undefined) {
+      const call = newCallId(callMs, clockOf(this.#scope).random());
       this.#request = withCallId(this.#request, call);
     }
     if (!hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
@@ -135,8 +137,8 @@ export class Call<T> implements QueuedCall {
     this.#submit(withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded }));
   }
 
-  get #wallMs(): number {
-    return this.#scope.backend.wallMs?.() ?? Date.now();
+  get #callMs(): number | undefined {
+    return callTimeOf(this.#scope.backend, this.#request);
   }
 
   #submit(request: ClientRequest): void {
@@ -169,14 +171,14 @@ export class Call<T> implements QueuedCall {
    * Resends a request in the node's mode. While a change of the mode spreads, either side may be
    * the first to have it.
    */
-  #followDeclaredMode({ context }: CallFailure): boolean {
+  #followDeclaredMode({ context, isSettled }: CallFailure): boolean {
     const scope = this.#scope;
     const before = this.#request;
     const mode = DECLARED_MODES[context[0] ?? -1];
     if (mode === undefined) return false;
     if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
     if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
-    if (this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
+    if (!isSettled && this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
     this.#request = { ...before, mode, call: undefined };
     this.#retries = undefined;
     this.#submitFirst(true);
@@ -185,6 +187,7 @@ export class Call<T> implements QueuedCall {
 
   #onFailed(failure: CallFailure): void {
     if (failure.code === "MODE_MISMATCH" && this.#followDeclaredMode(failure)) return;
+    if (failure.code === "STALE_CALL") onStaleCall(this.#scope.backend, failure);
     const retries = (this.#retries ??= new Retries(
       this.#request,
       this.#retriesMax,
@@ -200,7 +203,8 @@ export class Call<T> implements QueuedCall {
   #retry(retries: Retries): void {
     this.#cancelRetry = undefined;
     const clock = clockOf(this.#scope);
-    const request = retries.next(clock.now(), this.#wallMs, clock.random());
+    const callMs = this.#callMs ?? wallMsOf(this.#scope.backend);
+    const request = retries.next(clock.now(), callMs, clock.random());
     if (request === undefined || this.#scope.isClosed) return this.#fail(retries.failure);
     this.#submit(request);
   }

@@ -9,6 +9,8 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import type { Effects } from "../protocol/effects.ts";
+import type { Failed } from "../protocol/outcomes.ts";
+import type { ClientRequest } from "../protocol/requests.ts";
 import type { AntiEntropyConfig } from "../replication/anti-entropy/config.ts";
 import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { TombstoneGcConfig } from "../replication/tombstone-gc/config.ts";
@@ -41,6 +43,8 @@ export interface NodeDeps {
   readonly isVolatile?: boolean;
   /** Lowers the memory for the replies of recent writes. */
   readonly replyBytesMax?: number;
+  /** Refuses a resent write for lack of space. The host checks all other requests by itself. */
+  readonly checkSpace?: (request: ClientRequest) => Failed | undefined;
   readonly epochs: EpochLease;
   /** The cluster-wide key that authenticates the causal contexts handed to clients. */
   readonly secret: SipKey;

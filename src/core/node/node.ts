@@ -39,7 +39,7 @@ import {
   writeAck,
   type WriteRelay,
   writeRelay,
-  writeConflict,
+  type ProposalMessage,
   type AckBatch,
   type Forwarded,
   forwarded,
@@ -57,6 +57,8 @@ import type { RepairCommand, RepairReport } from "../replication/anti-entropy/ad
 import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
+import { ReplyStore } from "../protocol/reply-store.ts";
+import { Votes } from "../replication/coordinator/votes.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
@@ -64,7 +66,7 @@ import { Handover } from "../replication/handover/handover.ts";
 import { Journals } from "../replication/journal/journals.ts";
 import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
 import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
-import { Replica, type ReplicaWriteResult } from "../replication/replica/replica.ts";
+import { Replica } from "../replication/replica/replica.ts";
 import { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
 import type { IndexQuery, IndexResult } from "../protocol/index-page.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
@@ -127,7 +129,7 @@ export class Node {
   readonly #collections: Collections;
   readonly #keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
-  readonly #deps: Pick<NodeDeps, "config" | "rows">;
+  readonly #deps: Pick<NodeDeps, "config" | "rows" | "epochs">;
   readonly #gate: LayoutGate;
   readonly #loader: RowLoader;
   readonly #journals: Journals;
@@ -137,6 +139,7 @@ export class Node {
   readonly #handover: Handover;
   /** Orders the commits of linearizable buckets. */
   readonly logs: CommitLogs;
+  readonly #votes: Votes;
   readonly #handler: ReplicaHandler;
   readonly #coordinator: Coordinator;
   readonly #load: LoadMonitor;
@@ -220,18 +223,13 @@ export class Node {
       (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
     );
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
-    this.#collections = createCollections(deps, this.#settings.collections, {
-      ...this.#backgroundDeps(),
-      coordinator: () => this.#coordinator,
-      pending: this.#pending,
-      completeLog: (now, partition) => this.logs.complete(now, partition),
-      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
-      onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
-    });
-    this.logs = this.#createLogs(deps);
+    this.#collections = this.#createCollections(deps);
+    const replies = new ReplyStore(deps.replyBytesMax);
+    this.logs = this.#createLogs(deps, replies);
+    this.#votes = this.#createVotes(deps, replies);
     this.#handoff = this.#createHandoff(deps);
-    this.#handler = this.#createHandler(deps);
     this.#handover = this.#createHandover(deps);
+    this.#handler = this.#createHandler(deps);
     this.#coordinator = this.#createCoordinator(deps);
     this.#load = this.#createLoadMonitor(deps);
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
@@ -244,6 +242,7 @@ export class Node {
       this.#indexes,
       this.#layouts,
       this.logs,
+      this.#votes,
       this.#handover,
       this.#coordinator,
       this.#handoff,
@@ -441,8 +440,10 @@ export class Node {
         return this.#handler.onWrite(from, message);
       case "write-ack":
         return this.#onWriteAck(now, from, message.id);
-      case "write-conflict":
-        return this.#coordinator.onWriteConflict(now, from, message.id);
+      case "proposal-refused":
+      case "settle-request":
+      case "settle-response":
+        return this.#onProposalMessage(now, from, message);
       case "read":
         this.background.onClientOperation(now);
         return this.#handler.onRead(from, message);
@@ -795,6 +796,11 @@ export class Node {
     return this.#coordinator.openCount + this.#heldRequests + this.#peerEvents.leaveUnackedCount;
   }
 
+  /** Whether only other replicas may have some dots of this node. A shutdown is not clean then. */
+  get hasUnstoredDots(): boolean {
+    return this.#deps.epochs.hasRetired || !this.#coordinator.proposals.isEmpty;
+  }
+
   /** When the coordinator last refused a request for lack of capacity. */
   get refusedAt(): Instant {
     return this.#coordinator.refusedAt;
@@ -809,13 +815,13 @@ export class Node {
    * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
    * full.
    */
-  onStored(now: Instant, to: NodeId, id: number, answer: ReplicaWriteResult): void {
+  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.#onRejected(now, this.id, id, "full");
       else this.#effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.#onWriteAck(now, this.id, id);
-    else this.#effects.send(to, answer === "conflict" ? writeConflict(id) : writeAck(id));
+    else this.#effects.send(to, writeAck(id));
   }
 
   #createLayouts(deps: NodeDeps): ClusterLayout {
@@ -834,6 +840,7 @@ export class Node {
       hasLogs: () => this.logs.hasLogs,
       onRefilled: (now, partitions, result) => {
         for (const partition of partitions) this.#antiEntropy.onRefilled(now, partition);
+        if (result.isEmpty) this.#votes.onEmptyCluster();
         this.logs.recovery.onRefilled(now, partitions, result);
       },
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
@@ -968,6 +975,9 @@ export class Node {
       self: deps.id,
       effects: this.#effects,
       replica: this.#replica,
+      votes: this.#votes,
+      roles: this.#handover,
+      hasProposal: (key) => this.#coordinator.proposals.has(key),
       handoff: this.#handoff,
       indexes: this.#indexes,
       layout: () => this.layout,
@@ -997,6 +1007,7 @@ export class Node {
       },
       journals: this.#journals,
       acknowledger: this,
+      proposed: (key) => this.#coordinator.proposals.changesOf(key),
       recordBytesMax: deps.config.recordBytesMax,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onDamaged: (partition, key) => {
@@ -1008,7 +1019,10 @@ export class Node {
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
         if (!this.#pending.isMerging) this.#coordinator.openKeys.onRow(key);
-        if (before === DAMAGED) this.logs.onRowRepaired(this.#now, partition);
+        if (before === DAMAGED) {
+          this.logs.onRowRepaired(this.#now, partition);
+          this.#votes.onRowLost(partition);
+        }
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
@@ -1046,7 +1060,7 @@ export class Node {
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {
         const partition = this.layout.partitioner.of(key);
-        return this.#replica.receive({ partition, key }, record, { to: deps.id, id });
+        return this.#replica.receiveRows(partition, [{ key, delta: record }], { to: deps.id, id });
       },
     });
   }
@@ -1081,6 +1095,7 @@ export class Node {
       deadlines: this.#deadlines,
       random: deps.random.fork("handover"),
       layout: () => this.layout,
+      latencyMs: (peer) => this.#peers.latencyMs(peer),
       busyRoles: (peer) => this.#coordinator.busyRoles(peer),
     });
   }
@@ -1103,9 +1118,32 @@ export class Node {
     };
   }
 
-  #createLogs(deps: NodeDeps): CommitLogs {
+  #createCollections(deps: NodeDeps): Collections {
+    return createCollections(deps, this.#settings.collections, {
+      ...this.#backgroundDeps(),
+      coordinator: () => this.#coordinator,
+      pending: this.#pending,
+      completeLog: (now, partition) => this.logs.complete(now, partition),
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
+      onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
+    });
+  }
+
+  #createVotes(deps: NodeDeps, replies: ReplyStore): Votes {
+    return new Votes({
+      self: deps.id,
+      config: deps.config,
+      replies,
+      wall: this.#wall,
+      layout: () => this.layout,
+      recordBytes: (partition, key) => this.#replica.recordBytes(partition, key),
+    });
+  }
+
+  #createLogs(deps: NodeDeps, replyStore: ReplyStore): CommitLogs {
     return new CommitLogs({
       ...deps,
+      replyStore,
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.#replica,
@@ -1139,11 +1177,15 @@ export class Node {
       logs: this.logs,
       pending: this.#pending,
       roles: this.#handover,
+      votes: this.#votes,
       deadlines: this.#deadlines,
       layout: () => this.layout,
       wall: this.#wall,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       scheduler: this.background,
+      repairSoon: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
+      onSlowPong: (now, peer, ms) => this.#slowNodes.onProbed(now, peer, ms),
+      checkSpace: deps.checkSpace,
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
       isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: () => this.#layouts.mayBeBehind(),
@@ -1158,6 +1200,12 @@ export class Node {
     this.background.onClientOperation(now, requests.length);
     this.#handler.onBatch(from, requests);
     this.#outbox.close();
+  }
+
+  #onProposalMessage(now: Instant, from: NodeId, message: ProposalMessage): void {
+    this.#layouts.onPeerEpoch(now, from, message.epoch);
+    if (message.kind !== "settle-request") this.#coordinator.onProposalMessage(now, from, message);
+    else this.#effects.send(from, this.#votes.settle(now, message));
   }
 
   #onLogEnvelope(now: Instant, from: NodeId, envelope: LogEnvelope): void {
@@ -1175,6 +1223,7 @@ export class Node {
   }
 
   #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {
+    this.#outbox.open();
     for (const id of batch.written) this.#onWriteAck(now, from, id);
     for (const id of batch.matched) this.#coordinator.onDigestMatch(now, from, id);
   }

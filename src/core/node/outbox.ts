@@ -90,8 +90,8 @@ export class Outbox {
       this.#addRelay(to, message);
     } else if (message.kind !== "write") {
       this.#target.send(to, message);
-    } else if (message.more.length === 0 && message.delta.length <= BATCHED_BYTES_MAX) {
-      this.#addRequest(to, message, message.delta.length);
+    } else if (message.more.length === 0 && bytesOf(message) <= BATCHED_BYTES_MAX) {
+      this.#addRequest(to, message, bytesOf(message));
     } else {
       // A write that overtook an earlier one of its key would leave a gap in the replica's context.
       this.#sendRequests(to, this.#batchFor(to));
@@ -151,4 +151,8 @@ export class Outbox {
     else if (written.length === 1) this.#target.send(to, writeAck(written[0]!));
     else this.#target.send(to, digestMatch(matched[0]!));
   }
+}
+
+function bytesOf({ delta, terms }: WriteMessage): number {
+  return delta.length + (terms?.reply.length ?? 0);
 }

@@ -10,6 +10,8 @@
  *     it reads a refilling partition      rejected: the row may be missing or outdated
  *     a record is malformed               dropped; so are rows of different partitions
  *     otherwise                           served; a write is acknowledged once it is durable
+ *
+ * A proposal is refused instead of being rejected or dropped, and also if its terms are not met.
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
@@ -28,11 +30,17 @@ import {
   type WriteMessage,
   type RejectReason,
   type WrittenRows,
+  type ProposalTerms,
+  type Refusal,
+  proposalRefused,
+  writeAck,
   rowsOf,
   readResponse,
   rejected,
   digestMatch,
 } from "../protocol/messages.ts";
+import { type LocalRoles, roleOf } from "../protocol/coordinator-role.ts";
+import type { Vote, Votes } from "../replication/coordinator/votes.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
@@ -44,6 +52,9 @@ export interface ReplicaHandlerDeps {
   readonly self: NodeId;
   readonly effects: Effects;
   readonly replica: Replica;
+  readonly votes: Votes;
+  readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy">;
+  readonly hasProposal: (key: Key) => boolean;
   readonly handoff: Handoff;
   readonly indexes: LocalIndexes;
   readonly layout: () => Layout;
@@ -85,24 +96,76 @@ export class ReplicaHandler {
     message: WriteMessage,
     partition: number = this.#partitionOf(message.key),
   ): void {
-    const { id, epoch, gcEpoch, remainingMs, key, delta, stamp } = message;
-    const { hasExpired, isGcEpochExpired, replica } = this.#deps;
+    const { id, epoch, gcEpoch, remainingMs, terms } = message;
+    const { hasExpired, isGcEpochExpired, votes } = this.#deps;
+    if (terms !== undefined) {
+      const answer = votes.answerTo(from, terms.number);
+      if (answer === undefined) return this.#onProposal(from, message, terms, partition);
+      if (answer !== "accepted") return this.#drop(from, "late");
+    }
     if (hasExpired(remainingMs)) return this.#drop(from, "expired");
     if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
     const misplaced = this.#placementError(partition, epoch);
-    if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return;
-    const keepsChunks = message.isOverwrite && this.#deps.hasUnmarkedChunks(partition, key);
-    const waiter = keepsChunks
-      ? { to: from, id, stamp, hasConflict: keepsChunks }
-      : { to: from, id, stamp };
+    if (misplaced === undefined) this.#store(from, message, partition, undefined, false);
+    else if (!this.#bufferIfEarly(from, partition, message)) this.#reject(from, id, misplaced);
+  }
+
+  #onProposal(from: NodeId, message: WriteMessage, terms: ProposalTerms, partition: number): void {
+    const { votes, effects, layout, now } = this.#deps;
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    let refusal = this.checkProposal(from, message, terms, partition);
+    if (refusal === undefined) {
+      const rows = rowsOf(message);
+      const vote = terms.call && votes.add(now(), partition, terms.call, terms.reply, rows);
+      refusal = this.#store(from, message, partition, vote, terms.isOverwrite);
+      if (refusal !== undefined) vote?.retract();
+    }
+    votes.onAnswered(from, terms.number, refusal === undefined);
+    if (refusal === undefined) return;
+    effects.emit({ kind: "proposal-refused", key: message.key, from, reason: refusal });
+    effects.send(from, proposalRefused(message.id, layout().epoch, refusal));
+  }
+
+  checkProposal(
+    from: NodeId,
+    { epoch, gcEpoch, remainingMs, key }: WriteMessage,
+    { call, ballot, after, isOverwrite }: ProposalTerms,
+    partition: number,
+  ): Refusal | undefined {
+    const { hasExpired, isGcEpochExpired, hasUnmarkedChunks, votes, roles, now } = this.#deps;
+    if (hasExpired(remainingMs) || isGcEpochExpired(from, gcEpoch)) return "outdated";
+    if (this.#placementError(partition, epoch) !== undefined) return "outdated";
+    if (call && roles.coordinatorOf(roleOf(partition, false)) !== from) return "deposed";
+    for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
+    if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
+    return call && votes.check(now(), partition, call, ballot);
+  }
+
+  /** Stores or rejects the rows of a write, and responds unless an overwrite has a conflict. */
+  #store(
+    from: NodeId,
+    message: WriteMessage,
+    partition: number,
+    vote: Vote | undefined,
+    isOverwrite: boolean,
+  ): "conflict" | undefined {
+    const { replica, effects } = this.#deps;
+    const { id, key, delta, stamp } = message;
+    if (delta.length === 0 && message.terms !== undefined) {
+      vote?.onDurable();
+      effects.send(from, writeAck(id));
+      return undefined;
+    }
+    const waiter = { to: from, id, stamp, vote };
     const problem =
-      misplaced ??
-      (message.more.length === 0
-        ? replica.receive({ partition, key }, delta, waiter, message.isOverwrite)
+      message.more.length === 0
+        ? replica.receive({ partition, key }, delta, waiter, isOverwrite)
         : (this.#partitionError(partition, message) ??
-          replica.receiveRows(partition, rowsOf(message), waiter)));
-    if (problem === "malformed") return this.#drop(from, problem);
-    if (problem !== undefined) this.#reject(from, id, problem);
+          replica.receiveRows(partition, rowsOf(message), waiter));
+    if (problem === undefined || problem === "conflict") return problem;
+    if (problem === "malformed") this.#drop(from, problem);
+    else this.#reject(from, id, problem);
+    return undefined;
   }
 
   onRead(
@@ -113,6 +176,13 @@ export class ReplicaHandler {
     const { id, key, digestHigh, digestLow } = message;
     const { replica, effects } = this.#deps;
     if (!this.#admitRead(from, partition, message)) return;
+    // The row may lack a chosen write, for which the next coordinator has not waited.
+    if (
+      this.#deps.hasProposal(key) &&
+      this.#deps.roles.isClaimedBy(roleOf(partition, false), from)
+    ) {
+      return this.#reject(from, id, "late");
+    }
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
     const hasChunks = this.#deps.hasUnmarkedChunks(partition, key);

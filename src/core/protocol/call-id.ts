@@ -13,6 +13,10 @@ export interface CallId {
   readonly isResent: boolean;
 }
 
+/** `got` of a STALE_CALL whose `needed` is 0, if a default of the nodes allows no call ID. */
+export const SLOPPY_DEFAULT = 1;
+export const LOW_DEFAULT = 2;
+
 const NONCE_END = 2 ** 53;
 const TIME_MS_MAX = 2 ** 48 - 1;
 

@@ -17,6 +17,8 @@ export function roleOf(partition: number, isLinearizable: boolean): number {
 export interface RoleWaiter {
   /** Whether the request needs the grant of this peer. */
   needs(peer: NodeId): boolean;
+  /** Whether the peer gets a claim, which tells it of its successor even if no grant is needed. */
+  asks(peer: NodeId): boolean;
   onGrant(now: Instant): void;
 }
 
@@ -29,6 +31,17 @@ export interface LocalRoles {
    */
   claim(now: Instant, role: number, waiter: RoleWaiter): Instant;
   stopWaiting(role: number, waiter: RoleWaiter): void;
+  /** The node to which this one has last granted the role, unless it has coordinated since. */
+  coordinatorOf(role: number): NodeId | undefined;
+  isGrantedBy(role: number, peer: NodeId): boolean;
+  /** Whether the peer has claimed the role, and this node has yet to grant it. */
+  isClaimedBy(role: number, peer: NodeId): boolean;
+  /** Records that this node goes on as the coordinator, after it has waited for the role. */
+  onTakenOver(role: number): void;
+  /** Discards the grant of a peer that knows of a later coordinator. */
+  onDeposed(role: number, peer: NodeId): void;
+  /** A number that changes whenever another node may have coordinated. Earlier reads are void. */
+  termOf(role: number): number;
   /** Whether this node has just started, and a possible holder of the role has yet to connect. */
   isConnecting(now: Instant, role: number, isLocal: boolean): boolean;
   /** Returns the peer that has just claimed the role from this node. */

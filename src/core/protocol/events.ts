@@ -2,7 +2,7 @@
  * The events of the read and write path. `node/events.ts` combines them with the events of the
  * other subsystems. An event has no timestamp or node ID; the host adds those.
  */
-import type { Actor } from "../model/causality/actor.ts";
+import type { Refusal } from "./messages.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -10,7 +10,13 @@ import type { FailureCode } from "./outcomes.ts";
 import type { OperationKind } from "./requests.ts";
 
 /** The reason why a replica allocated a new actor epoch for a key. See `replica/replica.ts`. */
-export type EpochReason = "first" | "context-ahead" | "boot-floor" | "replica-ahead" | "damaged";
+export type EpochReason =
+  | "first"
+  | "context-ahead"
+  | "boot-floor"
+  | "unknown-fate"
+  | "replica-ahead"
+  | "damaged";
 
 export type DropReason =
   | "expired"
@@ -51,12 +57,11 @@ export type ReplicationEvent =
       /** The entries that are removed from the context of a live row. */
       readonly context: CausalContext;
     }
-  /** The coordinator writes an overwrite again, because a replica has reported a conflict. */
   | {
-      readonly kind: "overwrite-repeated";
+      readonly kind: "proposal-refused";
       readonly key: Key;
-      readonly first: Actor & { readonly n: number };
-      readonly second: Actor & { readonly n: number };
+      readonly from: NodeId;
+      readonly reason: Refusal;
     }
   | { readonly kind: "row-damaged"; readonly key: Key }
   | { readonly kind: "digest-mismatch"; readonly key: Key; readonly peer: NodeId }

@@ -4,7 +4,9 @@
  *
  *     coordinator                          replica
  *        │── write (delta) ──────────────────▶│  merges and persists it
- *        │◀────── write-ack │ write-conflict ─│
+ *        │◀──── write-ack │ proposal-refused ─│
+ *        │── settle-request (call) ──────────▶│  returns the call's write, or fences the call
+ *        │◀───────────────── settle-response ─│
  *        │── read (digest) ──────────────────▶│  compares the digest with its own
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
  *        │── range-read (digest) ────────────▶│  like read, for a page of rows
@@ -40,6 +42,7 @@
 import { copyTransient } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import type { CallId } from "./call-id.ts";
 import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
@@ -84,9 +87,34 @@ export interface WrittenRows extends RowDelta {
 
 export const NO_ROWS: readonly RowDelta[] = [];
 
+/** The proposal of a reply alone has no rows. */
 export function rowsOf({ key, delta, more }: WrittenRows): readonly RowDelta[] {
-  return [{ key, delta }, ...more];
+  return delta.length + more.length === 0 ? NO_ROWS : [{ key, delta }, ...more];
 }
+
+export function inlineFirst(rows: readonly RowDelta[]): WrittenRows {
+  const { key, delta } = rows[0]!;
+  return { key, delta, more: rows.length === 1 ? NO_ROWS : rows.slice(1) };
+}
+
+/** The conditions on which a replica may accept a write that its coordinator has not stored. */
+export interface ProposalTerms {
+  /** The proposals of a coordinator have increasing numbers. */
+  readonly number: number;
+  /** The proposals that this one builds on. The replica must have accepted them. */
+  readonly after: readonly number[];
+  /** The row must keep no other live dots beside the one of this write. */
+  readonly isOverwrite: boolean;
+  /**
+   * The replica must have last granted the role to the sender, and must not have fenced this call
+   * with a higher ballot. It remembers the reply.
+   */
+  readonly call: CallId | undefined;
+  readonly ballot: number;
+  readonly reply: Uint8Array;
+}
+
+export const NO_NUMBERS: readonly number[] = [];
 
 export interface WriteMessage extends WrittenRows {
   readonly kind: "write";
@@ -95,8 +123,8 @@ export interface WriteMessage extends WrittenRows {
   /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
-  /** The replica reports it if the row keeps other live dots beside the one of this write. */
-  readonly isOverwrite: boolean;
+  /** Set for a proposal. Its delta is empty if it only has a reply. */
+  readonly terms: ProposalTerms | undefined;
   /** See `JournalEntry.stamp`. It is 0 for a copy, and while no journal is on. */
   readonly stamp: number;
 }
@@ -106,14 +134,48 @@ export interface WriteAck {
   readonly id: number;
 }
 
-/**
- * Acknowledges an overwrite, like `write-ack`, and reports that the row has live dots that the
- * write did not replace.
- */
-export interface WriteConflict {
-  readonly kind: "write-conflict";
+/** The index of an entry is its wire encoding. docs/internals/exactly-once.md explains them. */
+export const REFUSALS = ["outdated", "conflict", "deposed", "fenced", "early"] as const;
+export type Refusal = (typeof REFUSALS)[number];
+
+/** The replica will never store the proposal. Any other response to a proposal is a vote for it. */
+export interface ProposalRefused {
+  readonly kind: "proposal-refused";
   readonly id: number;
+  /** The layout epoch of the replica. */
+  readonly epoch: number;
+  readonly refusal: Refusal;
 }
+
+export interface SettleRequest {
+  readonly kind: "settle-request";
+  readonly id: number;
+  readonly partition: number;
+  readonly epoch: number;
+  readonly call: CallId;
+  readonly ballot: number;
+}
+
+export interface ChosenWrite {
+  readonly reply: Uint8Array;
+  /** The bitmask of the replicas with which the write has reached its quorum, or else 0. */
+  readonly replicas: number;
+  /** The rows that a quorum has yet to store. */
+  readonly rows: readonly RowDelta[];
+}
+
+export interface SettleResponse {
+  readonly kind: "settle-response";
+  readonly id: number;
+  /** The layout epoch of the replica. */
+  readonly epoch: number;
+  /** The replica has not voted for the call, and has promised the ballot of the request. */
+  readonly isFenced: boolean;
+  readonly promised: number;
+  readonly write: ChosenWrite | undefined;
+}
+
+export type ProposalMessage = ProposalRefused | SettleRequest | SettleResponse;
 
 export interface ReadMessage {
   readonly kind: "read";
@@ -299,7 +361,7 @@ export type ReplicationMessage =
   | Located
   | WriteMessage
   | WriteAck
-  | WriteConflict
+  | ProposalMessage
   | ReadMessage
   | RangeReadMessage
   | IndexReadMessage
@@ -342,18 +404,18 @@ export function write(
   key: Key,
   delta: Uint8Array,
   more: readonly RowDelta[] = NO_ROWS,
-  isOverwrite = false,
+  terms?: ProposalTerms,
   stamp = 0,
 ): WriteMessage {
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite, stamp };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp };
 }
 
 export function writeAck(id: number): WriteAck {
   return { kind: "write-ack", id };
 }
 
-export function writeConflict(id: number): WriteConflict {
-  return { kind: "write-conflict", id };
+export function proposalRefused(id: number, epoch: number, refusal: Refusal): ProposalRefused {
+  return { kind: "proposal-refused", id, epoch, refusal };
 }
 
 export function read(

@@ -1,6 +1,6 @@
 /**
- * The changes that this node has proposed to a commit log, and that are not in its rows yet. The
- * next plan of a linearizable bucket sees each row joined with them, so it need not wait for them.
+ * The changes that this node has proposed, and that are not in its rows yet. The next plan sees
+ * each row joined with them, so it need not wait for them.
  */
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import { headerKeyOf, type Key } from "../model/ring/key.ts";
@@ -45,6 +45,11 @@ export class PendingRows {
     if (row === undefined) return stored;
     row.joined ??= row.changes.reduce((all, { delta }) => all.join(delta), EMPTY_RECORD);
     return stored.join(row.joined);
+  }
+
+  /** Returns the pending changes of a row, oldest first. */
+  changesOf(key: Key): readonly RowChange[] {
+    return (this.#keys.size > 0 && this.#keys.get(headerKeyOf(key))?.get(key)?.changes) || [];
   }
 
   add(changes: readonly RowChange[]): void {

@@ -6,7 +6,8 @@
  */
 import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import type { NamedLevel } from "../model/ring/level.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import { isLocalLevel, type NamedLevel } from "../model/ring/level.ts";
 import type { CallId } from "./call-id.ts";
 
 /**
@@ -92,10 +93,32 @@ export interface ClientRequest {
   readonly call: CallId | undefined;
 }
 
-/** Whether the request is a write whose repetition the replicas can recognize by its call ID. */
-export function takesCallId({ operation, mode }: ClientRequest): boolean {
-  return mode === "linearizable" && !isReadOnly(operation);
+/**
+ * Whether the request is a write whose repetition the replicas can recognize by its call ID. In an
+ * available bucket, it needs a strict majority of several replicas.
+ */
+export function takesCallId(
+  { operation, mode, key, w, pw }: ClientRequest,
+  layout: Layout | undefined,
+  defaults: QuorumDefaults = STRICT_QUORUM,
+): boolean {
+  if (isReadOnly(operation)) return false;
+  if (mode === "linearizable") return true;
+  if (!isOrderedMode(mode) || pw !== "default" || (layout?.ownersEach ?? 1) === 1) return false;
+  const settings = layout!.catalogue.of(key);
+  if (settings?.quorums ? settings.quorums === "sloppy" : defaults.sloppyQuorums) return false;
+  const level = w === "default" ? (settings?.w ?? defaults.w) : w;
+  if (typeof level === "number") return 2 * level > layout!.ownersEach;
+  return level !== "one" && !isLocalLevel(level);
 }
+
+/** The settings of the nodes that apply where a request and its bucket have none. */
+export interface QuorumDefaults {
+  readonly w: number | NamedLevel;
+  readonly sloppyQuorums: boolean;
+}
+
+const STRICT_QUORUM: QuorumDefaults = { w: "quorum", sloppyQuorums: false };
 
 /** Whether the request may be sent again although its outcome is unknown. */
 export function canResend({ operation, call }: ClientRequest): boolean {

@@ -13,6 +13,10 @@ const GET = clientRequest({ operation: "get", key: KEY });
 const DELETE = clientRequest({ operation: "delete", key: KEY, context: utf8Encode("context") });
 const UNAVAILABLE = unavailable("no node is reachable");
 const UNKNOWN = failed("OUTCOME_UNKNOWN", "no answer in time");
+const CALL = { timeMs: 1, nonce: 1, isResent: false };
+const PUT = { ...clientRequest({ operation: "put", key: KEY }), call: CALL };
+const WRONG_TIME = failed("STALE_CALL", "wrong time", { needed: 500, got: 500 });
+const WRONG_QUORUM = failed("STALE_CALL", "wrong quorum", { needed: 0, got: 1 });
 
 function retriesOf(request: ClientRequest, retries: number, deadlineAt = Infinity): Retries {
   return new Retries(request, retries, deadlineAt, retryBudget());
@@ -152,4 +156,30 @@ test("retries: without a count, a call is retried until its deadline", () => {
   assert.equal(secondsOf(GET, failed("DAMAGED", "no intact copy")), 0);
   assert.equal(secondsOf(GET, { ...UNAVAILABLE, isFinal: true }), 0);
   assert.equal(secondsOf(write, { ...UNKNOWN, isSettled: true }), 0);
+});
+
+/** Returns the call ID of the attempt that follows the failure. */
+function callAfter(retries: Retries, failure: CallFailure): ClientRequest["call"] {
+  assert.equal(retries.waitMsAfter(failure, 0, 0), 0);
+  return retries.next(0, 0, 0.5)!.call;
+}
+
+test("retries: after three refused IDs, only a write to an available bucket goes without one", () => {
+  const timesOf = (retries: Retries): unknown[] =>
+    Array.from({ length: 3 }, () => callAfter(retries, WRONG_TIME)?.timeMs);
+  assert.deepEqual(timesOf(retriesOf(PUT, 0)), [500, 500, undefined]);
+  assert.deepEqual(timesOf(retriesOf({ ...PUT, mode: "linearizable" }, 1)), [500, 500, 500]);
+});
+
+test("retries: a write whose quorum allows no ID loses it at once, and is then not resent", () => {
+  const retries = retriesOf(PUT, 5);
+  assert.equal(callAfter(retries, WRONG_QUORUM), undefined);
+  assert.equal(retries.waitMsAfter(UNKNOWN, 0, 0), undefined);
+});
+
+test("retries: a write whose outcome is unknown keeps its ID through any refusals", () => {
+  const retries = retriesOf(PUT, 5);
+  for (const failure of [UNKNOWN, WRONG_TIME, WRONG_TIME, WRONG_TIME, WRONG_QUORUM]) {
+    assert.deepEqual(callAfter(retries, failure), { ...CALL, isResent: true });
+  }
 });

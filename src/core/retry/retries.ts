@@ -15,7 +15,8 @@
  * after a lost connection is exempt, because one node failure can fail very many requests.
  *
  * A write with a call ID is resent with that ID while its outcome is unknown. After a failure that
- * rules out any effect of the call, it starts again with a new ID.
+ * rules out any effect of the call, it starts again with a new ID. In an available bucket, it goes
+ * on without one if the nodes keep refusing its IDs.
  */
 import { decodeAtomicBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
@@ -80,7 +81,7 @@ export class Retries {
     budget: RatioBudget,
   ) {
     this.#budget = budget;
-    this.#request = request;
+    this.#request = { ...request, call: undefined };
     this.#call = request.call;
     this.#retriesMax = retriesMax;
     this.#deadlineAt = deadlineAt;
@@ -93,7 +94,12 @@ export class Retries {
   waitMsAfter(failure: CallFailure, now: Instant, fraction: number): number | undefined {
     this.#recordFailure(failure);
     const needsNewId = this.#call !== undefined && this.#failure!.code === "STALE_CALL";
-    if (needsNewId && this.#renewalsLeft-- > 0) return 0;
+    if (needsNewId && failure.needed > 0 && this.#renewalsLeft-- > 0) return 0;
+    if (needsNewId && this.#request.mode !== "linearizable") {
+      // An available bucket must stay writable while the clocks disagree.
+      this.#call = undefined;
+      return 0;
+    }
     if (this.#retries === this.#retriesMax || !this.#mayRetry(failure)) return undefined;
     const waitMs =
       this.#retriesMax === undefined

@@ -3,7 +3,7 @@
  *
  *     request-batch   │ lowest id u64 │ entry … │
  *       entry         │ flags u8 │ id - lowest id │ epoch │ remainingMs │ key │
- *                       then │ gcEpoch │ stamp │ delta blob │ or │ digestHigh u32 │ digestLow u32 │
+ *                       then │ gcEpoch │ stamp │ terms │ delta blob │ or │ digest 2 × u32 │
  *     ack-batch       │ runs of written ids │ runs of matched ids │
  *       runs          │ count │ then each: │ first id u64 │ length │
  *
@@ -24,19 +24,16 @@ import {
   write,
   type WriteMessage,
 } from "../protocol/messages.ts";
+import { readTerms, writeTerms } from "./proposal-codec.ts";
 
 const FLAG_WRITE = 1;
-/** Only a write can have this flag. */
-const FLAG_OVERWRITE = 2;
 
 export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch): void {
   let lowestId = Infinity;
   for (const { id } of requests) lowestId = Math.min(lowestId, id);
   writer.u64(lowestId);
   for (const request of requests) {
-    writer.u8(
-      request.kind === "read" ? 0 : FLAG_WRITE | (request.isOverwrite ? FLAG_OVERWRITE : 0),
-    );
+    writer.u8(request.kind === "read" ? 0 : FLAG_WRITE);
     writer.varint(request.id - lowestId);
     writer.varint(request.epoch);
     writer.varint(Math.ceil(request.remainingMs));
@@ -44,6 +41,7 @@ export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch
     if (request.kind === "write") {
       writer.varint(request.gcEpoch);
       writer.varint(request.stamp);
+      writeTerms(writer, request.terms);
       writer.blob(request.delta);
     } else {
       writer.u32(request.digestHigh);
@@ -57,8 +55,7 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
   const requests: (WriteMessage | ReadMessage)[] = [];
   while (reader.remaining > 0 && requests.length < BATCH_ENTRIES_MAX) {
     const flags = reader.u8();
-    const isOverwrite = flags === (FLAG_WRITE | FLAG_OVERWRITE);
-    const isWrite = isOverwrite || flags === FLAG_WRITE;
+    const isWrite = flags === FLAG_WRITE;
     const id = lowestId + reader.varint();
     if ((!isWrite && flags !== 0) || id > Number.MAX_SAFE_INTEGER) return undefined;
     const epoch = reader.varint();
@@ -67,10 +64,9 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
     if (isWrite) {
       const gcEpoch = reader.varint();
       const stamp = reader.varint();
+      const terms = readTerms(reader);
       const delta = readBytes(reader);
-      requests.push(
-        write(id, epoch, gcEpoch, remainingMs, key, delta, NO_ROWS, isOverwrite, stamp),
-      );
+      requests.push(write(id, epoch, gcEpoch, remainingMs, key, delta, NO_ROWS, terms, stamp));
     } else {
       requests.push(read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }));
     }

@@ -21,6 +21,7 @@ import {
   MessageTable,
   nextFlag,
   oneOf,
+  optional,
   partitionIndex as partition,
   struct,
   u64,
@@ -99,14 +100,3 @@ export const LOG_ENVELOPE: WireField<Omit<LogEnvelope, "kind">> = struct({
     read: (reader) => MESSAGES.readNext(reader)!,
   }),
 });
-
-/** A flag, followed by the value if there is one. */
-function optional<T>(field: WireField<T>): WireField<T | undefined> {
-  return {
-    write(writer, value) {
-      bool.write(writer, value !== undefined);
-      if (value !== undefined) field.write(writer, value);
-    },
-    read: (reader) => (bool.read(reader) ? field.read(reader) : undefined),
-  };
-}

@@ -46,7 +46,7 @@ export const FRAME_KIND = {
   repair: 22,
   hint: 23,
   hintReadRequest: 24,
-  writeConflict: 25,
+  proposalEnvelope: 25,
   ping: 28,
   pong: 29,
 

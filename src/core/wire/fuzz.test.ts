@@ -116,7 +116,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   condition: messageReencoder(FRAME_KIND.condition),
   write: messageReencoder(FRAME_KIND.write),
   writeAck: messageReencoder(FRAME_KIND.writeAck),
-  writeConflict: messageReencoder(FRAME_KIND.writeConflict),
+  proposalEnvelope: messageReencoder(FRAME_KIND.proposalEnvelope),
   read: messageReencoder(FRAME_KIND.read),
   digestMatch: messageReencoder(FRAME_KIND.digestMatch),
   readResponse: messageReencoder(FRAME_KIND.readResponse),

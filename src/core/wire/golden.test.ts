@@ -78,6 +78,24 @@ const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
   { kind: "collection-rejected", id: 7, epoch: 300 },
 ];
 const ID = 0x1f_ffff_0000_0007;
+const CALL = { timeMs: 8, nonce: 6, isResent: true };
+const OVERWRITE: messages.ProposalTerms = {
+  number: 5,
+  after: [],
+  isOverwrite: true,
+  call: undefined,
+  ballot: 0,
+  reply: EMPTY_BYTES,
+};
+const WITH_CALL: messages.ProposalTerms = {
+  number: 5,
+  after: [3, 4],
+  isOverwrite: false,
+  call: CALL,
+  ballot: 300,
+  reply: Uint8Array.of(1, 2),
+};
+const SETTLE_RESPONSE = { kind: "settle-response", id: 7, epoch: 300 } as const;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
   epoch: 300,
@@ -90,8 +108,25 @@ const RECEIPT: CoreReceipt = {
 
 const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["write", messages.write(ID, 300, 7, 987, KEY, BYTES)],
-  ["write-overwrite", messages.write(ID, 300, 0, 987, KEY, BYTES, messages.NO_ROWS, true)],
-  ["write-conflict", messages.writeConflict(7)],
+  ["write-overwrite", messages.write(ID, 300, 0, 987, KEY, BYTES, messages.NO_ROWS, OVERWRITE)],
+  ["write-call", messages.write(7, 1, 0, 9, keyOf("b", "k"), BYTES, [], WITH_CALL)],
+  ...messages.REFUSALS.map(
+    (refusal) => [`proposal-${refusal}`, messages.proposalRefused(7, 300, refusal)] as const,
+  ),
+  [
+    "settle-request",
+    { kind: "settle-request", id: 7, epoch: 300, partition: 9, call: CALL, ballot: 2 },
+  ],
+  ["settle-fenced", { ...SETTLE_RESPONSE, isFenced: true, promised: 2, write: undefined }],
+  [
+    "settle-chosen",
+    {
+      ...SETTLE_RESPONSE,
+      isFenced: false,
+      promised: 0,
+      write: { reply: BYTES, replicas: 0b101, rows: MORE_ROWS },
+    },
+  ],
   ["written", messages.writeAck(7)],
   ["read", messages.read(7, 1, 0, KEY, { high: 0x8123_4567, low: 0x0000_0001 })],
   ["same", messages.digestMatch(8)],
@@ -129,7 +164,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.requestBatch([
       messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES),
       messages.read(7, 1, 0, keyOf("b", "k"), { high: 0x8123_4567, low: 1 }),
-      messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES, messages.NO_ROWS, true),
+      messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES, messages.NO_ROWS, OVERWRITE),
     ]),
   ],
   ["ack-batch", messages.ackBatch([7, 8, 9, 12], [10])],
@@ -140,7 +175,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       [nodeId("n5")],
       [
         messages.write(7, 1, 0, 9, KEY, BYTES, MORE_ROWS),
-        messages.write(8, 1, 0, 9, KEY, BYTES, messages.NO_ROWS, true),
+        messages.write(8, 1, 0, 9, KEY, BYTES, messages.NO_ROWS, OVERWRITE),
       ],
     ),
   ],
@@ -367,7 +402,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     },
   ],
   ["journal-part-ack", { kind: "journal-part-ack", id: 7, isStored: true }],
-  ["write-stamped", messages.write(7, 1, 0, 9, KEY, BYTES, [], false, 1_800_000_000_000_000)],
+  ["write-stamped", messages.write(7, 1, 0, 9, KEY, BYTES, [], undefined, 1_800_000_000_000_000)],
   ["keys-used", sizeLimitEnvelope({ kind: "keys-used", keys: [] })],
   [
     "layout-talk-fence",

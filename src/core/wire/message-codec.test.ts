@@ -77,6 +77,25 @@ const receipt = fc.record(
 );
 const sibling = fc.record({ value: bytes, writtenMs: integer }, { noNullPrototype: true });
 
+const u48: fc.Arbitrary<number> = integer.map((value) => value % 2 ** 48);
+const call = plain({ timeMs: u48, nonce: integer, isResent: fc.boolean() });
+const terms: fc.Arbitrary<messages.ProposalTerms> = fc
+  .tuple(
+    plain({
+      number: u48,
+      after: fc.array(u48),
+      isOverwrite: fc.boolean(),
+    }),
+    fc.option(plain({ call, ballot: integer, reply: bytes }), {
+      nil: { call: undefined, ballot: 0, reply: EMPTY_BYTES },
+    }),
+  )
+  .map(([conditions, vote]) => ({ ...conditions, ...vote }));
+
+function plain<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
+  return fc.record(fields).map((value) => ({ ...value }));
+}
+
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
   fc
     .tuple(fc.array(sibling, { maxLength: 5 }), bytes, receipt)
@@ -150,12 +169,32 @@ const layout: fc.Arbitrary<Layout> = fc
 
 const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   write: fc
-    .tuple(integer, integer, integer, integer, rows, fc.boolean())
-    .map(([id, epoch, gcEpoch, remainingMs, [first, ...more], isOverwrite]) =>
-      messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more, isOverwrite),
+    .tuple(integer, integer, integer, integer, rows, fc.option(terms, { nil: undefined }))
+    .map(([id, epoch, gcEpoch, remainingMs, [first, ...more], proposed]) =>
+      messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more, proposed),
     ),
   writeAck: integer.map(messages.writeAck),
-  writeConflict: integer.map(messages.writeConflict),
+  proposalEnvelope: fc.oneof(
+    fc
+      .tuple(integer, integer, fc.constantFrom(...messages.REFUSALS))
+      .map((fields) => messages.proposalRefused(...fields)),
+    plain({
+      kind: fc.constant("settle-request" as const),
+      id: integer,
+      epoch: integer,
+      partition: fc.nat({ max: 255 }),
+      call,
+      ballot: integer,
+    }),
+    plain({
+      kind: fc.constant("settle-response" as const),
+      id: integer,
+      epoch: integer,
+      isFenced: fc.boolean(),
+      promised: integer,
+      write: fc.option(plain({ reply: bytes, replicas: u32, rows }), { nil: undefined }),
+    }),
+  ),
   read: fc
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),
@@ -235,7 +274,7 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
  */
 for (const kind of [
   "writeAck",
-  "writeConflict",
+  "proposalEnvelope",
   "read",
   "digestMatch",
   "rejected",
@@ -370,7 +409,8 @@ test("message codec: decoded byte fields are views of the frame", () => {
 });
 
 test("message codec: the head of a write and its delta make up the whole frame", () => {
-  const message = messages.write(1, 1, 2, 1, KEY, new Uint8Array(300), messages.NO_ROWS, true);
+  const [proposed] = fc.sample(terms, { numRuns: 1, seed: 1 });
+  const message = messages.write(1, 1, 2, 1, KEY, new Uint8Array(300), messages.NO_ROWS, proposed);
   const whole = new ByteWriter();
   encodeMessage(whole, message);
   const split = new ByteWriter();

@@ -2,12 +2,12 @@
  * Encodes and decodes the core's messages as frames. docs/internals/formats/wire.md specifies every
  * body; update it before changing a format here.
  *
- *     write          │ flags u8 │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
+ *     write          │ terms │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
  *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
  *     read-response  │ flags u8 │ id u64 │ record … │
- *     write-ack      │ id u64 │         also write-conflict, digest-match, ping and pong
+ *     write-ack      │ id u64 │         also digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
  *     read-repair    │ epoch │ gcEpoch │ key │ record … │
  *     hint           │ id u64 │ epoch │ gcEpoch │ remainingMs │ target │ stamp │ rows │
@@ -75,7 +75,7 @@ import {
   pong,
   REJECT_REASONS,
   writeAck,
-  writeConflict,
+  type ProposalMessage,
   writeRelay,
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
@@ -103,8 +103,8 @@ import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 import { LOG_ENVELOPE } from "./commit-log-codec.ts";
+import { PROPOSAL_MESSAGES, readTerms, writeTerms } from "./proposal-codec.ts";
 
-const WRITE_FLAG_OVERWRITE = 1;
 const READ_FLAG_CHUNKS = 1;
 
 export function encodeMessage(writer: ByteWriter, message: Message): void {
@@ -113,8 +113,10 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeWrite(writer, message);
     case "write-ack":
       return encodeId(writer, FRAME_KIND.writeAck, message.id);
-    case "write-conflict":
-      return encodeId(writer, FRAME_KIND.writeConflict, message.id);
+    case "proposal-refused":
+    case "settle-request":
+    case "settle-response":
+      return encodeProposalMessage(writer, message);
     case "read":
     case "range-read":
       return encodeRead(writer, message);
@@ -204,8 +206,8 @@ export function decodeMessage(
       return decodeWriteRelay(reader);
     case FRAME_KIND.writeAck:
       return decodeId(reader, writeAck);
-    case FRAME_KIND.writeConflict:
-      return decodeId(reader, writeConflict);
+    case FRAME_KIND.proposalEnvelope:
+      return PROPOSAL_MESSAGES.read(reader);
     case FRAME_KIND.read:
       return decodeRead(reader);
     case FRAME_KIND.indexRead:
@@ -288,7 +290,7 @@ function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
 /** Encodes the frame of a write up to `message.delta`, which the caller must send next. */
 export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.write);
-  writer.u8(message.isOverwrite ? WRITE_FLAG_OVERWRITE : 0);
+  writeTerms(writer, message.terms);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(message.gcEpoch);
@@ -300,7 +302,7 @@ export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void
 }
 
 function decodeWrite(reader: ByteReader): WriteMessage | undefined {
-  const flags = reader.u8();
+  const terms = readTerms(reader);
   const id = reader.u64();
   const epoch = reader.varint();
   const gcEpoch = reader.varint();
@@ -309,9 +311,8 @@ function decodeWrite(reader: ByteReader): WriteMessage | undefined {
   const more = readMoreRows(reader);
   const key = readKey(reader);
   const delta = readRest(reader);
-  if (!reader.finished || flags > WRITE_FLAG_OVERWRITE || repeatsKey(key, more)) return undefined;
-  const isOverwrite = flags === WRITE_FLAG_OVERWRITE;
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite, stamp };
+  if (!reader.finished || repeatsKey(key, more)) return undefined;
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp };
 }
 
 function writeMoreRows(writer: ByteWriter, more: readonly RowDelta[]): void {
@@ -369,7 +370,7 @@ function encodeAtomicBatch(writer: ByteWriter, message: RequestBatch | AckBatch)
 /** Encodes a message that consists only of a request id. */
 function encodeId(
   writer: ByteWriter,
-  kind: (typeof FRAME_KIND)["writeAck" | "writeConflict" | "digestMatch" | "ping" | "pong"],
+  kind: (typeof FRAME_KIND)["writeAck" | "digestMatch" | "ping" | "pong"],
   id: number,
 ): void {
   const frame = beginFrame(writer, kind);
@@ -685,6 +686,12 @@ function encodeHandoverEnvelope(writer: ByteWriter, { payload }: HandoverEnvelop
 function decodeHandoverEnvelope(reader: ByteReader): HandoverEnvelope | undefined {
   const payload = HANDOVER_MESSAGES.read(reader);
   return payload !== undefined && reader.finished ? { kind: "handover", payload } : undefined;
+}
+
+function encodeProposalMessage(writer: ByteWriter, message: ProposalMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.proposalEnvelope);
+  PROPOSAL_MESSAGES.write(writer, message);
+  endFrame(writer, frame);
 }
 
 function encodeJournalMessage(writer: ByteWriter, message: JournalMessage): void {

@@ -318,3 +318,14 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
     return this.#byKind.has(message.kind);
   }
 }
+
+/** A flag, followed by the value if there is one. */
+export function optional<T>(field: WireField<T>): WireField<T | undefined> {
+  return {
+    write(writer, value) {
+      bool.write(writer, value !== undefined);
+      if (value !== undefined) field.write(writer, value);
+    },
+    read: (reader) => (bool.read(reader) ? field.read(reader) : undefined),
+  };
+}

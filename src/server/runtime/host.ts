@@ -352,7 +352,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const isVolatile = deps.identityStore === undefined;
     const meter = new BusyMeter();
     const isBusy = (): boolean => meter.isBusy();
-    this.#node = new Node({ ...deps, isBusy, isVolatile, rows: this.#engine, effects: this });
+    const checkSpace = this.#checkSpace.bind(this);
+    this.#node = new Node({
+      ...deps,
+      checkSpace,
+      isBusy,
+      isVolatile,
+      rows: this.#engine,
+      effects: this,
+    });
     this.health = new HealthMonitor({
       self: this.id,
       layout: () => this.layout(),
@@ -863,7 +871,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     };
     requester?.onHeld?.(request.value.length, rowBytes);
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
-    const rejection = isRunning ? this.#checkSpace(request) : this.#rejection();
+    const rejection = isRunning ? this.#checkNewWrite(request) : this.#rejection();
     if (rejection !== undefined) {
       this.#reject(open, rejection);
     } else {
@@ -872,6 +880,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     this.#tick.schedule();
     return id;
+  }
+
+  /** A resent write may have run already, so its coordinator checks it after settling it. */
+  #checkNewWrite(request: ClientRequest): Failed | undefined {
+    return request.call?.isResent ? undefined : this.#checkSpace(request);
   }
 
   #checkSpace(request: ClientRequest): Failed | undefined {
@@ -904,7 +917,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #addForwarded(request: Forwarded): void {
-    const rejection = this.#checkSpace(request.request);
+    const rejection = this.#checkNewWrite(request.request);
     if (rejection !== undefined) {
       return this.send(request.from, forwardResponse(request.request.id, rejection));
     }
@@ -973,7 +986,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       const envelope = { id: 0, timeoutMs: 0, wallMs: this.wallMs(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (
-        this.#checkSpace(request) ??
+        this.#checkNewWrite(request) ??
         hold(bytes) ??
         this.input((node, now) => node.step(now, run, stamped)) ??
         this.#rejection()
@@ -1111,7 +1124,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stop("the node was closed");
     await this.#transport?.close();
     if (!isPoisoned) await new Promise<void>((closed) => this.#engine.close(closed));
-    await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite);
+    const hasUnstoredDots = this.#hadRejectedWrite || this.#node.hasUnstoredDots;
+    await this.#identityStore?.close(!isPoisoned && !hasUnstoredDots);
   }
 
   #crash(error: unknown): void {

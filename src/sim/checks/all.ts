@@ -89,12 +89,13 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     ? []
     : [...VERSION_CHECKERS, ...(features.hasTuples ? [ranges, atomicBatches] : [])];
   const promises: readonly CheckerFactory[] = isLinearizable
-    ? [serializability, ...(features.hasSingleFaults ? [knownOutcomes] : [])]
+    ? [serializability]
     : [(run) => sequences(run, isPlanned), collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),
     ...CLUSTER_CHECKERS,
     ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
+    ...(features.hasSingleFaults ? [knownOutcomes] : []),
     ...(features.hasBlocking ? [queues] : []),
     ...(features.hasEviction ? [eviction] : []),
     ...(features.hasJournal ? [changeFeeds, restoredStates] : []),

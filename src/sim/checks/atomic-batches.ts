@@ -75,6 +75,8 @@ class AtomicBatchesChecker extends BaseChecker {
   /** The join of everything that was stored or sent for each key. */
   readonly #joined: Map<Key, CausalRecord> = new Map();
   readonly #sentByDot: Map<string, SentBatch> = new Map();
+  /** A proposal counts as sent once a replica stores it. By dot and value. */
+  readonly #proposed: Map<string, () => void> = new Map();
   /** The write or hint of several rows that a node is handling, until it rejects or drops it. */
   #handling:
     | {
@@ -95,8 +97,10 @@ class AtomicBatchesChecker extends BaseChecker {
         if (entry.batch && entry.value !== undefined) this.#puts.set(entry.value, entry);
       },
       onSend: (from, _to, message) => {
-        if (message.kind === "rejected") this.#handling = undefined;
-        this.#onSend(from, rowsIn(message));
+        const { kind } = message;
+        if (kind === "rejected" || kind === "proposal-refused") this.#handling = undefined;
+        if (kind !== "write" || message.terms === undefined) this.#onSend(from, rowsIn(message));
+        else this.#onProposed(from, rowsIn(message));
       },
       onEvent: (_node, { kind }) => {
         if (kind === "message-dropped") this.#handling = undefined;
@@ -134,6 +138,12 @@ class AtomicBatchesChecker extends BaseChecker {
     }
   }
 
+  #onProposed(from: NodeId, rows: readonly Row[]): void {
+    for (const dot of rows.flatMap(({ delta }) => delta.dots)) {
+      this.#proposed.set(`${nameOf(dot)} ${valueOf(dot)}`, () => this.#onSend(from, rows));
+    }
+  }
+
   #onSend(from: NodeId, rows: readonly Row[]): void {
     const dots = rows.flatMap(({ delta }) =>
       delta.dots.filter((dot) => this.#puts.has(valueOf(dot))),
@@ -155,6 +165,7 @@ class AtomicBatchesChecker extends BaseChecker {
       for (const dot of record.dots) {
         const items = this.#puts.get(valueOf(dot))?.batch;
         if (items === undefined) continue;
+        this.#proposed.get(`${nameOf(dot)} ${valueOf(dot)}`)?.();
         const isNew = this.#dots.get(valueOf(dot))?.has(nameOf(dot)) !== true;
         if (isNew) this.#checkPuts(items, writes, `was stored by its coordinator ${node}`);
         const sent = this.#sentByDot.get(nameOf(dot));

@@ -4,14 +4,12 @@
  *     one value per dot     across the run and all nodes, including nodes that crashed, lost a disk
  *                           or read a stale row. A node that has seen one of two values with the
  *                           same dot silently drops the other.
- *     one dot per put       a request that ran again because the network duplicated it would
- *                           replace newer values with an old one. The exception is the one rewrite
- *                           of an overwrite, by its coordinator, after a replica has reported a
- *                           conflict with it.
+ *     one dot per put       a request that ran again, because the network duplicated it or a
+ *                           caller resent it, would replace newer values with an old one.
  *
  * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
- * the same key and bytes. Values are unique, and a put that may have taken effect is never
- * retried, so no other value may have two dots.
+ * the same key and bytes. Values are unique, so no value may have two dots. The delta of a proposal
+ * counts once a replica has voted for it.
  *
  * Applies always.
  */
@@ -20,10 +18,9 @@ import { formatActor } from "../../core/model/causality/actor.ts";
 import type { Dot } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { Rewrites } from "./rewrites.ts";
+import { observeSentRows } from "./sent-rows.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
 interface DotBinding {
@@ -42,8 +39,6 @@ class DotUniquenessChecker extends BaseChecker {
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
 
-  readonly #rewrites: Rewrites = this.track(new Rewrites());
-
   constructor(run: RunView) {
     super(run);
     this.observe({
@@ -58,12 +53,9 @@ class DotUniquenessChecker extends BaseChecker {
           );
         }
       },
-      onSend: (_from, _to, message) => {
-        if (message.kind !== "write" && message.kind !== "hint") return;
-        for (const { key, delta } of rowsOf(message)) {
-          for (const dot of deltaOf(delta).dots) this.#onDot(key, dot);
-        }
-      },
+      ...observeSentRows(({ key, delta }) => {
+        for (const dot of deltaOf(delta).dots) this.#onDot(key, dot);
+      }),
     });
   }
 
@@ -81,7 +73,7 @@ class DotUniquenessChecker extends BaseChecker {
     const before = this.#bindings.get(name);
     if (before === undefined) {
       this.#bindings.set(name, { key, dot });
-      if (!this.#rewrites.has(dot)) this.#onNewDot(key, name, valueOf(dot));
+      this.#onNewDot(key, name, valueOf(dot));
       return;
     }
     if (before.key === key && bytesEqual(before.dot.payload, dot.payload)) return;

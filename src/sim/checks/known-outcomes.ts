@@ -1,6 +1,6 @@
 /**
- * Checker `known-outcomes`: while one node at a time fails, every command of a linearizable bucket
- * has a known outcome. `serializability` checks that it acts at most once.
+ * Checker `known-outcomes`: while one node at a time fails, every command has a known outcome.
+ * `serializability`, `counters` and `sequences` check that it acts at most once.
  *
  * A command is skipped if two nodes have lost their memory during it or just before it, because
  * the first of them has not recovered from its fault then.
@@ -11,8 +11,8 @@ import type { Checker, RunView } from "../cluster/checker.ts";
 import type { CommandEntry } from "../cluster/commands.ts";
 import { BaseChecker } from "./base-checker.ts";
 
-/** The time that a node needs after a restart to connect and to receive an entry. */
-const RECOVERY_MS = 200;
+/** The time that a node needs after a restart until it can tell which calls it has seen. */
+const RECOVERY_MS = 300;
 
 export function knownOutcomes(run: RunView): Checker {
   return new KnownOutcomesChecker(run);

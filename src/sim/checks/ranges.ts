@@ -22,8 +22,8 @@ import { AcknowledgedWrites } from "./acknowledged-writes.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { RefillTracker } from "./refill-tracker.ts";
+import { observeSentRows } from "./sent-rows.ts";
 import { deltaOf, isSuperseded, recordOf, sameDot, valueOf } from "./stored-records.ts";
-import { rowsOf } from "../../core/protocol/messages.ts";
 
 /** Everything that any node has stored or sent for a key. */
 interface KeyVersions {
@@ -66,10 +66,7 @@ class RangesChecker extends BaseChecker {
         }
       },
       // A coordinator with a full disk sends writes that it has not stored.
-      onSend: (_from, _to, message) => {
-        if (message.kind !== "write" && message.kind !== "hint") return;
-        for (const { key, delta } of rowsOf(message)) this.#onRecord(key, deltaOf(delta));
-      },
+      ...observeSentRows(({ key, delta }) => this.#onRecord(key, deltaOf(delta))),
       onReply: (entry) => {
         const isWrite = entry.operation === "put" || entry.operation === "delete";
         if (!isWrite || entry.status !== "ok" || entry.context === undefined) return;

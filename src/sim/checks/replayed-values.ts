@@ -11,14 +11,11 @@
  * to a reader or to P itself. After D completes, neither a new read nor the final state may contain
  * v.
  *
- * An overwrite that is still running may write its value a second time (`rewrites.ts`). D must then
- * have seen that second dot.
- *
  * Applies if the replicas that hold D must overlap those of the read, and no replica of the key
  * lost durable rows between the start of D and the end of the read.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import { type CausalContext, descends, contains } from "../../core/model/causality/context.ts";
+import { type CausalContext, descends } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -31,7 +28,6 @@ import {
   replicasWritten,
 } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
-import { Rewrites } from "./rewrites.ts";
 import { mergedRecord, valueOf } from "./stored-records.ts";
 
 /**
@@ -54,15 +50,8 @@ interface TrackedValue {
   replaced: Replacement[];
 }
 
-/** Identifies the contexts that have seen only the first dot of a rewrite. */
-type LacksSecondDot = (key: Key, context: CausalContext) => boolean;
-
-/** A run whose messages cannot be observed must pass `lacksSecondDot`. */
-export function replayedValues(
-  run: RunView,
-  lacksSecondDot: LacksSecondDot = () => false,
-): Checker {
-  return new ReplayedValuesChecker(run, lacksSecondDot);
+export function replayedValues(run: RunView): Checker {
+  return new ReplayedValuesChecker(run);
 }
 
 class ReplayedValuesChecker extends BaseChecker {
@@ -70,20 +59,9 @@ class ReplayedValuesChecker extends BaseChecker {
   readonly rule = "a value that an acknowledged write replaced does not come back with a new dot";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();
-  readonly #rewrites: Rewrites = this.track(
-    new Rewrites((key, dot) => {
-      const value = this.#values.get(key)?.get(valueOf(dot));
-      if (value === undefined || value.put.status === "ok") return;
-      value.contexts.length = 0;
-      value.replaced = [];
-    }),
-  );
 
-  readonly #lacksSecondDot: LacksSecondDot;
-
-  constructor(run: RunView, lacksSecondDot: LacksSecondDot) {
+  constructor(run: RunView) {
     super(run);
-    this.#lacksSecondDot = lacksSecondDot;
     this.observe({
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
@@ -167,10 +145,7 @@ class ReplayedValuesChecker extends BaseChecker {
     }
   }
 
-  #addContext({ put, contexts }: TrackedValue, context: CausalContext): void {
-    const second = this.#rewrites.dotOf(put.value!);
-    if (second !== undefined && !contains(context, second, second.n)) return;
-    if (this.#lacksSecondDot(put.key, context)) return;
+  #addContext({ contexts }: TrackedValue, context: CausalContext): void {
     if (contexts.length < CONTEXTS_MAX) contexts.push(context);
   }
 

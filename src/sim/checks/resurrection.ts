@@ -18,15 +18,14 @@ import { type CausalContext, contains, descends } from "../../core/model/causali
 import { EXPIRING, type Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
-import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 import { type ObservedRead, ReadHistory } from "./read-history.ts";
+import { observeSentRows } from "./sent-rows.ts";
 import { deltaOf, isSuperseded, mergedRecord, recordOf, valueOf } from "./stored-records.ts";
 
 export function resurrection(run: RunView): Checker {
@@ -53,7 +52,7 @@ class ResurrectionChecker extends BaseChecker {
       onReply: (entry) => {
         if (entry.operation === "get") this.#onRead(entry);
       },
-      onSend: (_from, _to, message) => this.#onSend(message),
+      ...observeSentRows(({ delta }) => this.#onSent(delta)),
       onEvent: (node, event) => {
         if (event.kind === "vector-pruned") this.#onPruned(node, event.key, event.context);
       },
@@ -83,16 +82,13 @@ class ResurrectionChecker extends BaseChecker {
     }
   }
 
-  #onSend(message: Message): void {
-    if (message.kind !== "write" && message.kind !== "hint") return;
-    for (const { delta } of rowsOf(message)) {
-      const dot = deltaOf(delta).dots[0];
-      if (dot === undefined) continue;
-      const known = this.#dots.get(valueOf(dot)) ?? [];
-      // A hint may carry an earlier dot at any time.
-      const isKnown = known.some((each) => each.n === dot.n && compareActors(each, dot) === 0);
-      if (!isKnown) this.#dots.set(valueOf(dot), [...known, dot]);
-    }
+  #onSent(delta: Uint8Array): void {
+    const dot = deltaOf(delta).dots[0];
+    if (dot === undefined) return;
+    const known = this.#dots.get(valueOf(dot)) ?? [];
+    // A hint may carry an earlier dot at any time.
+    const isKnown = known.some((each) => each.n === dot.n && compareActors(each, dot) === 0);
+    if (!isKnown) this.#dots.set(valueOf(dot), [...known, dot]);
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[]): void {

@@ -3,7 +3,7 @@
  *
  *     hedges    at most `hedgeRatio` of the reads, plus a burst of 20 per boot of a node
  *     retries   at most 10% of each client's requests, plus a burst of 100, plus one for each call
- *               whose node stopped
+ *               whose node stopped. Resends and renewals of a call ID do not count.
  *
  * The documented limits are repeated here because a checker that read them from the core would
  * share its bugs. A read counts on every node where it may have started: the node that received it
@@ -61,7 +61,7 @@ class RetryBudgetsChecker extends BaseChecker {
       this.violations.push(`${hedges} hedges for ${reads} reads exceed the budget of ${hedgesMax}`);
     }
     for (const [client, entries] of byClient(run.history)) {
-      const retries = countAttempts(entries) - entries.length - countFailoverRetries(entries);
+      const retries = entries.reduce((sum, entry) => sum + countRetries(entry), 0);
       this.checked += retries;
       const retriesMax = RETRY_RATIO * entries.length + RETRY_BURST;
       if (retries <= retriesMax) continue;
@@ -94,9 +94,9 @@ function countAttempts(entries: readonly HistoryEntry[]): number {
   return entries.reduce((sum, { attempts }) => sum + attempts.length, 0);
 }
 
-/** Counts the calls that were retried after a connection loss. */
-function countFailoverRetries(entries: readonly HistoryEntry[]): number {
-  return entries.filter(({ attempts }) =>
-    attempts.slice(0, -1).some(({ wasDisconnected }) => wasDisconnected === true),
-  ).length;
+function countRetries({ attempts }: HistoryEntry): number {
+  const causes = attempts.slice(0, -1).filter(({ failure }, at) => {
+    return failure !== "STALE_CALL" && !attempts[at + 1]!.isResent;
+  });
+  return causes.length - Number(causes.some(({ wasDisconnected }) => wasDisconnected === true));
 }

@@ -19,8 +19,9 @@
  * those of `lww` buckets and those returned with a rejection. A blind delete that reaches no peer
  * only leaves a row without values, so the previous values of that row count as deleted.
  *
- * The dot of a put is captured when it is minted. Values are unique, so the value in a delta or in
- * the coordinator's row identifies the put.
+ * The dot of a put is captured when it is proposed or minted. Values are unique, so the value in a
+ * delta or in the coordinator's row identifies the put. For a proposal, that row includes the
+ * proposals on which it builds.
  *
  * A blind write is a put or delete that carries no context.
  */
@@ -37,7 +38,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { rowsOf } from "../../core/protocol/messages.ts";
+import { type ProposalTerms, type RowDelta, rowsOf } from "../../core/protocol/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -70,11 +71,11 @@ interface DroppedValues {
   readonly values: readonly string[];
 }
 
-interface PendingDot {
+type SeenValues = Pick<MintedDot, "priorValues" | "unstoredValues">;
+
+interface PendingDot extends SeenValues {
   readonly at: Instant;
   readonly event: DotMinted;
-  readonly priorValues: readonly string[];
-  readonly unstoredValues: readonly string[];
 }
 
 export class WriteEvidence {
@@ -98,6 +99,10 @@ export class WriteEvidence {
   /** The values that were returned with each context. */
   readonly #returnedValues: Map<string, Set<string>> = new Map();
   readonly #trusted: Map<Key, CausalContext> = new Map();
+  /** The join of each proposal and those before it, by `placeOf` and number. */
+  readonly #proposed: Map<string, CausalRecord> = new Map();
+  /** The operations that have sent a proposal, by node and ID. */
+  readonly #proposers: Set<string> = new Set();
   #order = 0;
 
   constructor(run: RunView) {
@@ -180,18 +185,39 @@ export class WriteEvidence {
 
   /** The event is emitted before the put is stored, so the row still has its previous values. */
   #onMinted(node: NodeId, event: DotMinted, at: Instant): void {
-    const row = recordOf(this.#run.row(node, event.key));
     const place = placeOf(node, event.key);
     const others = this.#pendingDots.get(place)?.filter((other) => other.at === at) ?? [];
-    const priorValues = row?.dots.map(valueOf) ?? [];
-    const stored = row ?? EMPTY_RECORD;
+    const seen = this.#seenBy(node, event.key, EMPTY_RECORD);
+    this.#pendingDots.set(place, [...others, { at, event, ...seen }]);
+  }
+
+  #onProposed(from: NodeId, rows: readonly RowDelta[], { number, after }: ProposalTerms): void {
+    for (const { key, delta: bytes } of rows) {
+      const [place, delta] = [placeOf(from, key), deltaOf(bytes)];
+      const pending = after.reduce((all, earlier) => {
+        return all.join(this.#proposed.get(`${place} ${earlier}`) ?? EMPTY_RECORD);
+      }, EMPTY_RECORD);
+      this.#proposed.set(`${place} ${number}`, pending.join(delta));
+      const seen = this.#seenBy(from, key, pending);
+      if (delta.isTombstone) this.#addDeleted(key, seen.priorValues);
+      for (const dot of delta.dots) {
+        const isNew = ![...seen.priorValues, ...seen.unstoredValues].includes(valueOf(dot));
+        if (isNew) this.#addMinted(dot, seen);
+      }
+    }
+  }
+
+  #seenBy(node: NodeId, key: Key, pending: CausalRecord): SeenValues {
+    const place = placeOf(node, key);
+    const stored = recordOf(this.#run.row(node, key)) ?? EMPTY_RECORD;
+    const priorValues = stored.join(pending).dots.map(valueOf);
     const rejected = this.#rejected.get(place)?.filter((record) => !stored.absorbs(record)) ?? [];
     this.#rejected.set(place, rejected);
     const unstoredValues = rejected.flatMap((record) => {
       const added = record.dots.filter((dot) => !contains(stored.context, dot, dot.n));
       return [...added, ...stored.dots.filter((dot) => isSuperseded(record, dot))].map(valueOf);
     });
-    this.#pendingDots.set(place, [...others, { at, event, priorValues, unstoredValues }]);
+    return { priorValues, unstoredValues };
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], at: Instant): void {
@@ -210,6 +236,14 @@ export class WriteEvidence {
 
   #onSend(from: NodeId, to: NodeId, message: Message, at: Instant): void {
     if (message.kind !== "write" && message.kind !== "hint") return;
+    if (
+      message.kind === "write" &&
+      message.terms !== undefined &&
+      !this.#proposers.has(`${from} ${message.id}`)
+    ) {
+      this.#proposers.add(`${from} ${message.id}`);
+      this.#onProposed(from, rowsOf(message), message.terms);
+    }
     for (const { key, delta: bytes } of rowsOf(message)) {
       const delta = deltaOf(bytes);
       if (!delta.isTombstone) {
@@ -248,17 +282,23 @@ export class WriteEvidence {
     const all = this.#pendingDots.get(place) ?? [];
     const pending = all.find(({ event }) => record.dots.some((each) => sameDot(each, event)));
     if (pending === undefined) return;
-    const { event, priorValues, unstoredValues } = pending;
+    const { event } = pending;
     const dot = record.dots.find((candidate) => sameDot(candidate, event))!;
     this.#pendingDots.set(
       place,
       all.filter((other) => other !== pending),
     );
-    const value = valueOf(dot);
+    if (!this.#isKnown(dot)) this.#addMinted(dot, pending);
+  }
+
+  #isKnown(dot: Dot): boolean {
+    return this.#minted.get(valueOf(dot))?.some((minted) => sameDot(minted.dot, dot)) === true;
+  }
+
+  #addMinted(dot: Dot, { priorValues, unstoredValues }: SeenValues): void {
+    const before = this.#minted.get(valueOf(dot)) ?? [];
     const minted = { dot, order: ++this.#order, priorValues, unstoredValues };
-    const before = this.#minted.get(value);
-    if (before === undefined) this.#minted.set(value, [minted]);
-    else before.push(minted);
+    this.#minted.set(valueOf(dot), [...before, minted]);
   }
 
   #addDeleted(key: Key, values: readonly string[]): void {

@@ -278,7 +278,8 @@ export class Clients {
 
   /** A client has the clock of the node that it sends to. */
   #identified(request: ClientRequest, host: SimulatedHost | undefined): ClientRequest {
-    if (request.call !== undefined || !takesCallId(request)) return request;
+    const { layout, config } = this.#deps;
+    if (request.call !== undefined || !takesCallId(request, layout(), config)) return request;
     return withCallId(request, newCallId(host?.clockMs ?? 0, this.#nextNonce()));
   }
 
@@ -294,7 +295,12 @@ export class Clients {
     const { recorder, scheduler, config } = this.#deps;
     const { entry } = operation;
     const node = host?.id ?? entry.node;
-    entry.attempts.push({ node, at: scheduler.now, failure: undefined });
+    entry.attempts.push({
+      node,
+      at: scheduler.now,
+      failure: undefined,
+      ...(request.call?.isResent && { isResent: true }),
+    });
     recorder.trace.word(entry.sequence);
     if (host === undefined || !host.isUp) {
       return this.#onOutcome(operation, unavailable(`${node} is down`));
@@ -341,7 +347,7 @@ export class Clients {
 
   #retry(operation: ClientOperation): void {
     const { client, entry, retries } = operation;
-    const host = this.#preferredCoordinator(entry);
+    const host = this.#preferredCoordinator(entry, retries.failure);
     const request = retries.next(this.#deps.scheduler.now, host?.clockMs ?? 0, this.#nextNonce());
     if (request === undefined || client.isClosed) return this.#finish(operation, retries.failure);
     this.#attempt(operation, host, request);
@@ -433,14 +439,17 @@ export class Clients {
 
   /**
    * Routes like the client library: to the first replica that is up, or else to any node that is
-   * up. A client stays in its region. A linearizable request leaves the node that has failed it.
+   * up. A client stays in its region. A linearizable or resent request leaves its last node.
    */
-  #preferredCoordinator({ key, region, mode, attempts }: RecordedEntry): SimulatedHost | undefined {
+  #preferredCoordinator(
+    { key, region, mode, attempts }: RecordedEntry,
+    { code }: CallFailure,
+  ): SimulatedHost | undefined {
     const { hosts, layout, regionOf } = this.#deps;
     const isUsable = ({ id, isUp }: SimulatedHost): boolean => isUp && regionOf(id) === region;
     const last = attempts.at(-1)!;
     if (last.failure === "STALE_CALL") return this.#hosts.get(last.node);
-    const avoided = mode === "linearizable" ? last.node : undefined;
+    const avoided = mode === "linearizable" || code === "OUTCOME_UNKNOWN" ? last.node : undefined;
     const owners = layout()
       .ownersOf(key)
       .filter((owner) => isUsable(this.#hosts.get(owner)!));

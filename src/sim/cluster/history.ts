@@ -30,6 +30,7 @@ export interface RequestAttempt {
   failure: FailureCode | undefined;
   /** True if the node stopped before it responded. */
   wasDisconnected?: true;
+  readonly isResent?: boolean;
 }
 
 /** One client operation, including all of its attempts. */

@@ -397,7 +397,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#drainStorageInputs();
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
-    const isClean = !this.#hadRejectedWrite;
+    const isClean = !this.#hadRejectedWrite && !this.#node!.hasUnstoredDots;
     this.leave();
     this.#resetProcessState();
     this.storage.close(isClean);

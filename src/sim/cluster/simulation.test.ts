@@ -223,7 +223,7 @@ test("simulation: a graceful stop is unclean if the disk rejected a row", () => 
 test("simulation: a write is visible before it is durable", () => {
   const sim = cluster({ disk: { syncMs: 1_000 } });
   const key = keyIn("overwrite", "k");
-  sim.client("c1").put("k", "v", { node: "n1" });
+  sim.client("c1").put("k", "v", { node: "n1", w: "one" });
   sim.runFor(1);
   assert.notEqual(sim.row(sim.nodes[0]!, key), undefined);
   assert.equal(sim.durableRow(sim.nodes[0]!, key), undefined);
@@ -274,7 +274,7 @@ test("simulation: rejects an invalid node count or node name", () => {
 test("simulation: a retry goes to a node that is up and belongs to the same operation", () => {
   const sim = cluster();
   const put = sim.client("c1").put("k", "v");
-  sim.runFor(100);
+  sim.runFor(300);
   sim.node("n1").pause();
   const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
   const removal = sim.client("c1").delete("k", { ...baseline, context: put.context });
@@ -343,7 +343,7 @@ test("simulation: a node on log storage starts asynchronously and keeps acknowle
 
 test("simulation: a restart on log storage waits for the clean stop to finish", () => {
   const sim = cluster({ storage: "log" });
-  sim.client("c1").put("cart", "book");
+  sim.client("c1").put("cart", "book", { w: "one" });
   sim.node("n1").stop();
   assert.ok(sim.node("n1").isDown);
   sim.node("n1").restart();

@@ -70,8 +70,12 @@ export function messageDigest(message: Message): number {
       return rowsDigest(mix(3, message.id), message);
     case "write-ack":
       return mix(4, message.id);
-    case "write-conflict":
-      return mix(36, message.id);
+    case "proposal-refused":
+    case "settle-request":
+    case "settle-response":
+    case "ping":
+    case "pong":
+      return mix(textDigest(message.kind), message.id);
     case "read":
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
     case "range-read":
@@ -94,10 +98,6 @@ export function messageDigest(message: Message): number {
       return rowsDigest(mix(14, message.id), message);
     case "hint-read":
       return mix(mix(15, message.id), textDigest(message.key));
-    case "ping":
-      return mix(20, message.id);
-    case "pong":
-      return mix(21, message.id);
     case "forward-request":
       return mix(10, requestDigest(message.request));
     case "forward-response":

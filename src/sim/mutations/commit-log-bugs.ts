@@ -6,7 +6,7 @@ import { StoredReplies } from "../../core/consensus/commit-log/stored-replies.ts
 import { Term } from "../../core/consensus/commit-log/term.ts";
 import { PendingRows } from "../../core/protocol/pending-rows.ts";
 import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
-import { withCommands, withLinearizable, withLinearizableOutages } from "../runner/command-run.ts";
+import { withCommands, withLinearizable, withSingleFaults } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
@@ -198,10 +198,8 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "replies-forgotten",
     {
-      ...bug(
-        "no node remembers the reply of a resent write",
-        repliesForgotten,
-        withLinearizableOutages,
+      ...bug("no node remembers the reply of a resent write", repliesForgotten, (base) =>
+        withSingleFaults(withLinearizable(base)),
       ),
       checker: "known-outcomes",
     },

@@ -23,7 +23,7 @@ export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, 
       description: "a put that leaves the fast path counts the replicas that it still awaits",
       checker: "ack-durability",
       apply: () => countAwaited(true),
-      provoke: onLossyBatches,
+      provoke: onLossySlowDisks,
     },
   ],
   [
@@ -39,9 +39,15 @@ export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, 
 
 const EARLIER_IDS = 8;
 
-function onLossyBatches(base: RunOptions): RunOptions {
-  const network = { lossRate: 0.3, delayMsMean: 30 };
-  return withBatching(targetedRun(base, { simulation: { nodes: 5, replicas: 5, network } }));
+/** A put of three replicas is promoted while its coordinator's disk has yet to store it. */
+function onLossySlowDisks(base: RunOptions): RunOptions {
+  const simulation = {
+    nodes: 3,
+    replicas: 3,
+    network: { lossRate: 0.2 },
+    disk: { syncMsMean: 150 },
+  };
+  return withBatching(targetedRun(base, { simulation, workload: { keys: 60 } }));
 }
 
 /** A coordinator that has missed writes waits long for the other replicas of a get. */

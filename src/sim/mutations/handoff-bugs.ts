@@ -34,8 +34,8 @@ function strictQuorumCountsFallbacks(): Undo {
 /** A fallback counts toward a write when the hint is sent, and not when it is stored. */
 function unstoredHintCounted(): Undo {
   return patchMethod(QuorumWrite.prototype, "start", (original) => {
-    return function (this: QuorumWrite, now) {
-      original.call(this, now);
+    return function (this: QuorumWrite, now, proposed) {
+      original.call(this, now, proposed);
       this.tracker.hinted |= this.tracker.awaitingFallback;
     };
   });

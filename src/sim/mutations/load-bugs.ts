@@ -172,7 +172,8 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
       provoke: (base) =>
         targetedRun(base, {
           simulation: { network: { delayMsMean: 10 } },
-          workload: { keys: 2, retries: [5] },
+          // A local level has no call IDs.
+          workload: { keys: 2, retries: [5], w: ["local-quorum"] },
           nemesis: briefOutages("crash", 100),
         }),
     },

@@ -78,12 +78,14 @@ function gcIgnoresReplicas(): Undo {
 function prunedWithoutRound(): Undo {
   return patchMethod(
     Replica.prototype,
-    "storeLocal",
+    "storeRows",
     (original) =>
-      function (this: Replica, rowId, row, delta, waiter) {
-        const encoded = original.call(this, rowId, row, delta, waiter);
-        const digest = this.digest(rowId.partition, rowId.key);
-        if (digest !== DAMAGED) this.collect(rowId, digest, "prunable", false);
+      function (this: Replica, partition, changes, waiter, rows) {
+        const encoded = original.call(this, partition, changes, waiter, rows);
+        for (const { key } of changes) {
+          const digest = this.digest(partition, key);
+          if (digest !== DAMAGED) this.collect({ partition, key }, digest, "prunable", false);
+        }
         return encoded;
       },
   );

@@ -4,6 +4,7 @@ import { decodeMutation } from "../../core/model/crdt/mutation.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
 import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
+import { Replica } from "../../core/replication/replica/replica.ts";
 import { Handover } from "../../core/replication/handover/handover.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import { withCommands, withOutages, withPlannedOperations } from "../runner/command-run.ts";
@@ -55,13 +56,12 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
   [
     "skipped-validation",
     {
-      description:
-        "a coordinator takes the report of a conflict with an overwrite for an acknowledgment",
+      description: "a replica accepts an overwrite that leaves other values beside its own",
       checker: "sequences",
       apply: () =>
-        patchMethod(Coordinator.prototype, "onWriteConflict", () => {
-          return function (this: Coordinator, now, from, id) {
-            this.onWriteAck(now, from, id);
+        patchMethod(Replica.prototype, "receive", (original) => {
+          return function (this: Replica, rowId, delta, waiter) {
+            return original.call(this, rowId, delta, waiter, false);
           };
         }),
       provoke: onLaggingCoordinators,

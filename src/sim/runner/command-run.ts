@@ -126,8 +126,10 @@ export function withOutages(drawn: RunOptions): RunOptions {
 }
 
 /** Like `withOutages`, on a sound network, so that every command must have a known outcome. */
-export function withLinearizableOutages(drawn: RunOptions): RunOptions {
-  const { simulation, ...run } = withLinearizable(withOutages(drawn));
+export function withSingleFaults(drawn: RunOptions): RunOptions {
+  const outages = withOutages(drawn);
+  const isLinearizable = drawn.workload.modes.includes("linearizable");
+  const { simulation, ...run } = isLinearizable ? withLinearizable(outages) : outages;
   const network = { ...RELIABLE_NETWORK, delayMsMean: 2, inOrder: true };
   const config = { ...simulation.config, requestTimeoutMs: 1_000 };
   return {

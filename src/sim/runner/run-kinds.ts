@@ -9,7 +9,7 @@ import {
   withBlocking,
   withCommands,
   withLinearizable,
-  withLinearizableOutages,
+  withSingleFaults,
   withOutages,
   withPlannedOperations,
 } from "./command-run.ts";
@@ -65,8 +65,8 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     share: 0.25,
     excludes: ["full", "elastic", "regions"],
     apply: (drawn) =>
-      drawn.workload.modes.includes("linearizable")
-        ? withLinearizableOutages(drawn)
+      drawn.workload.modes.includes("linearizable") || drawn.simulation.seed % 2 === 0
+        ? withSingleFaults(drawn)
         : withOutages(drawn),
   },
   planned: {

@@ -69,7 +69,7 @@ export const REQUIRED_EVENTS: readonly EventName[] = [
   "hedge-won",
   "read-written-back",
   "request-forwarded",
-  "overwrite-repeated",
+  "proposal-refused",
   "fallback-requested",
   "hint-stored",
   "hint-delivered",

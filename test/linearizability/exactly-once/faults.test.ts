@@ -1,13 +1,13 @@
 /** A short version of `npm run test:exactly-once`, with real processes and default settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NODE_FAULTS, runFaults } from "./run-faults.ts";
+import { CLIENT_KINDS, NODE_FAULTS, runFaults } from "./run-faults.ts";
 
 const PLAN = {
   nodes: 3,
   callsPerFault: 0,
   callsPerSecond: Infinity,
-  clients: ["linearizable", "redis"],
+  clients: CLIENT_KINDS,
 };
 
 test("exactly once: no call fails or acts twice when one node fails", async (t) => {

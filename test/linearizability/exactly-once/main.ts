@@ -17,7 +17,7 @@ const { values } = parseArgs({
     calls: { type: "string", default: "1000000" },
     rate: { type: "string" },
     kinds: { type: "string", default: Object.keys(NODE_FAULTS).join() },
-    clients: { type: "string", default: "linearizable,redis" },
+    clients: { type: "string", default: CLIENT_KINDS.join() },
     control: { type: "boolean", default: false },
   },
 });

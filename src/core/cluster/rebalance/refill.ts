@@ -351,7 +351,12 @@ export class Refill {
     this.#completed += partitions.length;
     for (const partition of partitions) this.#blocked.delete(partition);
     const isNewCluster = this.#skipsAllDownReplicas(now);
-    onRefilled(now, partitions, { without, isNewCluster, hasLogs: this.#peersHaveLogs });
+    const isEmpty =
+      this.startedEmpty &&
+      this.#remaining === 0 &&
+      (without.length === 0 || isNewCluster) &&
+      [...this.#inventories.values()].every((peer) => peer.partitions.size === 0);
+    onRefilled(now, partitions, { without, isNewCluster, isEmpty, hasLogs: this.#peersHaveLogs });
     effects.emit({ kind: "partitions-refilled", partitions, without });
     if (this.#remaining > 0) return;
     const elapsedMs = now - this.#startedAt;

@@ -21,6 +21,7 @@ import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
+import type { ReplyStore } from "../../protocol/reply-store.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowReader } from "../../storage/engine.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
@@ -55,7 +56,7 @@ export interface CommitLogsDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
   readonly isVolatile?: boolean;
-  readonly replyBytesMax?: number;
+  readonly replyStore: ReplyStore;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
   readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;

@@ -48,6 +48,8 @@ export interface RefillResult {
   readonly without: readonly NodeId[];
   /** Whether those have never started, so that they can have no data. */
   readonly isNewCluster: boolean;
+  /** Whether the whole refill has ended, and neither this node nor its peers had any rows. */
+  readonly isEmpty: boolean;
   /** Whether any node that has responded has a commit log. */
   readonly hasLogs: boolean;
 }

@@ -7,46 +7,19 @@
  *     otherwise ──▶ ask the other nodes ──one has the reply───▶ the reply
  *                          ├── together they have those entries ─▶ absent
  *                          └── some are still missing ───────────▶ unknown
- *
- * The replies stay encoded, in blocks, and have no index. A request that is not resent can only
- * find the reply of one that is, so a healthy cluster never reads them.
  */
-import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { allocTransient, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type CallId, isSameCall, readCallId, writeCallId } from "../../protocol/call-id.ts";
+import { type CallId, writeCallId } from "../../protocol/call-id.ts";
 import type { LogProposal, ReplyLookup, StoredReply } from "../../protocol/log-term.ts";
+import { REPLY_HEAD_BYTES, type ReplyStore } from "../../protocol/reply-store.ts";
 import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
 
-const RETENTION_MS = 60_000;
-const BYTES_MAX = 32 * 1024 * 1024;
-/** A block is forgotten as a whole, so it takes replies only for this part of the retention. */
-const BLOCK = { ratio: 1 / 16, bytes: 8 * 1024, overheadBytes: 400 };
-/** The most bytes that a reply needs beside its outcome. */
-export const REPLY_HEAD_BYTES = 28;
 const SPANS_MAX = 256;
 const SEARCH = { rounds: 4, roundMs: 100 };
-
-interface Block {
-  readonly owner: PartitionReplies;
-  readonly writer: ByteWriter;
-  readonly createdAt: Instant;
-  /** The value of `#addedBytes` at that time. */
-  readonly addedBefore: number;
-  earliestMs: number;
-  latestMs: number;
-}
-
-class PartitionReplies {
-  /** Both are in the order of the log. */
-  readonly blocks: Block[] = [];
-  readonly spans: (EntrySpan & { last: number })[] = [];
-  /** The times of the latest call that has been forgotten, and of the latest resent one. */
-  forgottenMs = 0;
-  resentMs = 0;
-}
 
 /** What the other nodes have reported about one call. */
 interface Search {
@@ -60,7 +33,7 @@ interface Search {
 
 export interface ReplyEnv {
   readonly self: NodeId;
-  readonly replyBytesMax?: number;
+  readonly replyStore: ReplyStore;
   readonly deadlines: DeadlineWheel;
   readonly layout: () => Layout;
   readonly isUp: (node: NodeId) => boolean;
@@ -69,27 +42,17 @@ export interface ReplyEnv {
 
 export class StoredReplies {
   readonly #env: ReplyEnv;
-  /** The limit on the replies of all partitions. */
-  readonly #bytesMax: number;
-  readonly #partitions: (PartitionReplies | undefined)[] = [];
-  /** Oldest first. */
-  readonly #blocks: Block[] = [];
+  /** By partition, in the order of the log. */
+  readonly #spans: ((EntrySpan & { last: number })[] | undefined)[] = [];
   readonly #searches: Map<string, Search> = new Map();
-  #addedBytes = 0;
-  #forgottenBytes = 0;
 
   constructor(env: ReplyEnv) {
     this.#env = env;
-    this.#bytesMax = Math.min(env.replyBytesMax ?? Infinity, BYTES_MAX);
-  }
-
-  get #bytes(): number {
-    return this.#addedBytes - this.#forgottenBytes;
   }
 
   /** Call this for a chosen entry. A new term repeats the last two. */
   add(now: Instant, partition: number, sequence: number, entry: LogEntry): void {
-    const { spans } = this.#of(partition);
+    const spans = (this.#spans[partition] ??= []);
     const span = spans.at(-1);
     if (span === undefined || sequence > span.last + 1) {
       if (spans.push({ first: sequence, last: sequence, fenceMs: entry.fenceMs }) > SPANS_MAX) {
@@ -102,23 +65,14 @@ export class StoredReplies {
       spans.length = 0;
       return this.add(now, partition, sequence, entry);
     }
-    if (entry.replies.length > 0) this.#append(now, this.#of(partition), entry.replies);
+    if (entry.replies.length === 0) return;
+    this.#env.replyStore.addAll(now, partition, entry.replies);
   }
 
   /** Returns the reply if this node has it. A call of several commits has one for each. */
   #find(partition: number, call: CallId): StoredReply | undefined {
-    const { blocks, resentMs } = this.#of(partition);
-    if (!call.isResent && call.timeMs > resentMs) return undefined;
-    let found: StoredReply | undefined;
-    for (const { writer, earliestMs, latestMs } of blocks) {
-      if (call.timeMs < earliestMs || call.timeMs > latestMs) continue;
-      const reader = new ByteReader(writer.bytes, 0, writer.length);
-      while (reader.remaining > 0 && !reader.failed) {
-        if (!isSameCall(call, readCallId(reader))) skipReply(reader);
-        else found = { token: reader.u64(), outcome: reader.blob() };
-      }
-    }
-    return found;
+    const last = this.#env.replyStore.find(partition, call).at(-1);
+    return last && { token: last.token, outcome: last.payload };
   }
 
   /** For the leader, whose last chosen entry is `sequence`. See `LogTerm.lookUp`. */
@@ -174,53 +128,9 @@ export class StoredReplies {
     for (const resume of search.waiters.splice(0)) resume(now);
   }
 
-  #of(partition: number): PartitionReplies {
-    return (this.#partitions[partition] ??= new PartitionReplies());
-  }
-
-  #spansFor(partition: number, { timeMs }: CallId): readonly EntrySpan[] {
-    const { spans, forgottenMs } = this.#of(partition);
-    return timeMs > forgottenMs ? spans : [];
-  }
-
-  #append(now: Instant, owner: PartitionReplies, replies: Uint8Array): void {
-    this.#forget(now);
-    let block = owner.blocks.at(-1);
-    if (block === undefined || !this.#isOpen(now, block, replies.length)) {
-      const isBusy = block !== undefined && block.writer.length > BLOCK.bytes / 2;
-      const writer = new ByteWriter(isBusy ? BLOCK.bytes : replies.length);
-      const addedBefore = this.#addedBytes;
-      block = { owner, writer, createdAt: now, addedBefore, earliestMs: Infinity, latestMs: 0 };
-      owner.blocks.push(block);
-      this.#blocks.push(block);
-    } else this.#addedBytes -= bytesOf(block);
-    block.writer.raw(replies);
-    this.#addedBytes += bytesOf(block);
-    for (const reader = new ByteReader(replies); reader.remaining > 0 && !reader.failed;) {
-      const { timeMs, isResent } = readCallId(reader);
-      skipReply(reader);
-      block.earliestMs = Math.min(block.earliestMs, timeMs);
-      block.latestMs = Math.max(block.latestMs, timeMs);
-      if (isResent) owner.resentMs = Math.max(owner.resentMs, timeMs);
-    }
-  }
-
-  #isOpen(now: Instant, { writer, createdAt, addedBefore }: Block, bytes: number): boolean {
-    return (
-      writer.length + bytes <= BLOCK.bytes &&
-      now - createdAt < RETENTION_MS * BLOCK.ratio &&
-      this.#addedBytes - addedBefore < this.#bytesMax * BLOCK.ratio
-    );
-  }
-
-  #forget(now: Instant): void {
-    for (let block = this.#blocks[0]; block !== undefined; block = this.#blocks[0]) {
-      if (this.#bytes <= this.#bytesMax && now - block.createdAt < RETENTION_MS) return;
-      this.#blocks.shift();
-      block.owner.blocks.shift();
-      block.owner.forgottenMs = Math.max(block.owner.forgottenMs, block.latestMs);
-      this.#forgottenBytes += bytesOf(block);
-    }
+  #spansFor(partition: number, call: CallId): readonly EntrySpan[] {
+    if (this.#env.replyStore.mayHaveForgotten(partition, call)) return [];
+    return this.#spans[partition] ?? [];
   }
 
   #startSearch(now: Instant, request: ReplyRequest): Search {
@@ -272,15 +182,6 @@ export function encodeReplies(
     writer.blob(reply.outcome);
   }
   return writer.view();
-}
-
-function skipReply(reader: ByteReader): void {
-  reader.skip(8);
-  reader.skip(reader.varint());
-}
-
-function bytesOf({ writer }: Block): number {
-  return BLOCK.overheadBytes + writer.bytes.length;
 }
 
 function nameOf({ partition, call }: Omit<ReplyRequest, "kind">): string {

@@ -32,7 +32,8 @@ import {
   type LogTail,
   rowBytes,
 } from "./messages.ts";
-import { encodeReplies, REPLY_HEAD_BYTES } from "./stored-replies.ts";
+import { REPLY_HEAD_BYTES } from "../../protocol/reply-store.ts";
+import { encodeReplies } from "./stored-replies.ts";
 import type { Voters } from "./voters.ts";
 
 /** An entry takes no further commits beyond this size. */

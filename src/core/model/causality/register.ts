@@ -10,7 +10,7 @@
  * could keep different dots and would not converge.
  *
  * A distinct value is exempt from that. `update` writes those, because two equal results of
- * concurrent updates stand for two changes, and its write is never retried once it may be applied.
+ * concurrent updates stand for two changes, and its write acts at most once.
  * Its payload ends with its origin, `identity u64 | dot number u32`, which a rewrite by `touch`
  * preserves. Copies with the same origin and timestamp are one write, and are shown once.
  *

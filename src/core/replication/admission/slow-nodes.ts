@@ -28,6 +28,8 @@ export interface SlowNodesDeps {
 
 const SLOW_FACTOR = 5;
 const THRESHOLD_MS_MIN = 5;
+/** One round is enough above this round trip, because the queue of such a node keeps growing. */
+const SEVERE_MS = 200;
 const RECOVERY_RATIO = 1 / 2;
 /** More pings would burden a slow node. An uneven interval is out of step with periodic stalls. */
 const PING_INTERVAL_MS = 327;
@@ -134,7 +136,8 @@ export class SlowNodes {
     pings.clear();
     comparison.hasResponded = false;
     if (!hasResponded || nodeMs <= this.#thresholdMs(now, node, typicalMs)) return false;
-    if (++comparison.slowRounds >= ROUNDS.beforeReport || this.isSlow(now, node)) {
+    const isClear = ++comparison.slowRounds >= ROUNDS.beforeReport || nodeMs > SEVERE_MS;
+    if (isClear || this.isSlow(now, node)) {
       this.#deps.effects.send(node, slowNodeMessage(0));
     }
     return comparison.slowRounds < ROUNDS.max;

@@ -47,14 +47,7 @@ import type { CoordinatorEnv } from "./env.ts";
 import { damagedRow } from "./local-rows.ts";
 import { expiredMeanwhile } from "./mutation-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
-import {
-  type Commit,
-  onceVisible,
-  type Plan,
-  type PlannedWrite,
-  planTimeOf,
-  writeTimeOf,
-} from "./plan.ts";
+import { type Commit, type Plan, type PlannedWrite, planTimeOf, writeTimeOf } from "./plan.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
 import { queryOutcome } from "./read-outcomes.ts";
@@ -231,8 +224,8 @@ export class BatchPlan implements Plan {
       };
     };
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
-    const onQuorum = this.isIsolated ? onceVisible(env, resultOf) : resultOf;
-    return { kind: "commit", changes, keys: this.#writes, onQuorum };
+    const { isIsolated } = this;
+    return { kind: "commit", changes, keys: this.#writes, isIsolated, onQuorum: resultOf };
   }
 
   #runsOnView(write: PlannedWrite, item: OpenedItem): boolean {

@@ -1,8 +1,10 @@
 /** What a coordinator does with the ID of a call. See docs/internals/exactly-once.md. */
 import { ByteReader, ByteWriter, copyTransient } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { CallId } from "../../protocol/call-id.ts";
 import type { LogProposal } from "../../protocol/log-term.ts";
 import { readOutcome, writeOutcome } from "../../protocol/outcome-codec.ts";
-import { type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
@@ -11,6 +13,7 @@ import type { AdmittedRequest } from "./operation.ts";
 const TOLERANCE_MS = 2_000;
 /** A reply of this size is always stored, even beside the largest commit. */
 const SMALL_REPLY_BYTES = 256;
+export const STORED_IN_PART = "the write was stored in part, so repeat it";
 const SCRATCH = new Uint8Array(16 * 1024);
 
 /**
@@ -28,9 +31,28 @@ export function checkCallTime(
   return isEarly || isLate ? staleCall(env, fenceMs) : undefined;
 }
 
-/** `needed` is a time for a new ID, and `got` is the coordinator's wall time. */
-export function staleCall({ self, wall }: CoordinatorEnv, fenceMs: number): Failed {
-  const got = Math.max(0, Math.floor(wall.ms));
+/** Whether this node may vote for its own proposal of a call to an available bucket. */
+export function mayPropose(
+  now: Instant,
+  { votes }: CoordinatorEnv,
+  call: CallId,
+  partition: number,
+  startedAt: Instant,
+  ballot = 0,
+): boolean {
+  // The replicas that have promised the ballot know of all fences that this node has forgotten.
+  if (call.isResent) return ballot >= votes.promised(call);
+  if (call.timeMs < votes.timeAt(startedAt) - TOLERANCE_MS) return false;
+  return votes.check(now, partition, call, 0) === undefined;
+}
+
+/** `needed` is a time for a new ID, and `got` is the coordinator's time. */
+export function staleCall(
+  { self, wall }: CoordinatorEnv,
+  fenceMs: number,
+  timeMs: number = wall.ms,
+): Failed {
+  const got = Math.max(0, Math.floor(timeMs));
   const detail = `node ${self} does not accept the time in the ID of this write`;
   return failed("STALE_CALL", detail, { needed: Math.max(got, fenceMs + 1), got });
 }
@@ -63,4 +85,12 @@ export function decodeReply(bytes: Uint8Array): Outcome {
   const outcome = readOutcome(reader);
   if (outcome === undefined || !reader.finished) return unknownCall();
   return outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
+}
+
+/** The number of siblings in the plan's receipt is that of a read. */
+export function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
+  if (outcome.kind === "failed") return outcome;
+  const { siblings } = outcome.receipt;
+  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
+  return { ...outcome, receipt: exact };
 }

@@ -211,6 +211,20 @@ export class CollectionRead extends CoordinatorOperation {
     const receipt = this.receipt(this.#tracker, this.#tracker.acked, 0);
     // The response has no context, because that of the header does not cover the chunks.
     const outcome = queryOutcome(env, admitted.request, view, undefined, receipt);
+    const proposal = env.proposals.use(admitted.rowId.key);
+    if (proposal === undefined) return this.#return(now, outcome);
+    // The index has the pending changes.
+    env.proposals.after([proposal], (at, fate) => {
+      if (this.hasResponded) return;
+      if (fate === "chosen") this.#return(at, outcome);
+      else env.restart(at, admitted.id);
+    });
+    this.#isQueued = true;
+    env.deadlines.set(this.deadline, admitted.deadlineAt);
+  }
+
+  #return(now: Instant, outcome: Outcome): void {
+    const { admitted } = this;
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
     this.#resetTracker(writeTracker(admitted));

@@ -30,6 +30,8 @@ import {
   type ReadResponse,
   type Forwarded,
   type ForwardResponse,
+  type ProposalRefused,
+  type SettleResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
@@ -59,7 +61,7 @@ import type {
   RowId,
   RequestChanges,
 } from "./env.ts";
-import { contestedDotOf, isCollectionQuery, isLarge } from "./local-rows.ts";
+import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import { MutationPlan } from "./mutation-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
@@ -77,11 +79,10 @@ import {
   roleOfRequest,
 } from "./handover-wait.ts";
 import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
-import { type Key, kindOf } from "../../model/ring/key.ts";
+import { kindOf } from "../../model/ring/key.ts";
 import { decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
@@ -98,6 +99,12 @@ import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
+import { type CallId, LOW_DEFAULT, SLOPPY_DEFAULT } from "../../protocol/call-id.ts";
+import { changesOf, type WriteProposal, Proposals } from "./proposals.ts";
+import { SettleOperation } from "./settle.ts";
+import type { Votes } from "./votes.ts";
+import { WaitingRead } from "./waiting-read.ts";
+import { NO_READS } from "./prepare.ts";
 import { ReadPlan } from "./read-plan.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
@@ -117,10 +124,12 @@ export interface CoordinatorDeps extends Omit<
   | "close"
   | "onResponded"
   | "restart"
-  | "awaitOverwrite"
+  | "proposals"
+  | "earlierRequestOf"
 > {
   /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
+  readonly checkSpace: ((request: ClientRequest) => Failed | undefined) | undefined;
   readonly random: Random;
   readonly scheduler: BackgroundScheduler;
 }
@@ -141,6 +150,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly pending: PendingRows;
+  readonly proposals: Proposals;
+  readonly votes: Votes;
   readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -151,6 +162,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly wall: WallTime;
   readonly gcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
+  readonly repairSoon: (now: Instant, peer: NodeId) => void;
+  readonly onSlowPong: CoordinatorEnv["onSlowPong"];
   readonly mayBeBehind: () => boolean;
   readonly reconcileLayouts: (now: Instant, peer: NodeId) => void;
   readonly isRefilling: (partition: number) => boolean;
@@ -163,7 +176,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
   readonly #heldRequests: () => number;
+  readonly #checkSpace: CoordinatorDeps["checkSpace"];
   readonly #scheduler: BackgroundScheduler;
+  /** The operations by the nonce of their call, for all the resends that one input brings. */
+  #openCalls: { readonly at: Instant; readonly ids: Map<number, number[]> } | undefined;
   #inFlight = 0;
   #inFlightBytes = 0;
   /**
@@ -189,6 +205,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.indexes = deps.indexes;
     this.logs = deps.logs;
     this.pending = deps.pending;
+    this.votes = deps.votes;
     this.roles = deps.roles;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
@@ -197,22 +214,36 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.layout = deps.layout;
     this.wall = deps.wall;
     this.gcEpoch = deps.gcEpoch;
+    this.repairSoon = deps.repairSoon;
+    this.onSlowPong = deps.onSlowPong;
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
     this.reconcileLayouts = deps.reconcileLayouts;
     this.inputSource = deps.inputSource;
+    this.#checkSpace = deps.checkSpace;
     this.#scheduler = deps.scheduler;
     this.#heldRequests = deps.heldRequests;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
-    this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
+    const start = deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000);
+    this.#operations = new IdTable(start);
+    this.proposals = new Proposals(
+      {
+        pending: this.pending,
+        openKeys: this.openKeys,
+        store: (proposal) => this.#storeChosen(proposal),
+        retireDots: (changes) => this.localReplica.retireDots(changes),
+      },
+      Math.floor(start / 2),
+    );
     this.#fastPath = new CoordinatorFastPath(this, {
       admit: (now, request, bytes, timeoutMs) => this.#admitFast(now, request, bytes, timeoutMs),
       add: (fast) => {
         this.#count(fast);
         this.#operations.set(fast.id, fast);
       },
+      onWriteAck: (now, from, id) => this.onWriteAck(now, from, id),
       replace: (operation) => {
         this.#operations.take(operation.admitted.id);
         this.#operations.set(operation.admitted.id, operation);
@@ -323,6 +354,20 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   startPart(now: Instant, part: CoordinatorOperation): void {
     this.#open(now, part);
+  }
+
+  #storeChosen(proposal: WriteProposal): WriteProposal["stored"] {
+    const { localReplica, self } = this;
+    const { id, partition, rows, stamp, vote, overwrite } = proposal;
+    if (rows.length === 0) vote?.onDurable();
+    if (rows.length === 0 || !this.layout().isHolder(self, partition)) return "impossible";
+    const waiter = { to: self, id, stamp, vote };
+    const isSubmitted =
+      (overwrite &&
+        localReplica.storeOverwrite({ partition, key: rows[0]!.key }, overwrite, waiter)) ||
+      typeof localReplica.storeRows(partition, changesOf(proposal), waiter, rows) !== "string";
+    if (!isSubmitted) return "impossible";
+    return localReplica.wasRejected ? "rejected" : "submitted";
   }
 
   #programOf(run: number): ProgramPlan | undefined {
@@ -441,12 +486,18 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     else operation.onHintAck(now, from);
   }
 
-  onWriteConflict(now: Instant, from: NodeId, id: number): void {
-    const open = this.#operations.get(id);
-    if (open instanceof FastRequest && open.hasResponded) return this.onWriteAck(now, from, id);
-    const operation = this.#operationOf(now, from, id);
+  onProposalMessage(now: Instant, from: NodeId, message: ProposalRefused | SettleResponse): void {
+    const operation = this.#operationOf(now, from, message.id);
     const replica = operation?.admitted.writeReplicas.indexOf(from) ?? -1;
-    if (replica >= 0) operation?.onWriteConflict(now, replica);
+    if (replica < 0) return;
+    if (message.kind === "settle-response") {
+      if (operation instanceof SettleOperation) operation.onResponse(now, from, message);
+    } else if (operation instanceof WriteOperation) {
+      if (message.refusal === "deposed") {
+        this.roles.onDeposed(roleOfRequest(operation.admitted), from);
+      }
+      operation.onRefused(now, replica, message.refusal);
+    }
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
@@ -523,25 +574,31 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return roles;
   }
 
-  awaitOverwrite(
-    now: Instant,
-    key: Key,
-    record: CausalRecord,
-    resume: (now: Instant) => void,
-  ): boolean {
-    if (contestedDotOf(this, record) === undefined) return false;
-    for (const id of this.#operations.ids()) {
-      const open = this.#operations.get(id)!;
-      const { request } = open instanceof FastRequest ? open : open.admitted;
-      if (open.hasResponded || request.operation !== "put" || request.key !== key) continue;
-      const plan = planOf(this.#operation(now, id));
-      if (plan instanceof ValuePlan && plan.waiters?.push(resume)) return true;
+  earlierRequestOf(now: Instant, own: number, call: CallId): CoordinatorOperation | undefined {
+    if (this.#openCalls?.at !== now) {
+      const ids = new Map<number, number[]>();
+      for (const id of this.#operations.ids()) {
+        const open = this.#operations.get(id)!;
+        const nonce = (open instanceof FastRequest ? open : open.admitted).request.call?.nonce;
+        if (nonce !== undefined && !ids.get(nonce)?.push(id)) ids.set(nonce, [id]);
+      }
+      this.#openCalls = { at: now, ids };
     }
-    return false;
+    for (const id of this.#openCalls.ids.get(call.nonce) ?? []) {
+      const operation = this.#operation(now, id);
+      if (operation?.hasResponded !== false) continue;
+      if (operation instanceof WriteOperation) return operation;
+      if (operation instanceof SettleOperation && id < own) return operation;
+    }
+    return undefined;
   }
 
   onConnected(now: Instant, peer: NodeId): void {
     this.silence.onConnected(now, peer);
+    for (const id of this.#operations.ids()) {
+      const operation = this.#operation(now, id);
+      if (operation instanceof WriteOperation) operation.onReconnected(now, peer);
+    }
   }
 
   /** Notifies all open operations that this peer will not respond. */
@@ -596,6 +653,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       passesOn: false,
       asksLater: false,
       skipsHandover: false,
+      ballot: undefined,
     };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     if (changes?.isInDoubt) {
@@ -662,8 +720,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       );
     }
     const isLinearizable = request.mode === "linearizable";
-    const mayPassOn = isLinearizable && !admitted.runsHere && admitted.onOutcome === undefined;
-    if (mayPassOn && !this.logs.shouldLead(now, admitted.rowId.partition)) {
+    const isFenced = isLinearizable || request.call !== undefined;
+    const mayPassOn = isFenced && !admitted.runsHere && admitted.onOutcome === undefined;
+    if (mayPassOn && isLinearizable && !this.logs.shouldLead(now, admitted.rowId.partition)) {
       return new ForwardOperation(this, { ...admitted, passesOn: true });
     }
     const needsRole =
@@ -679,10 +738,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (mayPassOn && this.needsSecondView(admitted)) {
       return new ForwardOperation(this, { ...admitted, asksLater: true });
     }
-    if (lacksRole && !isLinearizable && this.#isHandedOver(now, admitted)) {
+    if (lacksRole && !isFenced && this.#isHandedOver(now, admitted)) {
       return new ForwardOperation(this, admitted);
     }
-    if (!isLinearizable && this.#shouldForward(now, admitted)) {
+    if (!isFenced && this.#shouldForward(now, admitted)) {
       return new ForwardOperation(this, admitted);
     }
     if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
@@ -694,14 +753,23 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (lacksRole && this.#shouldClaim(admitted)) return new HandoverWait(this, admitted);
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
+    if (isFenced && !lacksRole) this.roles.onTakenOver(roleOfRequest(admitted));
+    if (this.mustSettle(admitted)) return new SettleOperation(this, admitted);
     const plan = this.#planFor(admitted);
     return new WriteOperation(this, admitted, { plan, sent: undefined, hasCommitted: false });
+  }
+
+  mustSettle({ request, ballot }: AdmittedRequest): boolean {
+    return request.call?.isResent === true && ballot === undefined;
   }
 
   #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
     const { request, rowId, readNeeded, needsIndex } = admitted;
     if (readNeeded === 1 && this.mayBeBehind()) return new DeferredRequest(this, admitted);
     if (request.operation === "range") return new RangeOperation(this, admitted);
+    if (readNeeded > 1 && !admitted.hasAwaitedKey && this.proposals.has(rowId.key)) {
+      return new WaitingRead(this, admitted);
+    }
     if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
       return new CollectionRead(this, admitted);
     }
@@ -711,9 +779,19 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   #planFor(admitted: AdmittedRequest): Plan {
     const { request } = admitted;
     if (isReadOnly(request.operation)) return new ReadPlan(admitted);
+    const refusal = request.call?.isResent ? this.#refusalOf(request) : undefined;
+    if (refusal !== undefined) {
+      return { reads: () => NO_READS, writes: () => [], run: () => refusal };
+    }
     const plan = this.#writePlanFor(admitted);
     const unique = this.layout().catalogue.uniqueIndexesOf(request.key);
     return unique === undefined ? plan : new UniquePlan(plan, request, unique);
+  }
+
+  /** Returns the failure that a resent write would have had on admission, if it were a new one. */
+  #refusalOf(request: ClientRequest): Failed | undefined {
+    const settings = this.layout().catalogue.of(request.key);
+    return (settings && checkDeclaredMode(request, settings)) ?? this.#checkSpace?.(request);
   }
 
   #writePlanFor(admitted: AdmittedRequest): Plan {
@@ -764,15 +842,22 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   /**
-   * Whether this node would take a log from an earlier replica that others may still reach. The
+   * Whether this node would take a role from an earlier replica that others may still reach. The
    * request then goes to a later replica, which relays it to that one, or sends it back.
    */
-  needsSecondView({ replicas, request, forwarder, rowId }: AdmittedRequest): boolean {
+  needsSecondView(admitted: AdmittedRequest): boolean {
+    const { request, forwarder, rowId } = admitted;
+    const replicas = coordinatorsOf(admitted);
     const own = replicas.indexOf(this.self);
-    if (own === 0 || replicas.indexOf(forwarder!) > own) return false;
-    if (this.logs.termOf(rowId.partition) !== undefined) return false;
-    return replicas.slice(0, own).some((node, at) => {
-      return (request.declined & (1 << at)) === 0 && !this.liveness.isDown(node);
+    if (own <= 0 || replicas.indexOf(forwarder!) > own) return false;
+    const isCoordinator =
+      request.mode === "linearizable"
+        ? this.logs.termOf(rowId.partition) !== undefined
+        : this.roles.coordinatorOf(roleOfRequest(admitted)) === this.self;
+    if (isCoordinator) return false;
+    return replicas.slice(0, own).some((node) => {
+      const hasDeclined = (request.declined & (1 << admitted.replicas.indexOf(node))) !== 0;
+      return !hasDeclined && !this.liveness.isDown(node) && !this.liveness.isDegraded(node);
     });
   }
 
@@ -798,7 +883,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { key } = received;
     const isInternal = received.forwarded && forwarder === undefined;
     const settings = isInternal ? undefined : this.layout().catalogue.of(key);
-    const mismatch = settings && checkDeclaredMode(received, settings);
+    // A resent write may have run already, so only its plan may refuse it.
+    const mismatch = received.call?.isResent
+      ? undefined
+      : settings && checkDeclaredMode(received, settings);
     if (mismatch !== undefined) return mismatch;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     const partition = this.layout().partitioner.of(key);
@@ -881,10 +969,24 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return (
       checkKeyKind(request) ??
       checkTtl(request) ??
-      checkCallId(request) ??
+      this.#checkCallId(request) ??
       (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
       checkLevels(request)
     );
+  }
+
+  /** A client does not know the default quorums of the nodes. `got` tells it. */
+  #checkCallId(request: ClientRequest): Failed | undefined {
+    const { call, operation, mode } = request;
+    if (call === undefined) return undefined;
+    if (isReadOnly(operation) || mode === "siblings" || mode === "merge") {
+      return failed("INVALID_REQUEST", `a ${operation} in mode ${mode} cannot have a call ID`);
+    }
+    if (call.isResent || takesCallId(request, this.layout(), this.config)) return undefined;
+    const isDueToDefaults = takesCallId(request, this.layout());
+    const cause = this.config.sloppyQuorums ? SLOPPY_DEFAULT : LOW_DEFAULT;
+    const counts = { needed: 0, got: isDueToDefaults ? cause : 0 };
+    return failed("STALE_CALL", "a write with this quorum cannot have a call ID", counts);
   }
 
   #openContext(request: ClientRequest): CausalContext | Failed | undefined {
@@ -948,11 +1050,6 @@ function planOf(operation: CoordinatorOperation | FastRequest | undefined): Plan
 function coordinatorsOf({ replicas, regions }: AdmittedRequest): readonly NodeId[] {
   if (regions === undefined) return replicas;
   return replicas.filter((_, replica) => (regions.coordinators & (1 << replica)) !== 0);
-}
-
-function checkCallId(request: ClientRequest): Failed | undefined {
-  if (request.call === undefined || takesCallId(request)) return undefined;
-  return failed("INVALID_REQUEST", "only a write to a linearizable bucket can have a call ID");
 }
 
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {

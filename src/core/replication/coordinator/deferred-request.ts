@@ -24,7 +24,10 @@ export class DeferredRequest extends CoordinatorOperation {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     if (this.env.mayBeBehind()) return this.start(now);
     const { id, request, isDeferred } = this.admitted;
-    const settings = isDeferred === true ? this.env.layout().catalogue.of(request.key) : undefined;
+    const settings =
+      isDeferred && !request.call?.isResent
+        ? this.env.layout().catalogue.of(request.key)
+        : undefined;
     const mismatch = settings && checkDeclaredMode(request, settings);
     if (mismatch !== undefined) return this.#finish(now, mismatch);
     this.env.restart(now, id, { isDeferred: false });

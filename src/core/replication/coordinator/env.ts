@@ -31,6 +31,10 @@ import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
 import type { LocalRoles } from "../../protocol/coordinator-role.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { PlanQueues } from "./plan-queues.ts";
+import type { Overwrite } from "../../model/causality/simple-overwrite.ts";
+import type { CallId } from "../../protocol/call-id.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Vote, Votes } from "./votes.ts";
 import type { Turns } from "./turns.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
@@ -148,6 +152,13 @@ export interface EncodedRecord {
   readonly bytes: Uint8Array;
 }
 
+interface StoreWaiter {
+  readonly to: NodeId;
+  readonly id: number;
+  readonly stamp?: number;
+  readonly vote?: Vote | undefined;
+}
+
 /** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {
   prefetch(rows: readonly RowId[]): void;
@@ -161,27 +172,20 @@ export interface LocalReplica {
     context: CausalContext | undefined,
   ): { readonly epoch: number; readonly n: number } | undefined;
   isBlockedByFullDisk(key: Key): boolean;
-  storeLocal(
-    rowId: RowId,
-    row: LocalRow,
-    delta: CausalRecord,
-    waiter: { readonly to: NodeId; readonly id: number },
-  ): Uint8Array;
-  overwrite(
-    rowId: RowId,
-    put: ClientRequest,
-    waiter: { readonly to: NodeId; readonly id: number },
-  ): Uint8Array | undefined;
+  retireDots(changes: readonly RowChange[]): void;
+  planOverwrite(rowId: RowId, put: ClientRequest): Overwrite | undefined;
+  storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: StoreWaiter): boolean;
   readonly wasRejected: boolean;
   storeRows(
     partition: number,
     changes: readonly RowChange[],
-    waiter: { readonly to: NodeId; readonly id: number },
+    waiter: StoreWaiter,
+    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason;
   receiveRows(
     partition: number,
     rows: readonly RowDelta[],
-    waiter: { readonly to: NodeId; readonly id: number },
+    waiter: StoreWaiter,
   ): RejectReason | "malformed" | undefined;
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
@@ -230,6 +234,9 @@ export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
   readonly isInDoubt?: true;
+  readonly ballot?: number;
+  readonly hasConflict?: true;
+  readonly hasAwaitedKey?: boolean;
   readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;
   readonly skipsHandover?: boolean;
@@ -253,6 +260,8 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly pending: PendingRows;
+  readonly proposals: Proposals;
+  readonly votes: Votes;
   readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
@@ -283,22 +292,22 @@ export interface CoordinatorEnv extends TimerEnv {
    * operation's successor continues it, if it has one.
    */
   restart(now: Instant, id: number, changes?: RequestChanges): void;
-  /**
-   * Returns true if the record has the value of an open overwrite beside older data that the
-   * overwrite has yet to replace. No request may see that state. `resume` is called after its end.
-   */
-  awaitOverwrite(
+  /** Returns a request of the call that this node is running, and for which `id` must wait. */
+  earlierRequestOf(
     now: Instant,
-    key: Key,
-    record: CausalRecord,
-    resume: (now: Instant) => void,
-  ): boolean;
+    id: number,
+    call: CallId,
+  ): { readonly hasResponded: boolean } | undefined;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
+  /** Starts the comparison of a peer with the others (`admission/slow-nodes.ts`). */
+  onSlowPong(now: Instant, peer: NodeId, roundTripMs: number): void;
+  /** Schedules anti-entropy with a peer that may have a write for which there are no hints. */
+  repairSoon(now: Instant, peer: NodeId): void;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(): boolean;
   /** Exchanges layouts with a peer that has other bucket settings. */

@@ -18,6 +18,7 @@ import {
   ABSENT_DIGEST,
   decodeRecord,
   digestOf,
+  encodeRecord,
   type RecordDigest,
 } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
@@ -33,6 +34,9 @@ import {
   read,
   write,
   NO_ROWS,
+  NO_NUMBERS,
+  type ProposalTerms,
+  type WriteMessage,
   forwardResponse,
 } from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
@@ -49,23 +53,32 @@ import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { roleOf } from "../../protocol/coordinator-role.ts";
 import { hasLocalRole } from "./handover-wait.ts";
 import { GetOperation } from "./get.ts";
-import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
+import {
+  type AdmittedRequest,
+  contextFor,
+  type CoordinatorOperation,
+  fullReceipt,
+} from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
 import { valueOutcome } from "./read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { contestedDotOf } from "./local-rows.ts";
-import { valueDelta, ValuePlan } from "./value-plan.ts";
+import { recordBytesOf } from "../../storage/row.ts";
+import { encodeReply, mayPropose } from "./calls.ts";
+import { ProposalRound } from "./proposal-round.ts";
+import { WriteProposal, type ProposalOwner } from "./proposals.ts";
+import { areTwoEnough, putCommit, valueDelta } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
-import { versionOfDots } from "../../model/crdt/key-version.ts";
+import { type KeyVersion, versionOfDots } from "../../model/crdt/key-version.ts";
 
 /** The coordinator's table of open requests, which holds fast requests and operations alike. */
 export interface OpenRequests {
   /** Returns an ID for a valid request, or undefined if the node has no capacity for it. */
   admit(now: Instant, request: ClientRequest, bytes: number, timeoutMs: number): number | undefined;
   add(fast: FastRequest): void;
+  onWriteAck(now: Instant, from: NodeId, id: number): void;
   replace(operation: CoordinatorOperation): void;
 }
 
@@ -84,6 +97,8 @@ interface Route extends Pick<
   readonly partition: number;
   /** The position of this node among the replicas. */
   readonly self: number;
+  /** A bitmask of the other replicas in this node's region. */
+  readonly near: number;
   /** Whether this node is the first of the replicas that may coordinate. */
   readonly isPreferred: boolean;
 }
@@ -92,7 +107,7 @@ interface Route extends Pick<
 type Routes = (Route | null | undefined)[];
 
 /** A get or put in the fast path. In its bitmasks, bit i stands for replica i. */
-export class FastRequest implements RequestSpan {
+export class FastRequest implements RequestSpan, ProposalOwner {
   readonly id: number;
   readonly request: ClientRequest;
   /** The node that has forwarded the request. */
@@ -108,6 +123,12 @@ export class FastRequest implements RequestSpan {
   /** The result of a get that needs nothing else from its record. */
   value: Sibling | undefined = undefined;
   digest: RecordDigest = ABSENT_DIGEST;
+  proposal: WriteProposal | undefined = undefined;
+  /** Set while the proposal is open. */
+  terms: ProposalTerms | undefined = undefined;
+  /** The parts of the outcome of a put, which its proposal and its response share. */
+  context: Uint8Array | undefined = undefined;
+  version: KeyVersion | undefined = undefined;
   awaited = 0;
   acked = 0;
   relays = 0;
@@ -122,6 +143,12 @@ export class FastRequest implements RequestSpan {
     this.isWrite = request.operation === "put";
     this.timeoutMs = timeoutMs;
     this.bytes = request.key.length + request.value.length;
+  }
+
+  /** Any other fate than being chosen follows a promotion. */
+  onFate(now: Instant): void {
+    this.batch.timer.account(now);
+    this.batch.path.sendChosen(this);
   }
 
   get runsAt(): Instant {
@@ -158,17 +185,19 @@ class Batch implements DeadlineTarget {
   /** The timing of the last response. The fast requests that one input completes share it. */
   timing: RequestTiming = NO_WAITS;
   timedAt: Instant;
-  readonly #path: CoordinatorFastPath;
+  readonly timer: RequestTimer;
+  readonly path: CoordinatorFastPath;
 
-  constructor(path: CoordinatorFastPath, startedAt: Instant, gcEpoch: number) {
-    this.#path = path;
+  constructor(path: CoordinatorFastPath, env: CoordinatorEnv, startedAt: Instant) {
+    this.path = path;
     this.startedAt = startedAt;
     this.timedAt = startedAt;
-    this.gcEpoch = gcEpoch;
+    this.timer = new RequestTimer(env, startedAt, "replicas");
+    this.gcEpoch = env.gcEpoch();
   }
 
   onDeadline(now: Instant): void {
-    this.#path.promoteSlow(now, this);
+    this.path.promoteSlow(now, this);
   }
 }
 
@@ -199,7 +228,7 @@ export class CoordinatorFastPath {
   ): void {
     const env = this.#env;
     if (env.liveness.isDegraded(env.self)) return requests.forEach(startOperation);
-    const batch = new Batch(this, now, env.gcEpoch());
+    const batch = new Batch(this, env, now);
     const layout = env.layout();
     const rows = requests.map(({ key }) => ({ partition: layout.partitioner.of(key), key }));
     env.localReplica.prefetch(rows);
@@ -257,6 +286,12 @@ export class CoordinatorFastPath {
   onAck(now: Instant, from: NodeId, fast: FastRequest): void {
     const replica = fast.route.replicas.indexOf(from);
     if (replica < 0 || (fast.awaited & (1 << replica)) === 0) return;
+    const { proposal } = fast;
+    if (proposal !== undefined && proposal.fate === undefined) {
+      this.#env.proposals.end(now, proposal, "chosen");
+      // A request that has waited for the key may have promoted this one.
+      if (!fast.isOpen) return this.#open.onWriteAck(now, from, fast.id);
+    }
     fast.awaited &= ~(1 << replica);
     fast.acked |= 1 << replica;
     if (replica !== fast.route.self) this.#onResponse(now, from, fast);
@@ -268,19 +303,39 @@ export class CoordinatorFastPath {
     const { record, acked, awaited } = fast;
     const admitted = admittedOf(this.#env, fast);
     this.#leaveBatch(fast);
-    if (fast.isWrite) {
-      const plan = new ValuePlan(admitted);
-      const commit = plan.putCommit(this.#env, admitted, record, true);
-      const sent = { commit, rows: [{ key: fast.request.key, delta: fast.encoded }] };
-      const put = new WriteOperation(this.#env, admitted, { plan, sent, hasCommitted: false });
-      this.#open.replace(put);
-      put.resume(now, acked, fast.relays, fast.hasResponded);
-      return put;
-    }
+    if (fast.isWrite) return this.#promotePut(now, fast, admitted);
     const get = new GetOperation(this.#env, admitted);
     this.#open.replace(get);
     get.resume(now, { record, digest: fast.digest, acked, awaited });
     return get;
+  }
+
+  #promotePut(now: Instant, fast: FastRequest, admitted: AdmittedRequest): WriteOperation {
+    const env = this.#env;
+    const proposal = fast.proposal!;
+    const commit = putCommit(env, fast.request, fast.record, true);
+    const sent = fast.terms === undefined ? { commit, rows: proposal.rows } : undefined;
+    const put = new WriteOperation(env, admitted, { sent, hasCommitted: false });
+    this.#open.replace(put);
+    if (fast.terms === undefined) put.resume(now, fast, proposal.vote);
+    else {
+      const round = new ProposalRound(env, admitted, proposal, fast.terms, fast.runsAt);
+      round.awaited = fast.route.near;
+      put.resumeProposal(now, round, commit);
+    }
+    return put;
+  }
+
+  /** Sends a put that this node has stored to the replicas that have had no proposal of it. */
+  sendChosen(fast: FastRequest): void {
+    const { route } = fast;
+    const wasProposed = fast.terms !== undefined;
+    fast.terms = undefined;
+    if (!wasProposed) this.#send(route, route.near, messageOf(fast));
+    if (route.regions === undefined) return;
+    for (const region of route.regions.remote) {
+      fast.relays |= relayWrite(this.#env, route.replicas, region, messageOf(fast));
+    }
   }
 
   /** Promotes the fast requests whose operation would now hedge, speculate or use a fallback. */
@@ -318,7 +373,7 @@ export class CoordinatorFastPath {
     if (!isPlain(request)) return false;
     const route = this.#routeOf(layout, rowId.partition, request);
     if (route === null || env.isRefilling(route.partition)) return false;
-    if (layout.catalogue.isClosed(key)) return false;
+    if (layout.catalogue.isClosed(key) || env.proposals.has(key)) return false;
     if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return false;
     if (needsCoordinator(layout, request, route)) {
       if (!route.isPreferred && !request.forwarded) return false;
@@ -338,8 +393,7 @@ export class CoordinatorFastPath {
     if (id === undefined) return false;
     const fast = new FastRequest(id, request, route, batch, timeoutMs);
     fast.forwarder = forwarder;
-    const remainingMs = Math.ceil(timeoutMs);
-    return isWrite ? this.#tryPut(fast, rowId, remainingMs) : this.#tryGet(fast, remainingMs);
+    return isWrite ? this.#tryPut(fast, rowId) : this.#tryGet(fast, Math.ceil(timeoutMs));
   }
 
   #tryGet(fast: FastRequest, remainingMs: number): boolean {
@@ -357,7 +411,6 @@ export class CoordinatorFastPath {
       fast.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
       if (fast.value === undefined) fast.decoded = decodeRecord(bytes);
       if (fast.value === undefined && fast.decoded === undefined) return false;
-      if (fast.decoded !== undefined && contestedDotOf(env, fast.decoded)) return false;
       fast.encoded = bytes;
       if (fast.awaited !== 0) fast.digest = digestOf(bytes);
     }
@@ -369,49 +422,73 @@ export class CoordinatorFastPath {
     return true;
   }
 
-  #tryPut(fast: FastRequest, rowId: RowId, remainingMs: number): boolean {
-    const { localReplica, self, sizeLimits, config } = this.#env;
+  #tryPut(fast: FastRequest, rowId: RowId): boolean {
+    const env = this.#env;
     const { id, route, batch, request } = fast;
-    const { key, mode } = request;
-    if (!isOrderedMode(mode) || sizeLimits.of(key) !== undefined) return false;
-    if (request.value.length > config.recordBytesMax || this.#env.pending.has(key)) return false;
+    const { key, call } = request;
+    const { startedAt: now } = batch;
+    if (!this.#mayPut(fast)) return false;
+    const overwrite = env.localReplica.planOverwrite(rowId, request);
+    fast.decoded = overwrite ? undefined : this.#planDecoded(request, rowId);
+    if (overwrite === undefined && fast.decoded === undefined) return false;
+    fast.encoded = overwrite ? recordBytesOf(overwrite.bytes) : encodeRecord(fast.decoded!);
+    const rows = [{ key, delta: fast.encoded }];
+    const proposal = new WriteProposal(
+      fast,
+      id,
+      route.partition,
+      rows,
+      env.journals.stampOf(now, now),
+    );
+    proposal.overwrite = overwrite;
+    proposal.changes = fast.decoded && [{ key, delta: fast.decoded, isMinted: true }];
+    fast.proposal = proposal;
+    fast.awaited = (1 << route.replicas.length) - 1;
+    this.#add(fast);
+    if (route.writeNeeded === 1) {
+      env.proposals.end(now, proposal, "chosen");
+      return true;
+    }
+    let reply = EMPTY_BYTES;
+    if (call !== undefined) {
+      const outcome = outcomeOf(env, fast, fullReceipt(env, route));
+      reply = encodeReply(request, outcome, env.config.recordBytesMax)!.outcome;
+      proposal.vote = env.votes.add(now, route.partition, call, reply, rows);
+    }
+    env.proposals.add(proposal);
+    const { number } = proposal;
+    fast.terms = {
+      number,
+      after: NO_NUMBERS,
+      isOverwrite: true,
+      call,
+      ballot: 0,
+      reply,
+    };
+    this.#send(route, route.near, messageOf(fast));
+    return true;
+  }
+
+  #mayPut({ route, batch, request }: FastRequest): boolean {
+    const env = this.#env;
+    const { key, mode, value, call } = request;
+    if (!isOrderedMode(mode) || env.sizeLimits.of(key) !== undefined) return false;
+    if (value.length > env.config.recordBytesMax) return false;
+    if (env.pending.has(key) || env.openKeys.has(key)) return false;
+    if (route.writeNeeded > 1 && (route.near === 0 || !areTwoEnough(route))) return false;
     for (let replica = 0; replica < route.replicas.length; replica++) {
       if (replica === route.self) continue;
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
     }
-    const delta =
-      localReplica.overwrite(rowId, request, { to: self, id }) ?? this.#storeDecoded(fast, rowId);
-    if (delta === undefined) return false;
-    fast.encoded = delta;
-    fast.awaited = (1 << route.replicas.length) - 1;
-    this.#add(fast);
-    const isValidated = route.writeNeeded > 1;
-    const message = write(
-      id,
-      route.epoch,
-      batch.gcEpoch,
-      remainingMs,
-      key,
-      delta,
-      NO_ROWS,
-      isValidated,
-      this.#env.journals.stampOf(batch.startedAt, batch.startedAt),
-    );
-    let direct = fast.awaited;
-    if (route.regions !== undefined) {
-      for (const region of route.regions.remote) {
-        direct &= ~region;
-        fast.relays |= relayWrite(this.#env, route.replicas, region, message);
-      }
-    }
-    this.#send(route, direct, message);
-    return true;
+    if (call === undefined) return true;
+    if (env.roles.coordinatorOf(roleOf(route.partition, false)) !== env.self) return false;
+    const now = batch.startedAt;
+    return !call.isResent && mayPropose(now, env, call, route.partition, now);
   }
 
-  /** Stores a put whose row is new or has several values, and returns its encoded delta. */
-  #storeDecoded(fast: FastRequest, rowId: RowId): Uint8Array | undefined {
-    const { localReplica, identity, effects, self } = this.#env;
-    const { id, request } = fast;
+  /** Returns the delta of a put whose row is new or has several values. */
+  #planDecoded(request: ClientRequest, rowId: RowId): CausalRecord | undefined {
+    const { localReplica, identity } = this.#env;
     const { key, wallMs } = request;
     const row = localReplica.load(rowId.partition, key);
     if (row === DAMAGED || hasMarker(row.record)) return undefined;
@@ -423,9 +500,7 @@ export class CoordinatorFastPath {
     const { record } = row;
     const dot = { high, low, epoch, n };
     const time = nextTime(record, wallMs);
-    fast.decoded = valueDelta(request, wallMs, record, record.context, dot, time);
-    effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-    return localReplica.storeLocal(rowId, row, fast.decoded, { to: self, id });
+    return valueDelta(request, wallMs, record, record.context, dot, time);
   }
 
   #add(fast: FastRequest): void {
@@ -466,6 +541,7 @@ export class CoordinatorFastPath {
       siblings: 1,
     };
     const outcome = outcomeOf(env, fast, receipt);
+    fast.proposal?.vote?.onQuorum(acked);
     env.onResponded(now, fast);
     env.effects.emit({
       kind: "request-finished",
@@ -486,7 +562,7 @@ export class CoordinatorFastPath {
   /** A fast request waits only for the acknowledgments of its quorum. */
   #timingOf(now: Instant, batch: Batch): RequestTiming {
     if (now === batch.timedAt) return batch.timing;
-    const timer = new RequestTimer(this.#env, batch.startedAt, "replicas");
+    const { timer } = batch;
     timer.account(now);
     batch.timedAt = now;
     return (batch.timing = timer.timing);
@@ -528,7 +604,8 @@ export class CoordinatorFastPath {
     let cost = costs.get(peer);
     if (cost === undefined) {
       const { liveness } = this.#env;
-      cost = liveness.isConnected(peer) ? liveness.cost(peer) : Infinity;
+      cost =
+        liveness.isConnected(peer) && liveness.isResponsive(peer) ? liveness.cost(peer) : Infinity;
       costs.set(peer, cost);
     }
     return cost;
@@ -560,10 +637,12 @@ export class CoordinatorFastPath {
     if (self < 0 || quorumSets?.[1] !== undefined || regions?.readSets?.[1] !== undefined) {
       return null;
     }
+    const others = ((1 << replicas.length) - 1) & ~(1 << self);
     return {
       layout,
       partition,
       self,
+      near: (regions?.remote ?? []).reduce((mask, region) => mask & ~region, others),
       isPreferred: ((regions?.coordinators ?? -1) & ((1 << self) - 1)) === 0,
       replicas,
       regions,
@@ -576,6 +655,23 @@ export class CoordinatorFastPath {
   }
 }
 
+function messageOf(fast: FastRequest): WriteMessage {
+  const { id, route, batch, request, encoded, terms, proposal } = fast;
+  const { key } = request;
+  const leftMs = Math.ceil(fast.timeoutMs);
+  return write(
+    id,
+    route.epoch,
+    batch.gcEpoch,
+    leftMs,
+    key,
+    encoded,
+    NO_ROWS,
+    terms,
+    proposal!.stamp,
+  );
+}
+
 function outcomeOf(env: CoordinatorEnv, fast: FastRequest, receipt: CoreReceipt): Outcome {
   const { request, value } = fast;
   if (value !== undefined) {
@@ -583,8 +679,9 @@ function outcomeOf(env: CoordinatorEnv, fast: FastRequest, receipt: CoreReceipt)
   }
   if (!fast.isWrite) return valueOutcome(env, request, fast.record, receipt);
   if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  const context = contextFor(env, request, fast.record.context);
-  return { kind: "stored", context, receipt, version: versionOfDots(fast.record) };
+  const context = (fast.context ??= contextFor(env, request, fast.record.context));
+  const version = (fast.version ??= versionOfDots(fast.record));
+  return { kind: "stored", context, receipt, version };
 }
 
 /** Whether the request is small and has no options that a fast request cannot handle. */

@@ -12,7 +12,7 @@
  * local level is forwarded only within its region.
  *
  * If the connection to the replica is lost, a read or a write with a call ID moves on to the next
- * replica. In a linearizable bucket, it also does so if the replica goes silent (`silence.ts`), and
+ * replica. If it needs the coordinator, it also does so if that goes silent (`silence.ts`), and
  * needs no ping. Any other write fails, because it may have been applied, so it is sent only to a
  * replica that is known to be alive.
  */
@@ -26,7 +26,7 @@ import {
 } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
 import { canResend, isReadOnly, withEnvelope } from "../../protocol/requests.ts";
-import { canConflict, hasLocalRole } from "./handover-wait.ts";
+import { canConflict } from "./handover-wait.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
 import type { CoordinatorEnv, RequestSpan, SilenceWaiter } from "./env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "./operation.ts";
@@ -67,7 +67,6 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
    */
   #rejection: Outcome | undefined = undefined;
   #isAbandoned = false;
-  #hasLeftCoordinator = false;
   #queuedMs = 0;
 
   /** The wait in a queue of the coordinator, such as a write stall, is no sign of overload here. */
@@ -86,8 +85,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   }
 
   get #isWatched(): boolean {
-    const { request } = this.admitted;
-    return request.mode === "linearizable" && canResend(request);
+    return canResend(this.admitted.request) && this.#isOrdered;
   }
 
   start(now: Instant): void {
@@ -122,11 +120,12 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     if (timing !== undefined) this.admitted.timer.onForwardResponse(now, timing);
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);
-    if (outcome.kind === "failed" && outcome.code === "MODE_MISMATCH" && this.#isAwaited(now)) {
+    if (outcome.kind !== "failed" || outcome.isSettled) return this.#finish(now, outcome);
+    if (outcome.code === "MODE_MISMATCH" && this.#isAwaited(now)) {
       this.env.reconcileLayouts(now, from);
       return this.env.restart(now, this.admitted.id, { isDeferred: true });
     }
-    if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code) && !outcome.isSettled) {
+    if (NO_EFFECT_CODES.has(outcome.code)) {
       // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
       if (this.#mustWaitForCoordinator(outcome)) return this.#finish(now, outcome);
@@ -191,7 +190,6 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
 
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
-    if (this.#current >= 0) return this.#leaveSlowCoordinator(now);
     this.#markUnresponsive();
     this.#readmitRecovered();
     // Stop waiting for pongs: one replica has rejected the request, and the grace period for the
@@ -244,38 +242,9 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
       request,
       needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
     } = admitted;
-    if (!needsIndex && !this.#canConflict && !this.#isDistant(target)) return fallbackDelayMs;
+    const isReplaceable = this.#isWatched || (!needsIndex && !this.#canConflict);
+    if (isReplaceable && !this.#isDistant(target)) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
-  }
-
-  /**
-   * A read of an available bucket can be sent again, so it leaves a silent coordinator, once.
-   * The query of a large collection stays, because another replica would load a second index.
-   * Across regions, the default timeout has no room for two attempts.
-   */
-  #responseTimeoutMs(now: Instant, target: NodeId): number {
-    const { env, admitted } = this;
-    const { request, rowId } = admitted;
-    const isRead = request.mode !== "linearizable" && isReadOnly(request.operation);
-    if (!isRead || this.#hasLeftCoordinator || !this.#isOrdered) return Infinity;
-    if (isCollectionQuery(request) && (!this.#isLocalReplica() || isLarge(now, env, rowId))) {
-      return Infinity;
-    }
-    const spansRegions = admitted.regions !== undefined && !hasLocalRole(request, admitted);
-    if (spansRegions) return env.config.requestTimeoutMs;
-    const expectedMs = env.config.fallbackDelayMs + 2 * env.liveness.latencyMs(target);
-    return Math.min(expectedMs, this.remainingMs(now) / 2);
-  }
-
-  #leaveSlowCoordinator(now: Instant): void {
-    const { env, admitted } = this;
-    this.#hasLeftCoordinator = true;
-    env.liveness.onUnresponsive(admitted.replicas[this.#current]!);
-    if (!this.#isLocalReplica() && this.#nextReplica() < 0) {
-      return env.deadlines.set(this.deadline, admitted.deadlineAt);
-    }
-    this.abandonPending(now);
-    this.#tryNext(now);
   }
 
   /** Whether the target coordinates from another region, so that even its pong is slow. */
@@ -331,7 +300,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   #takeCurrent(): NodeId | undefined {
     const current = this.admitted.replicas[this.#current];
     this.#current = -1;
-    if (current !== undefined && this.#isWatched) this.env.silence.unwatch(current, this);
+    if (current !== undefined) this.env.silence.unwatch(current, this);
     return current;
   }
 
@@ -379,7 +348,9 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     }
     this.#tried |= 1 << replica;
     const target = admitted.replicas[replica]!;
-    if (this.#isWatched || env.liveness.isConfirmedSince(target, now - RECENTLY_SEEN_MS)) {
+    // Settling needs all replicas but one, which is more than a quorum of many replicas.
+    const isSafe = this.#isWatched && (!this.#canConflict || admitted.replicas.length <= 3);
+    if (isSafe || env.liveness.isConfirmedSince(target, now - RECENTLY_SEEN_MS)) {
       return this.#forward(now, replica);
     }
     this.#pinged |= 1 << replica;
@@ -407,7 +378,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     const { id, replicas, request, received = request, rowId, deadlineAt } = this.admitted;
     const target = replicas[replica]!;
     const { effects, liveness, deadlines } = this.env;
-    deadlines.set(this.deadline, Math.min(deadlineAt, now + this.#responseTimeoutMs(now, target)));
+    deadlines.set(this.deadline, deadlineAt);
     liveness.onRequestSent(target);
     if (this.#isWatched) this.env.silence.watch(now, target, this);
     this.admitted.timer.onForwarded(target);

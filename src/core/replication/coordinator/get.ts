@@ -10,7 +10,7 @@ import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { isCollectionQuery } from "./local-rows.ts";
 import type { AdmittedRequest } from "./operation.ts";
-import { isMonotonic, MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
+import { MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
 import { queryOutcome, valueOutcome } from "./read-outcomes.ts";
 import { RecordRead, type StartedRead } from "./record-read.ts";
 
@@ -27,10 +27,6 @@ export class GetOperation extends MonotonicRead<CausalRecord> {
   resume(now: Instant, started: StartedRead): void {
     this.#read.resume(started);
     this.awaitReplicas(now, this.admitted.startedAt);
-  }
-
-  protected isIncomplete(now: Instant, record: CausalRecord): boolean {
-    return isMonotonic(this.admitted) && this.mustRepeat(now, this.admitted.rowId.key, record);
   }
 
   protected unstored(result: CausalRecord): UnstoredResult<CausalRecord> {

@@ -6,7 +6,8 @@
  *     one responds, but its open writes do not end ───────▶ OVERLOADED
  *
  * A read or a linearizable request cannot conflict with another coordinator. It waits only briefly
- * for a silent replica, and runs after half of its time in any case.
+ * for a silent replica, and runs after half of its time in any case. A write with a call ID waits
+ * as briefly once a majority has granted the role, because those refuse the proposals of others.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -32,6 +33,10 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
   }
 
   needs(peer: NodeId): boolean {
+    return this.asks(peer) && (this.env.liveness.isHealthy(peer) || !this.#maySkipSilent);
+  }
+
+  asks(peer: NodeId): boolean {
     const { env, admitted } = this;
     if (!canConflict(admitted.request) && !env.liveness.isResponsive(peer)) return false;
     const isNear = env.layout().regionOf(peer) === env.layout().regionOf(env.self);
@@ -47,10 +52,15 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
     const waitMs = Math.min(leftMs, requestTimeoutMs) / 2;
     const silentSince = env.roles.claim(now, roleOfRequest(admitted), this);
     const silenceMs = this.#wasAlone ? waitMs : fallbackDelayMs;
-    const runAt = canConflict(admitted.request)
-      ? silentSince + Math.max(waitMs, requestTimeoutMs * SILENCE_RATIO_MIN)
-      : Math.min(silentSince + silenceMs, this.#since + waitMs);
+    const isWrite = canConflict(admitted.request);
+    const runAt = this.#maySkipSilent
+      ? Math.min(
+          silentSince + Math.min(silenceMs, waitMs),
+          isWrite ? Infinity : this.#since + waitMs,
+        )
+      : silentSince + Math.max(waitMs, requestTimeoutMs * SILENCE_RATIO_MIN);
     if (now >= runAt) {
+      if (isWrite) env.roles.onTakenOver(roleOfRequest(admitted));
       return env.restart(now, admitted.id, { runsHere: true, skipsHandover: true, runsAt: now });
     }
     const failAt = this.#since + leftMs * WAIT_TIMEOUT_RATIO;
@@ -72,6 +82,16 @@ export class HandoverWait extends CoordinatorOperation implements RoleWaiter {
   }
 
   onLost(): void {}
+
+  /** A write needs the grants of a majority for that, because only those refuse other proposals. */
+  get #maySkipSilent(): boolean {
+    const { request, replicas } = this.admitted;
+    if (!canConflict(request)) return true;
+    if (request.call === undefined) return false;
+    const role = roleOfRequest(this.admitted);
+    const granted = replicas.filter((node) => this.env.roles.isGrantedBy(role, node));
+    return 2 * (granted.length + 1) > replicas.length;
+  }
 
   /** Whether no other replica is connected. The request is routed again once one is. */
   get #isAlone(): boolean {

@@ -20,13 +20,22 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { isDead } from "../../model/causality/register.ts";
 import { routeChanges } from "../../model/crdt/row-router.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { checkCallTime, decodeReply, encodeReply, staleCall, unknownCall } from "./calls.ts";
+import {
+  checkCallTime,
+  decodeReply,
+  encodeReply,
+  staleCall,
+  STORED_IN_PART,
+  unknownCall,
+  withReceipt,
+} from "./calls.ts";
 import type { LogProposal, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
+import { mixedModes } from "./local-rows.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
@@ -39,7 +48,6 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 const REROUTE_MS = 500;
 /** How long a read of only some replicas waits before it looks for further voters. */
 const VOTERS_MS = 50;
-const STORED_IN_PART = "the write was stored in part, so repeat it";
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   readonly plan: Plan;
@@ -110,6 +118,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
     if (!isPrepared) return;
     if (term.isOver) return this.#startOver(now);
+    if (keys.proposals([]).length > 0) return this.#finish(now, mixedModes(this.env));
     if (!this.isFirstOfCall(now)) return;
     if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
     const expired = this.expiredKeys(reads.keys);
@@ -362,7 +371,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** The log makes a commit visible to every later request, as if all replicas had stored it. */
   #onQuorum(commit: Commit): ReturnType<Commit["onQuorum"]> {
-    const acks = { admitted: this.admitted, failed: 0, hasConflict: false };
+    const acks = { admitted: this.admitted, failed: 0 };
     return commit.onQuorum(this.#receiptOf(0, -1, 1), acks);
   }
 
@@ -458,14 +467,6 @@ function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number)
 
 function isExpired(record: CausalRecord, wallMs: number): boolean {
   return !record.isTombstone && isDead(record, wallMs);
-}
-
-/** The number of siblings in the plan's receipt is that of a read. */
-function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
-  if (outcome.kind === "failed") return outcome;
-  const { siblings } = outcome.receipt;
-  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
-  return { ...outcome, receipt: exact };
 }
 
 /** A message must have room for two entries. */

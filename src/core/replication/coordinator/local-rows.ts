@@ -8,7 +8,7 @@ import { readDataType } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { failed, type Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import { type CausalRecord, type Dot, EXPIRING, REGISTER } from "../../model/causality/record.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
 
@@ -26,7 +26,7 @@ export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: R
   return env.collections.hasChunks(now, partition, key);
 }
 
-/** Like `LocalReplica.load`, with the changes that are pending in a commit log. */
+/** Like `LocalReplica.load`, with the pending changes. */
 export function loadRow(
   { localReplica, pending }: CoordinatorEnv,
   partition: number,
@@ -39,19 +39,6 @@ export function loadRow(
   return record === row.record ? row : { reservedEpoch: row.reservedEpoch, record };
 }
 
-/** Returns the dot of a value that this node has put, if dots of other nodes are live beside it. */
-export function contestedDotOf(
-  { identity }: CoordinatorEnv,
-  { dots }: CausalRecord,
-): Dot | undefined {
-  if (dots.length < 2) return undefined;
-  const isOwn = ({ high, low }: Dot): boolean => high === identity.high && low === identity.low;
-  const value = dots.find((dot) => {
-    return dot.path === "" && (dot.kind === REGISTER || dot.kind === EXPIRING) && isOwn(dot);
-  });
-  return value === undefined || dots.every(isOwn) ? undefined : value;
-}
-
 /** Returns the dot of a new write. `seen` is the context that the write is based on. */
 export function nextDotOf(
   env: CoordinatorEnv,
@@ -60,9 +47,22 @@ export function nextDotOf(
   seen: CausalContext,
 ): NewDot | Failed {
   const { localReplica, identity } = env;
-  const next = localReplica.nextDot(key, row, seen);
+  const next = localReplica.nextDot(key, withoutPendingDeletes(env, key, row), seen);
   if (next === undefined) return noVersion(env, localReplica.isBlockedByFullDisk(key));
   return { high: identity.high, low: identity.low, epoch: next.epoch, n: next.n };
+}
+
+/**
+ * The context of a delete may be older than a collected tombstone. Its dots of this node then do
+ * not show which dot is next, which the replica notices only when it stores the delete.
+ */
+function withoutPendingDeletes(env: CoordinatorEnv, key: Key, row: LocalRow): LocalRow {
+  const changes = env.pending.changesOf(key);
+  if (changes.at(-1)?.isMinted !== false) return row;
+  const stored = env.localReplica.load(env.layout().partitioner.of(key), key);
+  if (stored === DAMAGED) return row;
+  const minted = changes.findLast(({ isMinted }) => isMinted);
+  return minted === undefined ? stored : { ...stored, record: stored.record.join(minted.delta) };
 }
 
 export function noVersion({ self }: CoordinatorEnv, isDiskFull: boolean): Failed {
@@ -82,6 +82,14 @@ export function cannotStore({ self }: CoordinatorEnv): Failed {
   const detail =
     `node ${self} cannot store the latest rows of this large collection; check whether its disk ` +
     "or memory is full, or its disk is damaged";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+}
+
+/** A plan cannot build on the pending changes of a request in another mode. */
+export function mixedModes({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} is committing a write of this key in another mode; nothing was written, so ` +
+    "retry, and use one mode for all requests of a bucket";
   return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }
 

@@ -32,7 +32,7 @@ export interface UnstoredResult<T> {
   readonly rows: readonly RowDelta[];
 }
 
-export function isMonotonic({ request, readNeeded, readPrimaries }: AdmittedRequest): boolean {
+function isMonotonic({ request, readNeeded, readPrimaries }: AdmittedRequest): boolean {
   const isStrict = readNeeded > 1 && readPrimaries === readNeeded;
   return request.session || (isStrict && isOrderedMode(request.mode));
 }
@@ -44,8 +44,6 @@ export abstract class MonotonicRead<T extends Mergeable<T>> extends ReadOperatio
   /** Responses that arrive during the write-back do not change it. */
   #result: T | undefined = undefined;
 
-  /** Calls `mustRepeat` for each row. */
-  protected abstract isIncomplete(now: Instant, merged: T): boolean;
   protected abstract unstored(merged: T): UnstoredResult<T>;
 
   override onWriteAck(now: Instant, replica: number): void {
@@ -84,7 +82,6 @@ export abstract class MonotonicRead<T extends Mergeable<T>> extends ReadOperatio
   }
 
   protected override onQuorum(now: Instant): void {
-    if (this.#writeBack === undefined && this.isIncomplete(now, this.quorumRead.merged())) return;
     if (!isMonotonic(this.admitted)) return super.onQuorum(now);
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;

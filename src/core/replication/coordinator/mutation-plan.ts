@@ -121,6 +121,7 @@ export class MutationPlan implements Plan {
   end(now: Instant, outcome: Outcome | undefined): void {
     const collection = this.#locked?.collection;
     if (collection === undefined) return;
+    this.#locked = undefined;
     collection.unlock(now);
     // A commit that was rejected before it was stored must not take effect later.
     const isRejected = outcome?.kind === "failed" && outcome.code !== "OUTCOME_UNKNOWN";

@@ -8,6 +8,7 @@
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
 import { bucketOf, kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
 import type { IndexEntry } from "../../protocol/messages.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
 
 export class OpenKey {
   users = 0;
@@ -34,9 +35,13 @@ export class OpenRange {
     this.#bounds = bounds;
   }
 
+  has(key: Key): boolean {
+    return key >= this.#bounds.from && key < this.#bounds.to;
+  }
+
   /** Ignores a key outside the range. */
   merge(key: Key, record: CausalRecord): void {
-    if (key < this.#bounds.from || key >= this.#bounds.to) return;
+    if (!this.has(key)) return;
     this.known.set(key, this.known.get(key)?.join(record) ?? record);
   }
 }
@@ -89,11 +94,17 @@ export class OpenKeys {
     this.#ranges.delete(range);
   }
 
-  /** Adds a delta that this node has committed to what it knows of an open key. */
-  onCommitted(key: Key, open: OpenKey, delta: CausalRecord): void {
-    open.known = open.known.join(delta);
-    open.version++;
-    if (kindOf(key) === "tuple") for (const range of this.#ranges) range.merge(key, delta);
+  has(key: Key): boolean {
+    return this.#keys.size > 0 && this.#keys.has(key);
+  }
+
+  /** Adds the deltas that this node has committed to what it knows of the open keys. */
+  onCommitted(changes: readonly RowChange[]): void {
+    for (const { key, delta } of changes) {
+      const open = this.#keys.get(key);
+      if (open !== undefined) open.known = open.known.join(delta);
+      if (kindOf(key) === "tuple") for (const range of this.#ranges) range.merge(key, delta);
+    }
   }
 
   /** Reports that a local row is about to change. Every write calls this. */

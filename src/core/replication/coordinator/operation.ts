@@ -82,11 +82,17 @@ export interface AdmittedRequest {
   readonly asksLater?: boolean;
   /** Set once this node has resent the request, because it may have taken effect. */
   readonly isInDoubt?: true;
+  /** Set once the replicas have fenced the earlier requests of a resent write (`settle.ts`). */
+  readonly ballot?: number | undefined;
+  /** Set for an overwrite that must read first, because the replicas have refused it. */
+  readonly hasConflict?: true;
+  /** Set for a read that has waited for the proposals of its key. */
+  readonly hasAwaitedKey?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
   /** Set if the request has waited for a handover. */
   readonly skipsHandover?: boolean;
-  /** Set while the request waits because its coordinator has another mode for the bucket. */
+  /** Set while the request waits because a peer has another layout (`deferred-request.ts`). */
   readonly isDeferred?: boolean;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
@@ -134,6 +140,19 @@ export function contextFor(
 /** The receipt of a write that changes nothing, and therefore needs no replication. */
 export function emptyReceipt({ self }: CoordinatorEnv, { epoch }: AdmittedRequest): CoreReceipt {
   return { coordinator: self, epoch, needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
+}
+
+/** The receipt in the stored reply of a write. The response has the real one. */
+export function fullReceipt(
+  { self }: CoordinatorEnv,
+  {
+    epoch,
+    replicas,
+    writeNeeded: needed,
+  }: Pick<AdmittedRequest, "epoch" | "replicas" | "writeNeeded">,
+): CoreReceipt {
+  const stored = (1 << replicas.length) - 1;
+  return { coordinator: self, epoch, needed, answered: stored, stored, hinted: 0, siblings: 1 };
 }
 
 /** Returns R for a read and W for a write. */
@@ -186,7 +205,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   abandon(_now: Instant): void {}
 
   onWriteAck(_now: Instant, _replica: number): void {}
-  onWriteConflict(_now: Instant, _replica: number): void {}
   onDigestMatch(_now: Instant, _replica: number): void {}
   onReadResponse(_now: Instant, _replica: number, _response: ReadResponse): void {}
   onRejected(now: Instant, replica: number, _reason: RejectReason): void {

@@ -53,8 +53,10 @@ export interface PlannedWrite {
 export interface Commit {
   readonly kind: "commit";
   readonly changes: readonly RowChange[];
-  /** Asks the replicas to report live dots that the only change does not replace. */
+  /** Asks the replicas to refuse the only change if it does not replace all live dots. */
   readonly isOverwrite?: boolean;
+  /** Set if the response must wait until the next plan of this node is sure to see the commit. */
+  readonly isIsolated?: boolean;
   /** Set if `onQuorum` has the plan run again, for a further part of the write. */
   readonly isPartial?: boolean;
   /** The keys that the request writes, if it can write others than its own. */
@@ -70,8 +72,6 @@ export interface Acknowledgments {
   readonly admitted: AdmittedRequest;
   /** A bitmask of the write replicas that will not store the rows. */
   readonly failed: number;
-  /** Whether a replica has reported a live dot beside an overwrite. */
-  readonly hasConflict: boolean;
 }
 
 /**
@@ -106,23 +106,12 @@ export function checkExpiryConfirmed(
   );
 }
 
-/** Returns an `onQuorum` that responds only once the next plan of this node must see the commit. */
-export function onceVisible(
-  env: CoordinatorEnv,
-  resultOf: (receipt: CoreReceipt) => Outcome,
-): Commit["onQuorum"] {
-  return (receipt, acks) => {
-    if (isVisible(env, acks.admitted, receipt.stored)) return resultOf(receipt);
-    if (isVisible(env, acks.admitted, ~acks.failed)) return undefined;
-    const detail =
-      `node ${env.self} could not store the transaction (for example, because of a full ` +
-      "disk), and too few other replicas have stored it";
-    return failed("OUTCOME_UNKNOWN", detail);
-  };
-}
-
 /** Whether the next transaction of this node must see the rows that these replicas have stored. */
-function isVisible({ self }: CoordinatorEnv, admitted: AdmittedRequest, stored: number): boolean {
+export function isVisible(
+  { self }: CoordinatorEnv,
+  admitted: AdmittedRequest,
+  stored: number,
+): boolean {
   const { writeReplicas, replicas, readNeeded, regions } = admitted;
   if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
   const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];

@@ -16,7 +16,7 @@
 import type { Instant } from "../../base/instant.ts";
 import { descends } from "../../model/causality/context.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import { bucketOf, type Key, kindOf } from "../../model/ring/key.ts";
@@ -36,13 +36,15 @@ import { isLarge, loadRow } from "./local-rows.ts";
 import { roleOfRequest } from "./handover-wait.ts";
 import { HoldersRead } from "./holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
-import type { AdmittedRequest } from "./operation.ts";
+import { isOrderedMode } from "../../protocol/requests.ts";
+import { type AdmittedRequest, writeTracker } from "./operation.ts";
 import {
   type DeclaredRange,
   PreparedRange,
   RangePageRead,
   type RangeTotals,
 } from "./prepared-range.ts";
+import { NO_PROPOSALS, type WriteProposal } from "./proposals.ts";
 import { mayUseFallbacks } from "./quorum-write.ts";
 import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
@@ -182,8 +184,8 @@ export class PreparedKeys {
     return (this.#hasGivenUp = true);
   }
 
-  timeoutFailure(): Failed {
-    if (this.isReading) {
+  timeoutFailure(awaitsProposals = false): Failed {
+    if (this.isReading || awaitsProposals) {
       const detail = "too few replicas responded before the timeout; nothing was written";
       return failed("QUORUM_NOT_MET", detail, { needed: this.#admitted.readNeeded });
     }
@@ -229,7 +231,13 @@ export class PreparedKeys {
 
   /** Returns the record of each key of a prepared range, including tombstones, in no order. */
   range(range: DeclaredRange): ReadonlyMap<Key, CausalRecord> | Failed {
-    return this.#repairedRange(range).records(this.#admitted.rowId.partition);
+    const prepared = this.#repairedRange(range);
+    const records = prepared.records(this.#admitted.rowId.partition);
+    if ("kind" in records) return records;
+    for (const key of this.#proposedIn(prepared)) {
+      records.set(key, this.#env.pending.joinedWith(key, records.get(key) ?? EMPTY_RECORD));
+    }
+    return records;
   }
 
   /** Like `range`, in order, for a range that declares `firstPage`. */
@@ -286,21 +294,24 @@ export class PreparedKeys {
     return descends(header.context, this.#key(key).open.known.context);
   }
 
+  /** For a commit that has not been pending. */
   onCommitted(changes: readonly RowChange[]): void {
-    for (const { key, delta } of changes) {
-      if (kindOf(key) !== "chunk") this.#env.openKeys.onCommitted(key, this.#key(key).open, delta);
-    }
+    for (const { key } of changes) if (kindOf(key) !== "chunk") this.#key(key).open.version++;
+    this.#env.openKeys.onCommitted(changes);
   }
 
-  /** Calls `CoordinatorEnv.awaitOverwrite` for the keys that have been read. */
-  awaitOverwrite(now: Instant, resume: (now: Instant) => void): boolean {
-    for (const [key, { readAt }] of this.#keys) {
-      if (readAt === undefined) continue;
-      const header = this.collection(now, key)?.index(now)?.header;
-      const row = header === undefined ? this.row(key) : { record: header };
-      if (row !== DAMAGED && this.#env.awaitOverwrite(now, key, row.record, resume)) return true;
+  /** Returns the open proposals that the plan sees, if it also uses the `written` keys. */
+  proposals(written: readonly Key[]): readonly WriteProposal[] {
+    const { proposals } = this.#env;
+    if (proposals.isEmpty) return NO_PROPOSALS;
+    const seen: WriteProposal[] = [];
+    for (const key of written) this.#key(key);
+    this.#ranges?.forEach((range) => this.#proposedIn(range));
+    for (const key of this.#keys.keys()) {
+      const proposal = proposals.use(key);
+      if (proposal !== undefined && !seen.includes(proposal)) seen.push(proposal);
     }
-    return false;
+    return seen;
   }
 
   /** Adds to `OpenKey.unstoredCommits` of these keys. */
@@ -313,9 +324,10 @@ export class PreparedKeys {
     return false;
   }
 
-  /** Whether a key that the plan has used has pending changes. */
+  /** Whether a key that the plan has used has changes that are pending in a commit log. */
   get hasPending(): boolean {
-    for (const key of this.#keys.keys()) if (this.#env.pending.has(key)) return true;
+    const { pending, proposals } = this.#env;
+    for (const key of this.#keys.keys()) if (pending.has(key) && !proposals.has(key)) return true;
     return false;
   }
 
@@ -327,6 +339,13 @@ export class PreparedKeys {
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
     this.#entries?.forEach((_, id) => this.#env.openKeys.releaseEntry(id));
+  }
+
+  /** Opens and returns the keys of the range that have open proposals. */
+  #proposedIn({ open }: PreparedRange): readonly Key[] {
+    const keys = [...this.#env.proposals.keys()].filter((key) => open.has(key));
+    for (const key of keys) this.#key(key);
+    return keys;
   }
 
   #hasPendingChunks(key: Key): boolean {
@@ -367,6 +386,7 @@ export class PreparedKeys {
   #key(key: Key): PreparedKey {
     let prepared = this.#keys.get(key);
     if (prepared === undefined) {
+      this.#env.proposals.use(key);
       this.#keys.set(key, (prepared = new PreparedKey(this.#env.openKeys.acquire(key))));
     } else if (prepared.version !== prepared.open.version) {
       prepared.version = prepared.open.version;
@@ -508,7 +528,7 @@ export class PreparedKeys {
    * several regions, no majority has every write of every level.
    */
   #partOf(now: Instant, key: Key, isDamaged: boolean): AdmittedRequest {
-    const write = this.#admitted;
+    const write = withOverwriteQuorum(this.#admitted);
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
@@ -539,6 +559,19 @@ export class PreparedKeys {
       timer: write.timer,
     };
   }
+}
+
+/** An overwrite must replace every write with the same W, even if R is too low to find those. */
+function withOverwriteQuorum(admitted: AdmittedRequest): AdmittedRequest {
+  const { request, replicas, regions, writeNeeded, writePrimaries } = admitted;
+  if (request.operation !== "put" || !isOrderedMode(request.mode)) return admitted;
+  const readNeeded = Math.min(writeNeeded, (replicas.length >> 1) + 1);
+  if (readNeeded <= admitted.readNeeded) return admitted;
+  const { counted } = writeTracker(admitted);
+  const mask = counted & ((1 << replicas.length) - 1);
+  const readPrimaries = Math.min(readNeeded, writePrimaries);
+  const readSets = [{ mask, needed: readNeeded, primaries: readPrimaries }];
+  return { ...admitted, readNeeded, readPrimaries, regions: regions && { ...regions, readSets } };
 }
 
 /** Returns a number that increases whenever the earlier syncs of a collection stop counting. */

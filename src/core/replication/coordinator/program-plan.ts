@@ -22,7 +22,7 @@ import { type ProgramEnd, abortsProgram } from "../../protocol/transaction.ts";
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
 import { emptyReceipt } from "./operation.ts";
-import { type PlannedWrite, type Commit, onceVisible, type Plan } from "./plan.ts";
+import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
 import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
@@ -220,7 +220,7 @@ export class ProgramPlan implements Plan {
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
-    return { kind: "commit", changes, keys, onQuorum: onceVisible(env, resultOf) };
+    return { kind: "commit", changes, keys, isIsolated: true, onQuorum: resultOf };
   }
 }
 

@@ -18,7 +18,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import {
   hint,
-  NO_ROWS,
+  inlineFirst,
   type RowDelta,
   write,
   type WriteMessage,
@@ -46,26 +46,20 @@ export class QuorumWrite {
   #relays = 0;
   /** Rows of the request's partition, which each node stores atomically. */
   #rows: WrittenRows;
-  readonly #isOverwrite: boolean;
+  /** Whether the rows are those of a replica, and not the deltas of this request. */
+  readonly #isCopy: boolean;
 
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
     rows: readonly RowDelta[],
-    isOverwrite: boolean,
+    isCopy: boolean,
   ) {
     this.#env = env;
     this.#admitted = admitted;
     this.#rows = inlineFirst(rows);
-    this.#isOverwrite = isOverwrite;
+    this.#isCopy = isCopy;
     this.tracker = writeTracker(admitted);
-  }
-
-  /** The size of the deltas. */
-  get bytes(): number {
-    let bytes = this.#rows.delta.length;
-    for (const { delta } of this.#rows.more) bytes += delta.length;
-    return bytes;
   }
 
   /** A bitmask of the replicas that were sent the write and have not responded. */
@@ -110,13 +104,15 @@ export class QuorumWrite {
     return least;
   }
 
-  start(now: Instant): void {
+  /** `proposed` is a bitmask of the replicas that have been sent the rows in a proposal. */
+  start(now: Instant, proposed: number): void {
     const { writeReplicas, regions } = this.#admitted;
     const { self, effects, liveness } = this.#env;
     const message = this.#message(now);
+    this.#sent = proposed;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       const target = writeReplicas[replica]!;
-      if (target === self) continue;
+      if (target === self || (proposed & (1 << replica)) !== 0) continue;
       if (liveness.isConnected(target)) {
         this.#sent |= 1 << replica;
         if (this.#remoteRegionOf(replica) !== 0) continue;
@@ -128,7 +124,8 @@ export class QuorumWrite {
     }
     if (regions === undefined) return;
     for (const region of regions.remote) {
-      this.#relays |= relayWrite(this.#env, writeReplicas, region & this.#sent, message);
+      const targets = region & this.#sent & ~proposed;
+      this.#relays |= relayWrite(this.#env, writeReplicas, targets, message);
     }
   }
 
@@ -226,6 +223,12 @@ export class QuorumWrite {
     this.tracker.accept(replica);
   }
 
+  /** The proposal is chosen, so a replica that has refused it must store it all the same. */
+  onRefused(now: Instant, replica: number): void {
+    if (!this.tracker.isPending(replica)) return;
+    this.#env.effects.send(this.#admitted.writeReplicas[replica]!, this.#message(now));
+  }
+
   onRejected(now: Instant, replica: number): void {
     this.#onReply(now, replica);
     this.#onFailed(now, replica);
@@ -263,11 +266,11 @@ export class QuorumWrite {
     const { id, epoch, gcEpoch } = this.#admitted;
     const left = Math.max(0, Math.ceil(this.lingersUntil - now));
     const { key, delta, more } = this.#rows;
-    return write(id, epoch, gcEpoch, left, key, delta, more, this.#isOverwrite, this.#stamp(now));
+    return write(id, epoch, gcEpoch, left, key, delta, more, undefined, this.#stamp(now));
   }
 
   #stamp(now: Instant): number {
-    return this.#env.journals.stampOf(now, this.#admitted.startedAt);
+    return this.#isCopy ? 0 : this.#env.journals.stampOf(now, this.#admitted.startedAt);
   }
 
   /** Returns the bitmask of the replica's region, or 0 if that is the region of this node. */
@@ -348,9 +351,4 @@ export function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRe
   const { quorumSets, writeNeeded, writeReplicas } = admitted;
   if (quorumSets === undefined) return writeNeeded < writeReplicas.length;
   return quorumSets.every(({ mask, needed }) => needed < bitCount(mask));
-}
-
-function inlineFirst(rows: readonly RowDelta[]): WrittenRows {
-  const { key, delta } = rows[0]!;
-  return { key, delta, more: rows.length === 1 ? NO_ROWS : rows.slice(1) };
 }

@@ -38,11 +38,6 @@ export class RangeOperation extends MonotonicRead<RangePage> {
     this.#limit = query.limit;
   }
 
-  protected isIncomplete(now: Instant, { rows }: RangePage): boolean {
-    const { key } = this.admitted.rowId;
-    return rows.some(({ suffix, record }) => this.mustRepeat(now, (key + suffix) as Key, record));
-  }
-
   /** The page ends early if its write-back would not fit into one write. */
   protected unstored(page: RangePage): UnstoredResult<RangePage> {
     const missing = new Set(this.quorumRead.responses().flatMap((each) => each.missingFrom(page)));

@@ -15,13 +15,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ReadResponse, RejectReason } from "../../protocol/messages.ts";
 import { failed, type FailureCode } from "../../protocol/outcomes.ts";
-import { type CausalRecord, compareDots } from "../../model/causality/record.ts";
-import type { Key } from "../../model/ring/key.ts";
-import { isOrderedMode } from "../../protocol/requests.ts";
-import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { hasLocalRole, roleOfRequest } from "./handover-wait.ts";
-import { contestedDotOf } from "./local-rows.ts";
 import type { Mergeable, QuorumRead } from "./quorum-read.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 import { formatNames } from "../../model/ring/node-id.ts";
@@ -34,9 +28,6 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   protected readonly quorumRead: QuorumRead<T>;
   /** Whether a replica has reported chunks that its header does not show. */
   protected hasChunks = false;
-  /** Whether the read waits for an overwrite, after which it starts again. */
-  #isWaiting = false;
-  readonly #startedWithRole: boolean = this.#holdsRole;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, quorumRead: QuorumRead<T>) {
     super(env, admitted);
@@ -162,34 +153,6 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   /** Called once the read quorum is met. */
   protected onQuorum(now: Instant): void {
     this.succeed(now, this.quorumRead.merged(), this.quorumRead.upToDateMask());
-  }
-
-  get #holdsRole(): boolean {
-    const { env, admitted } = this;
-    return env.roles.holds(roleOfRequest(admitted), hasLocalRole(admitted.request, admitted));
-  }
-
-  /** Whether the record shows an incomplete overwrite, which may have ended since it was read. */
-  protected mustRepeat(now: Instant, key: Key, merged: CausalRecord): boolean {
-    const { env, admitted } = this;
-    const { partition } = admitted.rowId;
-    if (merged.dots.length < 2 || !isOrderedMode(admitted.request.mode)) return false;
-    // A handover does not wait for reads, and only the next coordinator knows of its overwrites.
-    if (this.#startedWithRole && !this.#holdsRole) {
-      env.restart(now, admitted.id);
-      return true;
-    }
-    const contested = contestedDotOf(env, merged);
-    if (contested === undefined) return false;
-    const repeat = (at: Instant): void => {
-      if (!this.hasResponded) env.restart(at, admitted.id, { runsHere: true });
-    };
-    if ((this.#isWaiting ||= env.awaitOverwrite(now, key, merged, repeat))) return true;
-    const row = env.localReplica.load(partition, key);
-    if (row === DAMAGED) return false;
-    if (merged.join(row.record).dots.some((dot) => compareDots(dot, contested) === 0)) return false;
-    repeat(now);
-    return true;
   }
 
   protected get isComplete(): boolean {

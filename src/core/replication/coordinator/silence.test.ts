@@ -11,6 +11,7 @@ test("silence: a peer stays silent while it answers the pings that have waited f
   let tick!: Deadline;
   const env = {
     layout: () => ({ regionOf: () => "" }),
+    onSlowPong() {},
     nextId: () => ++lastPing,
     deadlines: { set: (deadline: Deadline, at: number) => ([tick, now] = [deadline, at]) },
     effects: { send() {}, emit() {} },

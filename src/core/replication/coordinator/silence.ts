@@ -1,6 +1,6 @@
 /**
  * Finds out quickly that the peer to which requests were forwarded has gone silent, as after a
- * power cut. Only requests that can be resent use it, so a wrong verdict costs just an election.
+ * power cut. Only requests that can be resent use it, so a wrong verdict costs just a failover.
  *
  *     no response for a tick ──▶ ping at every tick ──no pong within the limit──▶ silent
  *                                                      responsive ◀──a new pong────┘
@@ -78,6 +78,7 @@ export class SilentPeers implements SilenceWatch {
     const sentAt = peer?.pings.get(id);
     if (peer === undefined || sentAt === undefined) return false;
     peer.pings.delete(id);
+    if (now - sentAt > LIMIT_MS.first) this.#env.onSlowPong(now, node, now - sentAt);
     peer.ticks = 0;
     if (!peer.isBack) {
       // The peer must first handle the messages that have waited for it. A new ping follows those.

@@ -2,9 +2,8 @@
  * The plan of a put, and of a delete with a context. Unlike a mutation, these replace versions of a
  * key: each delta covers a causal context. `coveredBy` says which one.
  *
- * A single overwrite skips prepare, and is validated by its acknowledgments instead. If a replica
- * has kept other live dots, the plan prepares and writes the value again under a new dot. Two
- * overwrites that race may both do so. Each new dot then survives the other, so neither is lost.
+ * A single overwrite skips prepare, and is validated by the replica that accepts its proposal
+ * instead. If the replicas refuse it because of other live dots, it runs again with a prepare.
  */
 import type { Instant } from "../../base/instant.ts";
 import {
@@ -17,11 +16,9 @@ import { resetsFor, resetsForOtherActors } from "../../model/causality/counter.t
 import { type HybridTime } from "../../model/causality/hybrid-time.ts";
 import {
   putDelta,
-  type Dot,
   EXPIRING,
   MARKER,
   deleteDelta,
-  compareDots,
   COUNT,
   REGISTER,
   EMPTY_RECORD,
@@ -70,11 +67,7 @@ export class ValuePlan implements Plan {
   readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
   #clearing: MutationPlan | undefined = undefined;
-  /** The first commit of an overwrite, if a replica has reported a conflict with it. */
-  #conflict: { readonly dot: Dot; readonly outcome: Outcome } | undefined = undefined;
   #hasRead = false;
-  /** The requests that wait for a validated overwrite, from its first commit to its end. */
-  waiters: ((now: Instant) => void)[] | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
     this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
@@ -88,12 +81,11 @@ export class ValuePlan implements Plan {
     if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
       return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
     }
-    const isValidated = !this.#conflict && !env.isRefilling(admitted.rowId.partition);
     const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
-    if (!isExpired && (isValidated || !isOverwrite(admitted.request.mode, item))) return NO_READS;
-    this.#hasRead = true;
+    this.#hasRead ||= isOverwrite(admitted.request.mode, item) && mustReadFirst(env, admitted);
+    if (!isExpired && !this.#hasRead) return NO_READS;
     // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
-    return { keys: [item.key], needsQuorum: isExpired || this.#conflict !== undefined };
+    return { keys: [item.key], needsQuorum: isExpired || admitted.hasConflict === true };
   }
 
   writes(): readonly Key[] {
@@ -108,13 +100,6 @@ export class ValuePlan implements Plan {
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
-    if (this.#conflict !== undefined) {
-      // A write that has replaced the first dot has seen it, and so comes after this put.
-      const { dot, outcome } = this.#conflict;
-      const isLive = record.dots.some((each) => compareDots(each, dot) === 0);
-      const isAlone = record.dots.length === 1 && !keys.hasUnmarkedChunks(item.key);
-      if (!isLive || isAlone) return outcome;
-    }
     if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
         return (this.#clearing = new MutationPlan(admitted)).run(now, write);
@@ -125,58 +110,50 @@ export class ValuePlan implements Plan {
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
     const delta = putDeltaOf(write, item, row, nextTime(record, writeTimeOf(env, admitted)));
     if ("kind" in delta) return delta;
-    if (this.#conflict !== undefined) {
-      // The event must not carry the value.
-      const [first, second] = [this.#conflict.dot, delta.dots[0]!].map(
-        ({ high, low, epoch, n }) => ({ high, low, epoch, n }),
-      );
-      env.effects.emit({
-        kind: "overwrite-repeated",
-        key: item.key,
-        first: first!,
-        second: second!,
-      });
-    }
     const isValidated = isOverwrite(admitted.request.mode, item) && !this.#hasRead;
-    return this.putCommit(env, admitted, delta, isValidated);
-  }
-
-  /** With W = 1, the coordinator's own row is the quorum, and no other replica validates it. */
-  putCommit(
-    env: CoordinatorEnv,
-    { request, writeNeeded }: AdmittedRequest,
-    delta: CausalRecord,
-    isValidated: boolean,
-  ): Commit {
-    if (isValidated && writeNeeded > 1) this.waiters ??= [];
-    return {
-      kind: "commit",
-      changes: [{ key: request.key, delta, isMinted: true }],
-      isOverwrite: isValidated && writeNeeded > 1,
-      onQuorum: (receipt, { hasConflict }) => {
-        const context = contextFor(env, request, delta.context);
-        const outcome: Outcome = request.ignoresContext
-          ? { kind: "stored", context, receipt }
-          : { kind: "stored", context, receipt, version: versionOfDots(delta) };
-        if (!hasConflict) return outcome;
-        this.#conflict = { dot: delta.dots[0]!, outcome };
-        return "again";
-      },
-    };
+    return putCommit(env, admitted.request, delta, isValidated);
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {
-    const { waiters = [] } = this;
-    this.waiters = undefined;
     this.#clearing?.end(now, outcome);
-    for (const resume of waiters) resume(now);
   }
 
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
   #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
     if (request.mode === "linearizable") return false;
-    return request.operation === "put" && needsIndex !== true && this.#conflict === undefined;
+    return request.operation === "put" && needsIndex !== true;
   }
+}
+
+export function putCommit(
+  env: CoordinatorEnv,
+  request: ClientRequest,
+  delta: CausalRecord,
+  isValidated: boolean,
+): Commit {
+  return {
+    kind: "commit",
+    changes: [{ key: request.key, delta, isMinted: true }],
+    isOverwrite: isValidated,
+    onQuorum: (receipt) => {
+      const context = contextFor(env, request, delta.context);
+      if (request.ignoresContext) return { kind: "stored", context, receipt };
+      return { kind: "stored", context, receipt, version: versionOfDots(delta) };
+    },
+  };
+}
+
+/** Whether the coordinator and one other replica have every earlier write with the same quorum. */
+export function areTwoEnough({
+  replicas,
+  writeNeeded,
+}: Pick<AdmittedRequest, "replicas" | "writeNeeded">): boolean {
+  return writeNeeded <= 2 || replicas.length <= 3;
+}
+
+function mustReadFirst(env: CoordinatorEnv, admitted: AdmittedRequest): boolean {
+  const { hasConflict = false, rowId } = admitted;
+  return hasConflict || env.isRefilling(rowId.partition) || !areTwoEnough(admitted);
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */

@@ -8,8 +8,11 @@
  *        └─▶ QUORUM_NOT_MET              └─ no changes ─▶ respond
  *
  * Prepare brings the local rows up to date, the plan computes the changes from them, and commit
- * stores and replicates those as one atomic write. A plan runs again after a commit if a replica
- * has reported a conflict with an overwrite, or if a large removal needs further writes.
+ * stores and replicates those as one atomic write. A plan runs again after a commit if a large
+ * removal needs further writes.
+ *
+ * In an `overwrite` or `lww` bucket with W above one, the commit begins as a proposal
+ * (`proposals.ts`). If the replicas refuse that, the request starts again.
  *
  * Once rows are sent, the write may become visible at any later time. Every failure from then on is
  * therefore reported as OUTCOME_UNKNOWN.
@@ -17,35 +20,62 @@
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RowDelta, RejectReason } from "../../protocol/messages.ts";
-import { type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
-import type { CoordinatorEnv } from "./env.ts";
-import { damagedRow, noVersion } from "./local-rows.ts";
-import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import type { PlannedWrite, Commit, Plan } from "./plan.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { ProposalFate } from "../../protocol/log-term.ts";
+import {
+  NO_ROWS,
+  type Refusal,
+  type RowDelta,
+  type RejectReason,
+} from "../../protocol/messages.ts";
+import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import { isOrderedMode } from "../../protocol/requests.ts";
+import { encodeReply, mayPropose, staleCall, STORED_IN_PART, withReceipt } from "./calls.ts";
+import type { CoordinatorEnv, RequestChanges } from "./env.ts";
+import { roleOfRequest } from "./handover-wait.ts";
+import { damagedRow, mixedModes, noVersion } from "./local-rows.ts";
+import { type AdmittedRequest, CoordinatorOperation, fullReceipt } from "./operation.ts";
+import { type PlannedWrite, type Commit, isVisible, type Plan } from "./plan.ts";
 import { PreparedKeys } from "./prepare.ts";
+import { ProposalRound } from "./proposal-round.ts";
+import { type KeyWaiter, WriteProposal, type ProposalOwner } from "./proposals.ts";
 import { QuorumWrite } from "./quorum-write.ts";
+import type { Vote } from "./votes.ts";
 import type { QuorumTracker } from "./quorum.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../model/ring/key.ts";
 
 /** A low estimate of the rate at which a healthy replica receives and stores a delta. */
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
+const TIMED_OUT = "too few replicas acknowledged the write before the timeout";
+const NOT_STORED = failed("UNAVAILABLE", "this node has not stored the proposal");
 
 /** The state that a write keeps when it restarts, for another commit or under a new layout. */
 export interface WriteProgress {
-  readonly plan: Plan;
+  /** Absent if the write has been planned elsewhere, so that only `sent` remains to be done. */
+  readonly plan?: Plan;
   /** The commit that is being replicated, and its encoded rows. */
   sent: { readonly commit: Commit; readonly rows: readonly RowDelta[] } | undefined;
   /** Whether W nodes have stored an earlier commit of the request. */
   hasCommitted: boolean;
 }
 
-export class WriteOperation extends CoordinatorOperation implements PlannedWrite {
+export class WriteOperation
+  extends CoordinatorOperation
+  implements PlannedWrite, ProposalOwner, KeyWaiter
+{
   readonly keys: PreparedKeys;
   readonly #progress: WriteProgress;
   /** Set in the commit phase. */
   #quorumWrite: QuorumWrite | undefined = undefined;
-  #hasConflict = false;
+  /** The proposal, until it is chosen, and its commit. That of a reply alone has no changes. */
+  #proposed: { readonly round: ProposalRound; readonly commit: Commit } | undefined = undefined;
+  #vote: Vote | undefined = undefined;
+  /** Whether the plan waits for the proposals of other requests. */
+  #isWaiting = false;
+  /** Frees the room that the proposal has reserved under the bucket's size limit. */
+  #freeRoom: (() => void) | undefined = undefined;
+  #hasFullReplica = false;
+  readonly #term: number = this.env.roles.termOf(roleOfRequest(this.admitted));
   /** The keys of a commit of several keys, once this node has failed to store it. */
   #unstoredKeys: readonly Key[] = [];
 
@@ -58,51 +88,133 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     });
   }
 
-  get plan(): Plan {
+  get plan(): Plan | undefined {
     return this.#progress.plan;
+  }
+
+  get rank(): number {
+    return this.admitted.request.operation === "put" ? 2 : 1;
+  }
+
+  /** Whether the next commit begins as a proposal. */
+  proposes(): boolean {
+    const { request, writeNeeded, replicas } = this.admitted;
+    if (this.#progress.hasCommitted || replicas.length === 1) return false;
+    return request.call !== undefined || (writeNeeded > 1 && isOrderedMode(request.mode));
   }
 
   start(now: Instant): void {
     const { sent } = this.#progress;
     if (sent !== undefined) return this.#resend(now, sent.commit, sent.rows);
-    const unreachable = this.plan.writes(this).length > 0 ? this.#checkReachable() : undefined;
-    if (unreachable !== undefined) return this.#finish(now, unreachable);
+    const unreachable = this.plan!.writes(this).length > 0 ? this.#checkReachable() : undefined;
+    if (unreachable !== undefined) return this.#confirm(now, unreachable);
+    const { proposals, deadlines } = this.env;
+    const { key, operation } = this.admitted.request;
+    const needsNoRead = operation === "put" && this.proposes() && !proposals.hasWaiters(key);
+    if (needsNoRead || !proposals.has(key)) return this.onKeyFree(now);
+    this.#wait(now);
+    proposals.wait(key, this);
+    deadlines.set(this.deadline, Math.max(now, this.keys.deadlineAt));
+  }
+
+  onKeyFree(now: Instant): void {
+    this.#isWaiting = false;
     this.proceed(now);
-    if (this.isClosed || this.#quorumWrite !== undefined) return;
+    if (this.isClosed || this.#quorumWrite !== undefined || this.#proposed !== undefined) return;
     this.env.deadlines.set(this.deadline, Math.max(now, this.keys.giveUpAt(now)));
   }
 
+  /** Continues an overwrite that the fast path has proposed. */
+  resumeProposal(now: Instant, round: ProposalRound, commit: Commit): void {
+    round.proposal.proposer = this;
+    this.#vote = round.proposal.vote;
+    this.#proposed = { round, commit };
+    this.#awaitReplicas(now, round.sentAt);
+  }
+
   /** Continues an overwrite that the fast path has stored and sent to all replicas. */
-  resume(now: Instant, acked: number, relays: number, hasResponded: boolean): void {
-    if (hasResponded) this.markResponded();
-    const { commit, rows } = this.#progress.sent!;
-    this.#quorumWrite = new QuorumWrite(this.env, this.admitted, rows, commit.isOverwrite === true);
-    this.#quorumWrite.resume(acked, relays);
+  resume(
+    now: Instant,
+    fast: { readonly acked: number; readonly relays: number; readonly hasResponded: boolean },
+    vote: Vote | undefined,
+  ): void {
+    if (fast.hasResponded) this.markResponded();
+    this.#vote = vote;
+    this.#quorumWrite = new QuorumWrite(this.env, this.admitted, this.#progress.sent!.rows, false);
+    this.#quorumWrite.resume(fast.acked, fast.relays);
     this.#awaitReplicas(now, this.admitted.startedAt);
   }
 
   proceed(now: Instant): void {
-    if (this.hasResponded) return;
+    if (this.hasResponded || this.#isWaiting || this.#proposed !== undefined) return;
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     this.admitted.timer.begin(now, "queue");
-    const { plan } = this.#progress;
-    const isPrepared = this.keys.prepare(now, () => plan.reads(now, this));
+    const { env, keys } = this;
+    const proposes = this.proposes();
+    const plan = this.plan!;
+    const isPrepared = keys.prepare(now, () => plan.reads(now, this));
     // Failing at once lets go of the keys, and so of the commit.
-    if (!this.hasResponded && this.keys.hasUnstoredCommit) {
-      return this.#finish(now, unstoredCommit(this.env));
-    }
+    if (!this.hasResponded && keys.hasUnstoredCommit) return this.#finish(now, unstoredCommit(env));
     if (!isPrepared) return;
-    const mayWait = this.admitted.request.operation !== "put" && !this.#progress.hasCommitted;
-    if (mayWait && this.keys.awaitOverwrite(now, (at) => this.proceed(at))) return;
-    const result = plan.run(now, this);
-    // The changes of a commit log may never be chosen, and their dots are not in the rows yet.
-    if (result !== undefined && this.keys.hasPending) {
-      return this.#finish(now, pendingCommit(this.env));
+    if (proposes && this.isDeposed()) return env.restart(now, this.admitted.id);
+    const blockers = proposes || env.proposals.isEmpty ? [] : keys.proposals(plan.writes(this));
+    if (blockers.length > 0) {
+      this.#wait(now);
+      return env.proposals.after(blockers, (at) => this.onKeyFree(at));
     }
+    const result = plan.run(now, this);
     if (result === undefined) return;
-    if (result.kind === "commit") this.#commit(now, result);
-    else this.#finish(now, result);
+    // The changes of a commit log may never be chosen, and their dots are not in the rows yet.
+    if (keys.hasPending) return this.#finish(now, mixedModes(env));
+    if (result.kind !== "commit") return this.#confirm(now, result);
+    const unreachable = this.#checkReachable();
+    if (unreachable !== undefined) this.#finish(now, unreachable);
+    else if (proposes) this.#propose(now, result);
+    else this.#commit(now, result);
+  }
+
+  /** Whether the replicas could accept a proposal whose reads another coordinator has overtaken. */
+  isDeposed(): boolean {
+    const { env, admitted } = this;
+    if (admitted.request.call === undefined) return false;
+    return this.#term !== env.roles.termOf(roleOfRequest(admitted));
+  }
+
+  /** The replicas decide the fate of a proposal, whatever this node's layout is by then. */
+  override get isOutdated(): boolean {
+    return this.#proposed === undefined;
+  }
+
+  onFate(now: Instant, fate: ProposalFate): void {
+    const { round, commit } = this.#proposed!;
+    const { rows, stored } = round.proposal;
+    this.#freeRoom?.();
+    for (const node of fate === "unknown" ? this.admitted.replicas : []) {
+      if (node !== this.env.self) this.env.repairSoon(now, node);
+    }
+    if (this.isClosed) return;
+    if (fate !== "chosen") return this.#onNotChosen(now, fate, round.refusals);
+    if (rows.length === 0) {
+      return this.hasResponded ? this.close(now) : this.#finish(now, this.#replyOf(commit));
+    }
+    this.#proposed = undefined;
+    if (stored !== "submitted" && !this.hasResponded) this.#onUnstored(commit);
+    this.#replicate(now, commit, rows, stored !== "impossible", round);
+    const { id, epoch, rowId } = this.admitted;
+    const hasMoved = epoch !== this.env.layout().epochOf(rowId.partition);
+    if (hasMoved && !this.hasResponded) this.env.restart(now, id);
+  }
+
+  onRefused(now: Instant, replica: number, refusal: Refusal): void {
+    if (this.#proposed === undefined) this.#quorumWrite?.onRefused(now, replica);
+    else this.#proposed.round.onRefused(now, replica, refusal);
+  }
+
+  /** The peer may have restarted, and forgotten its answer to the proposal. */
+  onReconnected(now: Instant, peer: NodeId): void {
+    const replica = this.admitted.replicas.indexOf(peer);
+    if (replica >= 0) this.#proposed?.round.onLost(now, replica);
   }
 
   override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
@@ -114,22 +226,20 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   override retire(now: Instant): void {
     const { plan, sent, hasCommitted } = this.#progress;
     super.retire(now);
-    if (sent === undefined && !hasCommitted) plan.end?.(now, undefined);
+    if (sent === undefined && !hasCommitted) plan?.end?.(now, undefined);
   }
 
   override onWriteAck(now: Instant, replica: number): void {
+    // A replica that was lost may have returned with a new disk, and so gets the write again.
+    const wasLost = ((this.#proposed?.round.awaited ?? -1) & (1 << replica)) === 0;
+    if (!this.#onVote(now) || wasLost) return;
     this.#quorumWrite?.onWriteAck(now, replica);
     this.#onResponse(now);
   }
 
-  override onWriteConflict(now: Instant, replica: number): void {
-    // A replica that does not count, such as one in another region, may have concurrent writes.
-    const counted = this.#quorumWrite?.tracker.counted ?? 0;
-    if ((counted & (1 << replica)) !== 0) this.#hasConflict = true;
-    this.onWriteAck(now, replica);
-  }
-
-  override onRejected(now: Instant, replica: number, _reason: RejectReason): void {
+  override onRejected(now: Instant, replica: number, reason: RejectReason): void {
+    if (!this.#onVote(now)) return;
+    this.#hasFullReplica ||= reason === "full";
     const commit = this.#progress.sent?.commit;
     const isSelf = this.admitted.writeReplicas[replica] === this.env.self;
     if (isSelf && !this.hasResponded && commit !== undefined) this.#onUnstored(commit);
@@ -138,6 +248,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   onLost(now: Instant, replica: number): void {
+    if (this.#proposed !== undefined) return this.#proposed.round.onLost(now, replica);
     this.#quorumWrite?.onLost(now, replica);
     this.#onResponse(now);
   }
@@ -158,6 +269,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
 
   onDeadline(now: Instant): void {
     const quorumWrite = this.#quorumWrite;
+    if (this.#proposed !== undefined) return this.#onProposalDeadline(now, this.#proposed.round);
     if (quorumWrite === undefined) return this.#onPrepareDeadline(now);
     const deadlineAt = this.hasResponded ? quorumWrite.lingersUntil : this.admitted.deadlineAt;
     if (now < deadlineAt) {
@@ -171,11 +283,11 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   expire(now: Instant): void {
-    if (this.#quorumWrite === undefined) return this.#finish(now, this.keys.timeoutFailure());
-    if (!this.hasResponded) {
-      this.#unknown(now, "too few replicas acknowledged the write before the timeout");
+    if (this.#quorumWrite === undefined && this.#proposed === undefined) {
+      return this.#finish(now, this.keys.timeoutFailure(this.#isWaiting));
     }
-    this.#quorumWrite.hintCurrentRows(now);
+    if (!this.hasResponded) this.#unknown(now, TIMED_OUT);
+    this.#quorumWrite?.hintCurrentRows(now);
     this.close(now);
   }
 
@@ -189,6 +301,7 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   }
 
   protected override get overdue(): number {
+    if (this.#proposed !== undefined) return this.#proposed.round.awaited;
     const tracker = this.#quorumWrite?.tracker;
     if (tracker === undefined || (tracker.isMet && tracker.hinted === 0)) return 0;
     return tracker.counted & ~(tracker.acked | tracker.failed);
@@ -206,18 +319,19 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
 
   protected override abandonPending(now: Instant): void {
     this.keys.close(now);
+    this.#proposed?.round.abandonPending(now);
     this.#quorumWrite?.abandonPending(now);
   }
 
   #end(now: Instant, outcome: Outcome): Outcome {
     const { plan, hasCommitted } = this.#progress;
-    plan.end?.(now, outcome);
+    plan?.end?.(now, outcome);
     if (outcome.kind !== "failed") return outcome;
     if (hasCommitted) {
       const detail = `the write was stored but not completed, so repeat it: ${outcome.detail}`;
-      return failed("OUTCOME_UNKNOWN", detail, outcome);
+      return { ...failed("OUTCOME_UNKNOWN", detail, outcome), isSettled: true };
     }
-    if (outcome.code !== "OVERLOADED" || plan.isIsolated !== true) return outcome;
+    if (outcome.code !== "OVERLOADED" || plan?.isIsolated !== true) return outcome;
     // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
     return { ...outcome, needed: outcome.needed || 1 };
   }
@@ -231,9 +345,131 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     if (!isLate && keys.giveUp(now)) this.proceed(now);
   }
 
+  #wait(now: Instant): void {
+    this.#isWaiting = true;
+    this.admitted.timer.begin(now, "replicas");
+  }
+
+  /** Whether a reply without a commit must be stored, to stop another request of the call. */
+  mustStoreReply(): boolean {
+    return this.admitted.ballot !== undefined;
+  }
+
+  /** An outcome without a commit holds only if the proposals that its plan has seen are chosen. */
+  #confirm(now: Instant, outcome: Outcome): void {
+    if (this.mustStoreReply()) {
+      const reply: Outcome = outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
+      return this.#propose(now, { kind: "commit", changes: [], onQuorum: () => reply });
+    }
+    const seen = this.keys.proposals([]);
+    if (seen.length === 0) return this.#finish(now, outcome);
+    this.#wait(now);
+    this.env.proposals.after(seen, (at, fate) => {
+      if (this.hasResponded) return;
+      if (fate === "chosen") this.#finish(at, outcome);
+      else this.env.restart(at, this.admitted.id);
+    });
+    this.plan!.end?.(now, outcome);
+  }
+
+  #propose(now: Instant, planned: Commit): void {
+    const { env, admitted } = this;
+    const { id, request, startedAt, ballot = 0 } = admitted;
+    const { partition } = admitted.rowId;
+    const { call } = request;
+    const { changes } = planned;
+    if (call !== undefined && !mayPropose(now, env, call, partition, startedAt, ballot)) {
+      return this.#onNotChosen(now, "dropped", ["fenced"]);
+    }
+    const limit = changes.length > 0 ? env.sizeLimits.of(request.key) : undefined;
+    const room = limit?.reserve(request, partition);
+    if (typeof room === "object") return this.#confirm(now, room);
+    this.#freeRoom = room;
+    const rows = changes.map(({ key, delta, base }) => {
+      return { key, delta: encodeRecord(base?.join(delta) ?? delta) };
+    });
+    const proposal = new WriteProposal(
+      this,
+      id,
+      partition,
+      rows,
+      env.journals.stampOf(now, startedAt),
+    );
+    proposal.changes = changes;
+    proposal.earlier = this.keys.proposals([]);
+    const outcome = this.#replyOf(planned);
+    const bytesLeft = env.config.recordBytesMax - bytesOf(rows);
+    const reply = encodeReply(request, outcome, bytesLeft)?.outcome ?? EMPTY_BYTES;
+    this.#vote = proposal.vote = call && env.votes.add(now, partition, call, reply, rows);
+    env.proposals.add(proposal);
+    if (rows.length > 0) env.proposals.use(headerKeyOf(rows[0]!.key));
+    const terms = {
+      number: proposal.number,
+      after: proposal.earlier.map(({ number }) => number),
+      isOverwrite: planned.isOverwrite === true,
+      call,
+      ballot,
+      reply,
+    };
+    const round = new ProposalRound(env, admitted, proposal, terms, now);
+    const isFinal = planned.isPartial !== true && rows.length > 0;
+    this.#proposed = { round, commit: isFinal ? withOutcome(planned, outcome) : planned };
+    admitted.timer.begin(now, "replicas");
+    this.#awaitReplicas(now, now);
+    round.start(now);
+    this.plan!.onCommitted?.(now);
+  }
+
+  /** Returns the outcome that the commit will have, with a receipt that names all replicas. */
+  #replyOf(commit: Commit): Outcome {
+    if (commit.isPartial === true) return failed("OUTCOME_UNKNOWN", STORED_IN_PART);
+    const { env, admitted } = this;
+    return commit.onQuorum(fullReceipt(env, admitted), { admitted, failed: 0 }) as Outcome;
+  }
+
+  /** Counts a response to the proposal. Returns false if that has closed the operation. */
+  #onVote(now: Instant): boolean {
+    const proposal = this.#proposed?.round.proposal;
+    if (proposal !== undefined) this.env.proposals.end(now, proposal, "chosen");
+    return !this.isClosed;
+  }
+
+  #onNotChosen(now: Instant, fate: ProposalFate, refusals: readonly Refusal[]): void {
+    const { env, admitted } = this;
+    this.plan?.end?.(now, NOT_STORED);
+    if (fate === "unknown" && !this.hasResponded) {
+      this.#unknown(now, "the other replicas disconnected before they acknowledged the write");
+    }
+    if (this.hasResponded) return this.close(now);
+    if (now >= admitted.deadlineAt) return this.#finish(now, this.keys.timeoutFailure(true));
+    const isStale = refusals.includes("fenced") || refusals.includes("early");
+    if (isStale && !admitted.request.call!.isResent) {
+      return this.#finish(now, staleCall(env, 0, env.votes.timeAt(now)));
+    }
+    const changes: RequestChanges = refusals.includes("conflict")
+      ? { hasConflict: true }
+      : { isDeferred: isStale || refusals.includes("outdated") };
+    env.restart(now, admitted.id, { ...changes, gcEpoch: env.gcEpoch() });
+  }
+
+  /** Other proposals may build on this one, so it outlasts a timeout that is unusually short. */
+  #onProposalDeadline(now: Instant, round: ProposalRound): void {
+    const { config, deadlines } = this.env;
+    const { startedAt, deadlineAt } = this.admitted;
+    const endsAt = Math.max(deadlineAt, startedAt + config.requestTimeoutMs);
+    if (now < deadlineAt) {
+      this.#awaitReplicas(now, now);
+      return round.onSlow(now);
+    }
+    if (now >= endsAt || this.#proposed!.commit.isPartial === true) {
+      this.plan?.end?.(now, NOT_STORED);
+      return this.expire(now);
+    }
+    deadlines.set(this.deadline, endsAt);
+    this.#unknown(now, TIMED_OUT);
+  }
+
   #commit(now: Instant, commit: Commit): void {
-    const unreachable = this.#checkReachable();
-    if (unreachable !== undefined) return this.#finish(now, unreachable);
     const { env, admitted } = this;
     const { changes } = commit;
     const waiter = { to: env.self, id: admitted.id };
@@ -266,18 +502,24 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     this.#replicate(now, commit, rows, isStored);
   }
 
-  #replicate(now: Instant, commit: Commit, rows: readonly RowDelta[], isStored: boolean): void {
+  #replicate(
+    now: Instant,
+    commit: Commit,
+    rows: readonly RowDelta[],
+    isStored: boolean,
+    round?: ProposalRound,
+  ): void {
     const { env, admitted } = this;
-    admitted.timer.begin(now, "replicas");
     this.#progress.sent = { commit, rows };
-    this.keys.onCommitted(commit.changes);
-    const quorumWrite = new QuorumWrite(env, admitted, rows, commit.isOverwrite === true);
+    admitted.timer.begin(now, "replicas");
+    if (round === undefined) this.keys.onCommitted(commit.changes);
+    const quorumWrite = new QuorumWrite(env, admitted, rows, commit.changes.length === 0);
     this.#quorumWrite = quorumWrite;
     const self = admitted.writeReplicas.indexOf(env.self);
     if (!isStored && self >= 0) quorumWrite.tracker.reject(self);
-    quorumWrite.start(now);
-    this.#awaitReplicas(now, now);
-    this.plan.onCommitted?.(now);
+    quorumWrite.start(now, round?.awaited ?? 0);
+    this.#awaitReplicas(now, round?.sentAt ?? now);
+    if (round === undefined) this.plan?.onCommitted?.(now);
     this.#onResponse(now);
   }
 
@@ -293,7 +535,8 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
    */
   #fallbackDelayMs(now: Instant): number {
     const { fallbackDelayMs } = this.env.config;
-    const transferMs = Math.floor(this.#quorumWrite!.bytes / TRANSFER_BYTES_PER_MS);
+    const { rows } = this.#proposed?.round.proposal ?? this.#progress.sent!;
+    const transferMs = Math.floor(bytesOf(rows) / TRANSFER_BYTES_PER_MS);
     const halfMs = (this.admitted.deadlineAt - now) / 2;
     return Math.max(fallbackDelayMs, Math.min(fallbackDelayMs + transferMs, halfMs));
   }
@@ -323,11 +566,24 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
   #onQuorum(now: Instant, tracker: QuorumTracker): void {
     const { env, admitted } = this;
     const progress = this.#progress;
-    const acks = { admitted, failed: tracker.failed, hasConflict: this.#hasConflict };
-    const result = progress.sent!.commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
+    const { commit } = progress.sent!;
+    if (commit.isIsolated === true && !isVisible(env, admitted, tracker.acked)) {
+      if (isVisible(env, admitted, ~tracker.failed)) return;
+      const detail =
+        `node ${env.self} could not store the transaction (for example, because of a full ` +
+        "disk), and too few other replicas have stored it";
+      return this.#unknown(now, detail);
+    }
+    const acks = { admitted, failed: tracker.failed };
+    const result = commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
     if (result === undefined) return;
     this.keys.countUnstored(this.#unstoredKeys, -1);
-    if (result !== "again") return this.respond(now, result);
+    if (result !== "again") {
+      (progress.hasCommitted ? this.#addLastReply(now, result) : this.#vote)?.onQuorum(
+        tracker.acked,
+      );
+      return this.respond(now, result);
+    }
     progress.sent = undefined;
     progress.hasCommitted = true;
     // Each commit has its own deadline, so that a large removal ends even if its client has left.
@@ -339,9 +595,20 @@ export class WriteOperation extends CoordinatorOperation implements PlannedWrite
     env.restart(now, admitted.id, { ...times, gcEpoch: env.gcEpoch() });
   }
 
+  /** The replicas know only that a write of several commits has begun. */
+  #addLastReply(now: Instant, outcome: Outcome): Vote | undefined {
+    const { request, rowId } = this.admitted;
+    const reply = encodeReply(request, outcome, this.env.config.recordBytesMax);
+    return reply && this.env.votes.add(now, rowId.partition, reply.call, reply.outcome, NO_ROWS);
+  }
+
+  /** A resend would not find more space. */
   #unknown(now: Instant, detail: string): void {
-    const { needed, got } = this.#quorumWrite!.tracker;
-    this.respond(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
+    const tracker = this.#quorumWrite?.tracker;
+    const counts = { needed: this.admitted.writeNeeded, got: tracker?.got ?? 0 };
+    const failure = failed("OUTCOME_UNKNOWN", detail, counts);
+    const isFinal = this.#hasFullReplica && this.admitted.request.call !== undefined;
+    this.respond(now, isFinal ? { ...failure, isSettled: true } : failure);
   }
 
   #finish(now: Instant, outcome: Outcome): void {
@@ -357,9 +624,13 @@ function unstoredCommit({ self }: CoordinatorEnv): Failed {
   return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
 }
 
-function pendingCommit({ self }: CoordinatorEnv): Failed {
-  const detail =
-    `node ${self} is committing a linearizable write of this key; nothing was written, so retry, ` +
-    "and use one mode for all requests of a bucket";
-  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+function withOutcome({ changes, keys = [], isIsolated = false }: Commit, outcome: Outcome): Commit {
+  const onQuorum = (receipt: CoreReceipt): Outcome => withReceipt(outcome, receipt);
+  return { kind: "commit", changes, keys, isIsolated, onQuorum };
+}
+
+function bytesOf(rows: readonly RowDelta[]): number {
+  let bytes = 0;
+  for (const { key, delta } of rows) bytes += key.length + delta.length;
+  return bytes;
 }

@@ -40,6 +40,7 @@ export interface HandoverDeps {
   readonly deadlines: DeadlineWheel;
   readonly random: Random;
   readonly layout: () => Layout;
+  readonly latencyMs: (peer: NodeId) => number;
   /** Returns the roles with requests that must end before this peer may coordinate. */
   readonly busyRoles: (peer: NodeId) => ReadonlySet<number>;
 }
@@ -49,6 +50,7 @@ interface Role {
   readonly missing: Map<NodeId, number>;
   readonly waiters: Set<RoleWaiter>;
   grantedAt: Instant;
+  term: number;
 }
 
 /** A claim that this node has not granted yet. */
@@ -72,6 +74,8 @@ class Peer {
 export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
   readonly #deps: HandoverDeps;
   readonly #roles: Map<number, Role> = new Map();
+  /** See `LocalRoles.coordinatorOf`. Every proposal reads this. */
+  readonly #coordinators: (NodeId | undefined)[];
   /** The peers that have been connected since this node started. */
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #successors: Map<number, { readonly peer: NodeId; readonly at: Instant }> = new Map();
@@ -82,6 +86,7 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
 
   constructor(deps: HandoverDeps) {
     this.#deps = deps;
+    this.#coordinators = Array.from({ length: deps.layout().partitionCount * ROLES_PER_PARTITION });
     this.#nextId = deps.random.integer(ID_START_MAX);
   }
 
@@ -99,8 +104,10 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     for (const node of missing.keys()) {
       const peer = this.#peers.get(node);
       if (peer === undefined && !this.#isRecent(now, this.#firstContactAt)) missing.delete(node);
-      if (!waiter.needs(node)) continue;
+      const isNews = this.#coordinators[role] !== this.#deps.self && waiter.asks(node);
+      if (!isNews && !waiter.needs(node)) continue;
       if (peer !== undefined && !peer.claimed.has(role)) this.#sendClaim(now, node, [role]);
+      if (!waiter.needs(node)) continue;
       silentSince = Math.max(silentSince, peer ? (peer.silentSince ?? now) : this.#firstContactAt);
     }
     return silentSince;
@@ -108,6 +115,34 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
 
   stopWaiting(role: number, waiter: RoleWaiter): void {
     this.#role(role).waiters.delete(waiter);
+  }
+
+  coordinatorOf(role: number): NodeId | undefined {
+    return this.#coordinators[role];
+  }
+
+  isGrantedBy(role: number, node: NodeId): boolean {
+    return this.#peers.get(node)?.isUp === true && !this.#role(role).missing.has(node);
+  }
+
+  isClaimedBy(role: number, node: NodeId): boolean {
+    return this.#peers.get(node)?.received.has(role) === true;
+  }
+
+  onTakenOver(role: number): void {
+    this.#coordinators[role] = this.#deps.self;
+  }
+
+  onDeposed(role: number, node: NodeId): void {
+    const state = this.#role(role);
+    if (state.missing.has(node)) return;
+    if (this.#coordinators[role] === this.#deps.self) this.#coordinators[role] = undefined;
+    state.term++;
+    this.#require(state, [node]);
+  }
+
+  termOf(role: number): number {
+    return this.#role(role).term;
   }
 
   isConnecting(now: Instant, role: number, isLocal: boolean): boolean {
@@ -154,9 +189,10 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     }
     const isFirstConnection = !this.#peers.has(node);
     this.#peers.set(node, new Peer());
-    for (const [role, { missing }] of this.#roles) {
-      if (missing.has(node) || layout.isHolder(node, partitionOf(role))) {
-        missing.set(node, this.#nextId);
+    for (const [role, state] of this.#roles) {
+      if (state.missing.has(node) || layout.isHolder(node, partitionOf(role))) {
+        state.missing.set(node, this.#nextId);
+        state.term++;
       }
     }
     const nodes = isFirstConnection ? [...this.#peers.keys()] : [node];
@@ -212,6 +248,7 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
       state.missing.delete(from);
       state.grantedAt = now;
       peer.claimed.delete(role);
+      if (state.missing.size === 0) this.onTakenOver(role);
     }
     this.#notify(now, roles);
     if (peer.claimed.size === 0) peer.resendAt = Infinity;
@@ -242,6 +279,10 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
         continue;
       }
       missing.set(node, this.#nextId);
+      // The other holders will take the peer for the coordinator, until this node claims again.
+      this.#require(this.#role(role), this.#deps.layout().holders(partitionOf(role)).all);
+      this.#role(role).term++;
+      this.#coordinators[role] = node;
       received.delete(role);
       claimed.delete(role);
       if (!grants.get(claim.id)?.push(role)) grants.set(claim.id, [role]);
@@ -285,7 +326,9 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     const payload = { kind: "handover-claim", id: this.#nextId++, roles } as const;
     this.#deps.effects.send(node, { kind: "handover", payload });
     peer.silentSince ??= now;
-    const delayMs = RESEND_MS.min + (now - peer.silentSince) * BACKOFF_RATIO;
+    const delayMs =
+      Math.max(RESEND_MS.min, this.#deps.latencyMs(node)) +
+      (now - peer.silentSince) * BACKOFF_RATIO;
     peer.resendAt = Math.min(peer.resendAt, now + Math.min(delayMs, RESEND_MS.max));
     this.#wakeBy(peer.resendAt);
   }
@@ -305,7 +348,12 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
   #role(role: number, layout?: Layout): Role {
     let state = this.#roles.get(role);
     if (state === undefined) {
-      state = { missing: new Map(), waiters: new Set(), grantedAt: -Infinity };
+      state = {
+        missing: new Map(),
+        waiters: new Set(),
+        grantedAt: -Infinity,
+        term: 0,
+      };
       this.#roles.set(role, state);
       this.#require(state, (layout ?? this.#deps.layout()).holders(partitionOf(role)).all);
     }

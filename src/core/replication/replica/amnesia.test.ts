@@ -187,7 +187,11 @@ class Model {
     const dot: Dot = { ...site.identity, ...next, kind: REGISTER, path: "", payload };
     this.#checkDot(dot, put.value);
     const delta = putDelta(seen.record.context, dot);
-    site.replica.storeLocal(ROW_ID, row, delta, NO_TOKEN);
+    site.replica.storeRows(
+      ROW_ID.partition,
+      [{ key: ROW_ID.key, delta, isMinted: true }],
+      NO_TOKEN,
+    );
     site.complete();
     this.#replicate(site, delta, put);
   }

@@ -15,9 +15,9 @@ import { type Key, keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type RowRead, DAMAGED } from "../../storage/engine.ts";
+import { type DiskWriteResult, type RowRead, DAMAGED } from "../../storage/engine.ts";
 import { EpochLease } from "../../model/causality/epoch-lease.ts";
-import { Replica, type ReplicaWriteResult } from "./replica.ts";
+import { Replica } from "./replica.ts";
 import { type Row, decodeRow, encodeRow } from "../../storage/row.ts";
 import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
 import { NO_JOURNALS } from "../journal/no-journals.test.ts";
@@ -39,7 +39,7 @@ class Fixture {
   readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
   readonly completions = new Completions();
-  readonly acks: [to: string, id: number, answer: ReplicaWriteResult][] = [];
+  readonly acks: [to: string, id: number, answer: DiskWriteResult][] = [];
 
   constructor(lease = new EpochLease({ next: 1, end: 100, bootFloor: 0 })) {
     this.lease = lease;
@@ -83,7 +83,12 @@ class Fixture {
     const next = this.replica.nextDot(KEY, row, context);
     assert.ok(next !== undefined);
     const delta = putDelta(context ?? row.record.context, ownDot(next.epoch, next.n));
-    assert.deepEqual(this.replica.storeLocal(ROW_ID, row, delta, WAITER), encodeRecord(delta));
+    const sent = this.replica.storeRows(
+      ROW_ID.partition,
+      [{ key: KEY, delta, isMinted: true }],
+      WAITER,
+    );
+    assert.deepEqual(sent, [{ key: KEY, delta: encodeRecord(delta) }]);
     return next;
   }
 
@@ -91,7 +96,7 @@ class Fixture {
     const next = this.replica.nextDot(key, EMPTY_ROW, undefined);
     assert.ok(next !== undefined);
     const delta = putDelta(EMPTY_CONTEXT, ownDot(next.epoch, next.n));
-    this.replica.storeLocal({ ...ROW_ID, key }, EMPTY_ROW, delta, WAITER);
+    this.replica.storeRows(ROW_ID.partition, [{ key, delta, isMinted: true }], WAITER);
   }
 
   loaded(): Row {
@@ -159,6 +164,34 @@ test("replica: epochs from before a crash are not reused", () => {
     "a clean restart keeps using the epochs taken since the crash",
   );
   assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
+});
+
+test("replica: a dot that was proposed but not stored is never assigned again", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  const delta = putDelta(fixture.stored.record.context, ownDot(1, 2));
+  fixture.replica.retireDots([{ key: KEY, delta, isMinted: true }]);
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(2, 1), dot(2, 2)]);
+  assert.deepEqual(fixture.reasons, ["first", "unknown-fate"]);
+});
+
+test("replica: a delete that was proposed but not stored ends no epoch", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  const delta = deleteDelta(fixture.stored.record.context);
+  fixture.replica.retireDots([{ key: KEY, delta, isMinted: false }]);
+  assert.deepEqual(fixture.put(), dot(1, 2));
+});
+
+test("replica: an overwrite that would leave another live dot is not stored", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  const before = fixture.row;
+  assert.equal(
+    fixture.replica.receive(ROW_ID, encodeRecord(peerDelta(1)), WAITER, true),
+    "conflict",
+  );
+  assert.equal(fixture.row, before);
 });
 
 test("replica: a peer record with an unknown dot of this node reserves an epoch immediately", () => {

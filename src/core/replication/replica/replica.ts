@@ -10,6 +10,7 @@
  *     first           the row contains no dot of this node
  *     context-ahead   a client has seen a dot of this node that the row lacks
  *     boot-floor      the epoch predates a crash, so the row's last writes may be lost
+ *     unknown-fate    the epoch has a dot that this node has proposed, but not stored
  *     replica-ahead   a peer's record contains a dot of this node that the row lacks; an epoch
  *                     is reserved now and used by the next put
  *     damaged         the row was unreadable and was replaced by a peer's record
@@ -40,6 +41,7 @@ import {
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import {
   isSimpleOverwrite,
+  type Overwrite,
   overwriteOf,
   type ValueWrite,
 } from "../../model/causality/simple-overwrite.ts";
@@ -84,11 +86,8 @@ import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
-  onStored(now: Instant, to: NodeId, id: number, result: ReplicaWriteResult): void;
+  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
 }
-
-/** `conflict` is a durable overwrite whose row has kept other live dots beside it. */
-export type ReplicaWriteResult = DiskWriteResult | "conflict";
 
 export interface ReplicaDeps {
   readonly identity: ActorId;
@@ -102,6 +101,8 @@ export interface ReplicaDeps {
   readonly recordBytesMax: number;
   /** Whether the partition may lack rows with unknown keys, which its engine has lost. */
   readonly hasLostKeys: (partition: number) => boolean;
+  /** Returns the changes of a row that this node has proposed, and not stored yet. */
+  readonly proposed?: (key: Key) => readonly RowChange[] | undefined;
   /** Called before a write whose completion is awaited. */
   readonly onAwaited?: (token: number) => void;
   /** Called when any write completes as `full`, before its waiter learns that. */
@@ -133,11 +134,12 @@ interface EncodedRecord {
 interface Waiter {
   readonly to: NodeId;
   readonly id: number;
-  readonly hasConflict?: true;
-  /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
+  readonly vote?: { onDurable(): void } | undefined;
+  /** The stamp of a write from a peer, or of a proposal. See `JournalEntry.stamp`. */
   readonly stamp?: number;
 }
 
+const NO_ACTOR: ActorId = { high: -1, low: -1 };
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
 
 /** A write that is not durable yet, with its waiter and the unpersisted dot that it contains. */
@@ -170,6 +172,7 @@ export class Replica {
   readonly #acknowledger: Acknowledger;
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
+  readonly #proposed: ReplicaDeps["proposed"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
   readonly #onAwaited: ReplicaDeps["onAwaited"];
@@ -205,6 +208,7 @@ export class Replica {
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
+    this.#proposed = deps.proposed;
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
     this.#onAwaited = deps.onAwaited;
@@ -284,7 +288,15 @@ export class Replica {
       return this.#startEpoch(key, "context-ahead");
     }
     if (own.epoch <= this.#epochs.bootFloor) return this.#startEpoch(key, "boot-floor");
+    if (this.#epochs.isRetired(own.epoch)) return this.#startEpoch(key, "unknown-fate");
     return { epoch: own.epoch, n: own.n + 1 };
+  }
+
+  /** Ends the epochs of dots that other replicas may have, although the local rows lack them. */
+  retireDots(changes: readonly RowChange[]): void {
+    for (const { delta, isMinted } of changes) {
+      if (isMinted) this.#epochs.retire(highestDotOf(delta.context, this.#identity)!.epoch);
+    }
   }
 
   /** Returns whether a full disk has left too many dots unpersisted to assign one for this key. */
@@ -293,59 +305,44 @@ export class Replica {
   }
 
   /**
-   * Stores a write that this node coordinates, and notifies the waiter once it is durable. Returns
-   * the encoded delta for the other replicas. If the delta is the whole new record, the result is a
-   * view of the stored row, so it is encoded only once.
+   * Does the work of `load` and `nextDot` for a put without a context, on the encoded row. Returns
+   * the new row, unless the old one has several values or the epoch of its last dot has ended.
    */
-  storeLocal(rowId: RowId, row: Row, delta: CausalRecord, waiter: Waiter): Uint8Array {
-    const joined = row.record.join(delta);
-    const dot = highestDotOf(delta.context, this.#identity);
-    assert(dot !== undefined, "a locally coordinated write has no dot of this node");
-    // The new dot uses the reserved epoch or a later one, so the reservation is cleared.
-    const bytes = encodeRow(0, joined);
-    const record = recordBytesOf(bytes);
-    const encoded = joined === delta ? record : encodeRecord(delta);
-    this.#persistMinted(
-      rowId,
-      bytes,
-      waiter,
-      dot,
-      this.#entryOf(rowId, record, OWN_STAMP, encoded),
-    );
-    return encoded;
-  }
-
-  /**
-   * Does the work of `load`, `nextDot` and `storeLocal` for a put without a context, on the encoded
-   * row. Returns undefined, and stores nothing, unless the row has one value and the node can
-   * continue in the epoch of its last dot.
-   */
-  overwrite(rowId: RowId, put: ValueWrite, waiter: Waiter): Uint8Array | undefined {
+  planOverwrite(rowId: RowId, put: ValueWrite): Overwrite | undefined {
     const { partition, key } = rowId;
     if (this.#unpersisted.isFull || this.#unpersisted.get(key) !== undefined) return undefined;
     const row = this.#read(partition, key);
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
     if (next === undefined || next.epoch <= this.#epochs.bootFloor) return undefined;
-    const { bytes, epoch, n } = next;
+    return this.#epochs.isRetired(next.epoch) ? undefined : next;
+  }
+
+  /** Like `storeRows`, without decoding. Returns false if the new row would need a merge. */
+  storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: Waiter): boolean {
+    const { bytes, epoch, n } = overwrite;
     const { high, low } = this.#identity;
-    this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
     const record = recordBytesOf(bytes);
-    const entry = this.#entryOf(rowId, record, OWN_STAMP);
-    this.#persistMinted(rowId, bytes, waiter, { epoch, n }, entry);
-    return record;
+    if (!this.#replacesRow(rowId, record, NO_ACTOR)) return false;
+    this.#effects.emit({ kind: "dot-minted", key: rowId.key, high, low, epoch, n });
+    const entry = this.#entryOf(rowId, record, waiter.stamp ?? OWN_STAMP);
+    const dot = { epoch, n };
+    this.wasRejected = !this.#persist(rowId, bytes, waiter, dot, entry);
+    this.#unpersisted.onWritten(rowId.key, dot, !this.wasRejected);
+    return true;
   }
 
   /**
    * Merges an encoded delta from another coordinator. In the common case the delta simply replaces
-   * the row, and nothing is decoded. With `isOverwrite`, the waiter learns of a conflict.
+   * the row, and nothing is decoded. With `isOverwrite`, a delta that would leave other live dots
+   * beside its own is a conflict, and is not stored.
    */
   receive(
     rowId: RowId,
     delta: Uint8Array,
     waiter: Waiter,
     isOverwrite = false,
-  ): RejectReason | "malformed" | undefined {
+  ): RejectReason | "malformed" | "conflict" | undefined {
     if (this.#replacesRow(rowId, delta)) {
       const entry = this.#entryOf(rowId, delta, waiter.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
@@ -353,8 +350,8 @@ export class Replica {
     }
     const record = decodeRecord(delta);
     if (record === undefined) return "malformed";
-    const hasConflict = isOverwrite && this.#keepsOtherDots(rowId, record);
-    return this.apply(rowId, record, hasConflict ? { ...waiter, hasConflict } : waiter);
+    if (isOverwrite && this.#keepsOtherDots(rowId, record)) return "conflict";
+    return this.apply(rowId, record, waiter);
   }
 
   /**
@@ -383,15 +380,18 @@ export class Replica {
     partition: number,
     changes: readonly RowChange[],
     waiter: Waiter,
+    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason {
     const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    const deltas = changes.map(({ key, delta, base }, at) => {
-      const { row, isReplaced } = merged[at]!;
-      if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
-      return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
-    });
-    this.#persistRows(partition, merged, waiter, deltas, OWN_STAMP);
+    const deltas =
+      encoded ??
+      changes.map(({ key, delta, base }, at) => {
+        const { row, isReplaced } = merged[at]!;
+        if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
+        return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
+      });
+    this.#persistRows(partition, merged, waiter, deltas, waiter.stamp ?? OWN_STAMP);
     return deltas;
   }
 
@@ -501,6 +501,10 @@ export class Replica {
   repair(rowId: RowId, incoming: EncodedRecord, isTransfer = false): boolean {
     const loaded = this.load(rowId.partition, rowId.key);
     const row = loaded === DAMAGED ? EMPTY_ROW : loaded;
+    // A proposal that a peer has stored is about to be stored here too, with all of its rows.
+    const proposed = loaded === DAMAGED ? undefined : this.#proposed?.(rowId.key);
+    const expected = proposed?.reduce((record, { delta }) => record.join(delta), row.record);
+    if (expected?.absorbs(incoming.record)) return true;
     const reserved =
       loaded === DAMAGED
         ? this.#startEpoch(rowId.key, "damaged")?.epoch
@@ -591,8 +595,8 @@ export class Replica {
       for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
     }
     if (waiter === undefined) return;
-    const isConflict = waiter.hasConflict === true && result === "durable";
-    this.#acknowledger.onStored(now, waiter.to, waiter.id, isConflict ? "conflict" : result);
+    if (result === "durable") waiter.vote?.onDurable();
+    this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
   };
 
   #mergeRows(
@@ -646,11 +650,11 @@ export class Replica {
     return { key, before, row, dot, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
-  /** Whether the row would have both the value of an overwrite and other live dots. */
+  /** Whether the row might have both the value of an overwrite and other live dots. */
   #keepsOtherDots({ partition, key }: RowId, delta: CausalRecord): boolean {
     const row = this.load(partition, key);
     const [own] = delta.dots;
-    if (row === DAMAGED || own === undefined) return false;
+    if (row === DAMAGED || own === undefined) return true;
     const { dots } = row.record.join(delta);
     return dots.length > 1 && dots.some((dot) => compareDots(dot, own) === 0);
   }
@@ -697,12 +701,12 @@ export class Replica {
     this.#persist(rowId, encodeRow(reserved, pruned), undefined, undefined);
   }
 
-  #replacesRow({ partition, key }: RowId, delta: Uint8Array): boolean {
+  #replacesRow({ partition, key }: RowId, delta: Uint8Array, own = this.#identity): boolean {
     if (this.#unpersisted.get(key) !== undefined) return false;
     const row = this.#read(partition, key);
     if (row === DAMAGED) return false;
     if (row !== undefined && hasReservation(row)) return false;
-    return isSimpleOverwrite(delta, row, UNRESERVED_HEAD_BYTES, this.#identity);
+    return isSimpleOverwrite(delta, row, UNRESERVED_HEAD_BYTES, own);
   }
 
   /**
@@ -723,16 +727,6 @@ export class Replica {
   #read(partition: number, key: Key): RowRead {
     this.#lastKey = key;
     return (this.#lastRow = this.#get(partition, key));
-  }
-
-  #persistMinted(
-    rowId: RowId,
-    row: Uint8Array,
-    waiter: Waiter,
-    dot: LocalDot,
-    entry: JournaledWrite | undefined,
-  ): void {
-    this.#unpersisted.onWritten(rowId.key, dot, this.#persist(rowId, row, waiter, dot, entry));
   }
 
   /** Returns the journal entry for a record that is about to be stored, if it needs one. */
@@ -787,6 +781,9 @@ export class Replica {
     if (theirs === undefined) return this.#reservedIn(row);
     const own = this.#highestKnown(key, row);
     if (own !== undefined && !isAhead(theirs, own)) return this.#reservedIn(row);
+    const minted = this.#proposed?.(key)?.findLast(({ isMinted }) => isMinted);
+    const proposed = minted && highestDotOf(minted.delta.context, this.#identity);
+    if (proposed !== undefined && !isAhead(theirs, proposed)) return this.#reservedIn(row);
     return this.#startEpoch(key, "replica-ahead")?.epoch;
   }
 

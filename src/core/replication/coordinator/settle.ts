@@ -1,0 +1,136 @@
+/**
+ * Finds out what has become of the earlier requests of a resent write to an available bucket. See
+ * docs/internals/exactly-once.md.
+ *
+ *     ask all holders ──one has stored the write───────────▶ complete it, and return its reply
+ *            ├──all but one have fenced the call───────────▶ run the request, under that ballot
+ *            └──deadline───────────────────────────────────▶ OUTCOME_UNKNOWN
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { ChosenWrite, SettleRequest, SettleResponse } from "../../protocol/messages.ts";
+import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { decodeReply, withReceipt } from "./calls.ts";
+import { roleOfRequest } from "./handover-wait.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type WriteProgress, WriteOperation } from "./write.ts";
+
+/** The time between two rounds grows with the time spent so far. */
+const RETRY = { minMs: 5, ratio: 1 / 2, maxMs: 100 };
+
+export class SettleOperation extends CoordinatorOperation {
+  readonly #term: number = this.env.roles.termOf(roleOfRequest(this.admitted));
+  #ballot = 0;
+  #nextBallot = 1;
+  /** The nodes that have promised the ballot. */
+  readonly #fenced: Set<NodeId> = new Set();
+  #askedAt: Instant | undefined = undefined;
+  /** An earlier request of the call that this node is running. */
+  #earlier: { readonly hasResponded: boolean } | undefined = undefined;
+  #chosen: WriteProgress["sent"] = undefined;
+
+  start(now: Instant): void {
+    this.admitted.timer.begin(now, "replicas");
+    this.onDeadline(now);
+  }
+
+  onDeadline(now: Instant): void {
+    const { env, admitted } = this;
+    const { request, rowId, deadlineAt, writeReplicas } = admitted;
+    if (now >= deadlineAt) return this.expire(now);
+    const delayMs = RETRY.minMs + (now - (this.#askedAt ?? now)) * RETRY.ratio;
+    env.deadlines.set(this.deadline, Math.min(deadlineAt, now + Math.min(delayMs, RETRY.maxMs)));
+    if (this.#askedAt === undefined && this.#earlier?.hasResponded !== false) {
+      this.#earlier = env.earlierRequestOf(now, admitted.id, request.call!);
+    }
+    if (this.#earlier !== undefined) return;
+    const own = env.votes.lookUp(rowId.partition, request.call!);
+    if (typeof own === "object") return this.#complete(now, own);
+    this.#askedAt ??= now;
+    if (this.#nextBallot > this.#ballot) {
+      this.#ballot = Math.max(this.#nextBallot, env.votes.promised(request.call!) + 1);
+      this.#fenced.clear();
+    }
+    for (const node of writeReplicas) {
+      if (node === env.self || this.#fenced.has(node) || !env.liveness.isConnected(node)) continue;
+      env.effects.send(node, this.#request);
+    }
+    this.#proceed(now);
+  }
+
+  onResponse(now: Instant, from: NodeId, response: SettleResponse): void {
+    if (now >= this.admitted.deadlineAt) return this.expire(now);
+    this.#count(now, from, response);
+    if (!this.hasResponded) this.#proceed(now);
+  }
+
+  expire(now: Instant): void {
+    const detail = "the response was lost, and too few replicas can tell whether the write has run";
+    this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed: this.admitted.writeNeeded }));
+  }
+
+  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
+    const sent = this.#chosen;
+    return sent && new WriteOperation(this.env, admitted, { sent, hasCommitted: false });
+  }
+
+  onLost(): void {}
+
+  protected abandonPending(): void {}
+
+  get #request(): SettleRequest {
+    const { id, epoch, rowId, request } = this.admitted;
+    const { partition } = rowId;
+    const call = request.call!;
+    return { kind: "settle-request", id, partition, epoch, call, ballot: this.#ballot };
+  }
+
+  #count(now: Instant, from: NodeId, { write, isFenced, promised }: SettleResponse): void {
+    if (write !== undefined) this.#complete(now, write);
+    else if (!isFenced) this.#nextBallot = Math.max(this.#nextBallot, promised + 1);
+    else if (promised === this.#ballot) this.#fenced.add(from);
+  }
+
+  /** This node promises last, because it may be the only one that can accept an open proposal. */
+  #proceed(now: Instant): void {
+    const { env, admitted } = this;
+    if (this.#fenced.size === 0 || !this.#isEnough(env.self)) return;
+    this.#count(now, env.self, env.votes.settle(now, this.#request));
+    if (this.hasResponded || !this.#isEnough(undefined)) return;
+    if (this.#term !== env.roles.termOf(roleOfRequest(admitted))) {
+      return env.restart(now, admitted.id);
+    }
+    const changes = { runsHere: true, skipsHandover: true, skipsStall: true };
+    env.restart(now, admitted.id, { ...changes, ballot: this.#ballot });
+  }
+
+  /** Any two owners can choose a proposal. During a move, those are old or new ones. */
+  #isEnough(expected: NodeId | undefined): boolean {
+    const { owners, coOwners } = this.env.layout().holders(this.admitted.rowId.partition);
+    const isMissing = (node: NodeId): boolean => node !== expected && !this.#fenced.has(node);
+    return [owners, coOwners].every((nodes) => nodes.filter(isMissing).length < 2);
+  }
+
+  #complete(now: Instant, { reply, replicas, rows }: ChosenWrite): void {
+    const outcome = decodeReply(reply);
+    if (rows.length > 0) {
+      const onQuorum = (receipt: CoreReceipt): Outcome => {
+        if (outcome.kind === "failed") return outcome;
+        return withReceipt(outcome, { ...receipt, coordinator: outcome.receipt.coordinator });
+      };
+      this.#chosen = {
+        commit: { kind: "commit", changes: [], onQuorum },
+        rows: rows.map(({ key, delta }) => ({ key, delta: Uint8Array.from(delta) })),
+      };
+      return this.env.restart(now, this.admitted.id);
+    }
+    if (outcome.kind === "failed" || replicas === 0) return this.#finish(now, outcome);
+    const receipt = { ...outcome.receipt, answered: replicas, stored: replicas };
+    this.#finish(now, withReceipt(outcome, receipt));
+  }
+
+  #finish(now: Instant, outcome: Outcome): void {
+    this.respond(now, outcome);
+    this.close(now);
+  }
+}

@@ -1,0 +1,244 @@
+/**
+ * What a replica remembers of the proposals of available buckets: its votes, and the calls that it
+ * has fenced. Each call is one instance of Paxos, in which two votes choose a proposal, and all
+ * replicas but one must promise a ballot. See docs/internals/exactly-once.md.
+ *
+ *     payload of a vote     │ state u8 │ replicas u32 │ reply blob │ keys … │
+ *
+ * All of this is in memory. A replica therefore has a floor, which is the time since which it has
+ * forgotten nothing. It takes no part in calls from before that time.
+ */
+import { ByteReader, type ByteWriter, varintBytes } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { WallTime } from "../../base/wall-time.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { CallId } from "../../protocol/call-id.ts";
+import { readKey, writeKey } from "../../protocol/key-codec.ts";
+import type {
+  ChosenWrite,
+  RowDelta,
+  SettleRequest,
+  SettleResponse,
+} from "../../protocol/messages.ts";
+import { type ReplyStore, RETENTION_MS, VOTES } from "../../protocol/reply-store.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
+import { DAMAGED, type RowRead } from "../../storage/engine.ts";
+
+/** How far the time in a call ID may be ahead of a replica that votes for the call. */
+export const LEAD_MS = 200;
+const FENCES_MAX = 50_000;
+/** The number of each coordinator's latest proposals whose answers are remembered. */
+const ANSWERS = 4_096;
+/** Proposal numbers that are further apart come from different boots. */
+const SAME_BOOT = 2 ** 24;
+
+const [OPEN, RETRACTED, DURABLE, COMPLETE] = [0, 1, 2, 3];
+const STATE_BYTES = 5;
+
+/** A vote in the reply store, whose state changes in place. */
+export class Vote {
+  readonly #writer: ByteWriter;
+  readonly #at: number;
+
+  constructor(writer: ByteWriter) {
+    this.#writer = writer;
+    this.#at = writer.length;
+    writer.u8(OPEN);
+    writer.u32(0);
+  }
+
+  /** Only for a vote that nobody has seen, or that of a coordinator whom all others refuse. */
+  retract(): void {
+    this.#writer.bytes[this.#at] = RETRACTED;
+  }
+
+  onDurable(): void {
+    this.#writer.bytes[this.#at] ||= DURABLE;
+  }
+
+  /** Records the bitmask of the replicas with which the write has reached its quorum. */
+  onQuorum(replicas: number): void {
+    this.#writer.bytes[this.#at] = COMPLETE;
+    this.#writer.patchU32(this.#at + 1, replicas);
+  }
+}
+
+/** The promise to vote for no proposal of a call with a lower ballot. */
+interface Fence extends Pick<SettleRequest, "id" | "ballot"> {
+  readonly at: Instant;
+}
+
+export interface VotesDeps {
+  readonly self: NodeId;
+  readonly config: { readonly recordBytesMax: number };
+  readonly replies: ReplyStore;
+  readonly wall: WallTime;
+  readonly layout: () => Layout;
+  readonly recordBytes: (partition: number, key: Key) => RowRead;
+}
+
+export class Votes implements Subsystem {
+  readonly #deps: VotesDeps;
+  /** By the nonce of the call, oldest first. */
+  readonly #fences: Map<number, Fence> = new Map();
+  /** The numbers of each coordinator's proposals, which are negated if they were refused. */
+  readonly #answers: Map<NodeId, Float64Array> = new Map();
+  #floorAt: Instant = Infinity;
+  /** The floor, if no write from before it exists. */
+  #emptyAt: Instant | undefined = undefined;
+  /** The floors of the partitions that this node has received since it started. */
+  readonly #ownedSince: (Instant | undefined)[] = [];
+  /** How often each partition has lost rows. The rows of an earlier vote may lack its write. */
+  readonly #losses: (number | undefined)[] = [];
+
+  constructor(deps: VotesDeps) {
+    this.#deps = deps;
+  }
+
+  start(now: Instant): void {
+    this.#floorAt = now;
+  }
+
+  /** Until a move has ended, the old owners may still vote without the new one. */
+  onLayout(now: Instant, layout: Layout, before: Layout): void {
+    const { self } = this.#deps;
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (layout.epochOf(partition) === before.epochOf(partition)) continue;
+      const { owners, coOwners } = before.holders(partition);
+      const hasStayed = owners.includes(self) && (coOwners.length === 0 || coOwners.includes(self));
+      const isResized = owners.length !== layout.holders(partition).owners.length;
+      if (!hasStayed || isResized) this.#ownedSince[partition] = now;
+      if (!layout.isHolder(self, partition)) this.onRowLost(partition);
+    }
+  }
+
+  /** Reports that this node has started empty, and has found its peers empty too. */
+  onEmptyCluster(): void {
+    this.#emptyAt = this.#floorAt;
+  }
+
+  onRowLost(partition: number): void {
+    this.#losses[partition] = (this.#losses[partition] ?? 0) + 1;
+  }
+
+  /** The time to which call IDs are compared. The nodes agree on it more closely than on clocks. */
+  timeAt(at: Instant): number {
+    const { agreedOrigin, ownOrigin } = this.#deps.wall;
+    return Math.floor(at + (agreedOrigin ?? ownOrigin ?? 0));
+  }
+
+  floorMs(partition: number): number {
+    return this.timeAt(Math.max(this.#floorAt, this.#ownedSince[partition] ?? -Infinity));
+  }
+
+  /** Returns the ballot below which this node votes for no proposal of the call. */
+  promised({ nonce }: CallId): number {
+    return this.#fences.size === 0 ? 0 : (this.#fences.get(nonce)?.ballot ?? 0);
+  }
+
+  /** Returns why this node must not vote for a proposal of the call. */
+  check(
+    now: Instant,
+    partition: number,
+    call: CallId,
+    ballot: number,
+  ): "early" | "fenced" | undefined {
+    if (call.timeMs > this.timeAt(now) + LEAD_MS) return "early";
+    const isFenced = ballot < this.promised(call) || call.timeMs < this.floorMs(partition);
+    return isFenced ? "fenced" : undefined;
+  }
+
+  add(
+    now: Instant,
+    partition: number,
+    call: CallId,
+    reply: Uint8Array,
+    rows: readonly RowDelta[],
+  ): Vote {
+    let bytes = STATE_BYTES + varintBytes(reply.length) + reply.length;
+    for (const { key } of rows) bytes += varintBytes(key.length) + key.length;
+    const losses = this.#losses[partition] ?? 0;
+    const writer = this.#deps.replies.add(now, VOTES, call, losses, bytes);
+    const vote = new Vote(writer);
+    writer.blob(reply);
+    for (const { key } of rows) writeKey(writer, key);
+    return vote;
+  }
+
+  /** A proposal that arrives twice must not get another answer. */
+  answerTo(from: NodeId, number: number): "accepted" | "refused" | "forgotten" | undefined {
+    const answer = this.#answers.get(from)?.[number & (ANSWERS - 1)] ?? 0;
+    const distance = Math.abs(answer) - number;
+    if (distance === 0) return answer > 0 ? "accepted" : "refused";
+    return distance > 0 && distance < SAME_BOOT ? "forgotten" : undefined;
+  }
+
+  onAnswered(from: NodeId, number: number, isAccepted: boolean): void {
+    let answers = this.#answers.get(from);
+    if (answers === undefined) this.#answers.set(from, (answers = new Float64Array(ANSWERS)));
+    answers[number & (ANSWERS - 1)] = isAccepted ? number : -number;
+  }
+
+  /** Returns the chosen write of the call. "absent" means that this node has voted for none. */
+  lookUp(partition: number, call: CallId): ChosenWrite | "absent" | "unknown" {
+    const { replies } = this.#deps;
+    const votes = replies.find(VOTES, call).filter(({ payload }) => payload[0] !== RETRACTED);
+    const last = votes.findLast(({ payload }) => payload[0] !== OPEN);
+    if (last !== undefined) return this.#writeOf(partition, last.token, last.payload) ?? "unknown";
+    const hasPast = this.#floorAt !== this.#emptyAt || this.#ownedSince[partition] !== undefined;
+    const leadMs = hasPast ? LEAD_MS : -1;
+    const isTooOld = call.timeMs <= this.floorMs(partition) + leadMs;
+    return votes.length > 0 || isTooOld || replies.mayHaveForgotten(VOTES, call)
+      ? "unknown"
+      : "absent";
+  }
+
+  /** Fences the call unless this node may have voted for it. */
+  settle(now: Instant, { id, partition, epoch, call, ballot }: SettleRequest): SettleResponse {
+    const layout = this.#deps.layout();
+    const found = partition < layout.partitionCount ? this.lookUp(partition, call) : "unknown";
+    const fence = this.#fences.get(call.nonce);
+    const isFenced =
+      found === "absent" &&
+      epoch === layout.epochOf(partition) &&
+      // A floor replaces the fence after a restart, and covers only calls from the past.
+      call.timeMs < this.timeAt(now) &&
+      (fence === undefined ||
+        ballot > fence.ballot ||
+        (ballot === fence.ballot && id === fence.id));
+    if (isFenced) this.#addFence(call, { id, ballot, at: now });
+    const write = typeof found === "object" ? found : undefined;
+    const promised = found === "absent" ? this.promised(call) : 0;
+    return { kind: "settle-response", id, epoch: layout.epoch, isFenced, promised, write };
+  }
+
+  #addFence({ nonce }: CallId, fence: Fence): void {
+    this.#fences.delete(nonce);
+    this.#fences.set(nonce, fence);
+    for (const [oldest, { at }] of this.#fences) {
+      if (this.#fences.size <= FENCES_MAX && fence.at - at < RETENTION_MS) return;
+      this.#fences.delete(oldest);
+      this.#floorAt = Math.max(this.#floorAt, at);
+    }
+  }
+
+  /** The current rows stand for the deltas, which could resurrect a value after tombstone GC. */
+  #writeOf(partition: number, losses: number, payload: Uint8Array): ChosenWrite | undefined {
+    const reader = new ByteReader(payload);
+    const [state, replicas, reply] = [reader.u8(), reader.u32(), reader.blob()];
+    const rows: RowDelta[] = [];
+    let bytes = reply.length;
+    while (state !== COMPLETE && reader.remaining > 0) {
+      const key = readKey(reader);
+      const record = this.#deps.recordBytes(partition, key);
+      if (record === DAMAGED || losses !== (this.#losses[partition] ?? 0)) return undefined;
+      if (record === undefined) continue;
+      bytes += key.length + record.length;
+      if (bytes > this.#deps.config.recordBytesMax) return undefined;
+      rows.push({ key, delta: Uint8Array.from(record) });
+    }
+    return { reply, replicas, rows };
+  }
+}

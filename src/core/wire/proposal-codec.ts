@@ -1,0 +1,84 @@
+/** The wire format of the terms of a proposal, and of the messages that refuse or settle one. */
+import { type ByteReader, type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import { readCallId, writeCallId } from "../protocol/call-id.ts";
+import { readBytes } from "../protocol/field-codec.ts";
+import {
+  type ChosenWrite,
+  NO_NUMBERS,
+  type ProposalMessage,
+  type ProposalTerms,
+  REFUSALS,
+  type RowDelta,
+} from "../protocol/messages.ts";
+import {
+  blob,
+  bool,
+  key,
+  list,
+  MessageTable,
+  oneOf,
+  optional,
+  partitionIndex as partition,
+  struct,
+  u64,
+  varint,
+} from "./schema.ts";
+
+const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL] = [1, 2, 4];
+const FLAGS_END = 8;
+
+export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined): void {
+  if (terms === undefined) return writer.u8(0);
+  const { isOverwrite, call, number, after } = terms;
+  writer.u8(IS_PROPOSAL | (isOverwrite ? IS_OVERWRITE : 0) | (call === undefined ? 0 : HAS_CALL));
+  writer.u48(number);
+  writer.varint(after.length);
+  for (let i = 0; i < after.length; i++) writer.u48(after[i]!);
+  if (call === undefined) return;
+  writeCallId(writer, call);
+  writer.varint(terms.ballot);
+  writer.blob(terms.reply);
+}
+
+export function readTerms(reader: ByteReader): ProposalTerms | undefined {
+  const flags = reader.u8();
+  if (flags === 0) return undefined;
+  if (flags >= FLAGS_END || (flags & IS_PROPOSAL) === 0) reader.fail();
+  const hasCall = (flags & HAS_CALL) !== 0;
+  return {
+    number: reader.u48(),
+    after: readNumbers(reader),
+    isOverwrite: (flags & IS_OVERWRITE) !== 0,
+    call: hasCall ? readCallId(reader) : undefined,
+    ballot: hasCall ? reader.varint() : 0,
+    reply: hasCall ? readBytes(reader) : EMPTY_BYTES,
+  };
+}
+
+function readNumbers(reader: ByteReader): readonly number[] {
+  const count = reader.varint();
+  if (count === 0) return NO_NUMBERS;
+  const numbers: number[] = [];
+  while (numbers.length < count && !reader.failed) numbers.push(reader.u48());
+  return numbers;
+}
+
+const rows = list(varint, struct<RowDelta>({ key, delta: blob }));
+const head = { id: u64, epoch: varint };
+
+export const PROPOSAL_MESSAGES: MessageTable<ProposalMessage> = new MessageTable<ProposalMessage>({
+  "proposal-refused": { code: 1, fields: { ...head, refusal: oneOf(REFUSALS) } },
+  "settle-request": {
+    code: 2,
+    fields: { ...head, partition, call: { write: writeCallId, read: readCallId }, ballot: varint },
+  },
+  "settle-response": {
+    code: 3,
+    fields: {
+      ...head,
+      isFenced: bool,
+      promised: varint,
+      write: optional(struct<ChosenWrite>({ reply: blob, replicas: varint, rows })),
+    },
+  },
+});
