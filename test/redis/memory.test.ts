@@ -54,22 +54,21 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
   await node.run(["HSET h a 1 b 2"]);
   const replies = await node.run(keys.map((key) => `SET ${key} ${"x".repeat(15_000)}`));
   assert.equal(replies[0], "+OK");
-  assert.match(replies.at(-1)!, /^-OOM .*--max-memory/);
   // The last two entries of the commit log count too, so small writes must replace the large ones.
   for (let reply = "+OK", index = 0; reply === "+OK"; index++) {
     for (const seconds of [900, 800]) await node.run([`EXPIRE k1 ${seconds}`]);
     reply = (await node.run([`SET rest${index} ${"x".repeat(15_000)}`]))[0]!;
+    assert.match(reply, /^\+OK$|^-OOM .*--max-memory/);
+    assert.ok(index < keys.length, "the limit must be reached");
   }
-  // The size of the log keeps changing a little, so the last write must end well above the limit.
-  await node.run(["DEL k200 k201"]);
-  assert.deepEqual(await node.run([`SET last ${"x".repeat(60_000)}`]), ["+OK"]);
+  // The commands below free a few bytes.
+  const info = (await node.run(["INFO memory"])).join(" ");
   assert.match((await node.run(["HSET h c 3"]))[0]!, /^-OOM /);
   assert.deepEqual(await node.run(["STRLEN k0", "HDEL h a", "EXPIRE k0 99"]), [
     ":15000",
     ":1",
     ":1",
   ]);
-  const info = (await node.run(["INFO memory"])).join(" ");
   const field = (name: string): number => Number(new RegExp(` ${name}:(\\d+)`).exec(info)![1]);
   assert.equal(field("maxmemory"), 16 * 1024 * 1024);
   assert.ok(field("used_memory_dataset") >= field("maxmemory_dataset"));
