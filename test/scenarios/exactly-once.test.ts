@@ -146,7 +146,13 @@ const BUGS = {
   overwrite: {
     blindResend: () => patchMethod(Coordinator.prototype, "mustSettle", () => () => false),
     missingFence: () => patchMethod(Votes.prototype, "check", () => () => undefined),
-    lostFence: () => patchMethod(Votes.prototype, "floorMs", () => () => 0),
+    lostFence: () => {
+      const undos = [
+        patchMethod(Votes.prototype, "floorMs", () => () => 0),
+        patchMethod(Votes.prototype, "formerOwners", () => () => []),
+      ];
+      return () => undos.forEach((undo) => undo());
+    },
   },
 };
 
@@ -415,4 +421,24 @@ testModes("a resent call has a known outcome after its bucket has changed its mo
   sim.runFor(1_000);
   assert.equal(deleteAs(cluster, { ...call, isResent: true }), true);
   assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "MODE_MISMATCH");
+});
+
+testModes("a call from before a move is settled, also if most replicas are new", (mode) => {
+  for (const hasRun of [false, true]) {
+    const cluster = started(mode, { nodes: 7, members: 3 });
+    const { sim, client } = cluster;
+    const calls = Array.from({ length: 30 }, (_, at) => {
+      const [name, call] = [`k${at}`, { ...newCall(cluster), nonce: 1e9 + at }];
+      const own = { ...cluster, key: client.keyOf(name) };
+      if (hasRun) assert.equal(deleteAs(own, { ...call, isResent: true }), false);
+      client.run({ ...INCREMENT, key: name }, "n1");
+      return { own, call };
+    });
+    sim.changeMembers(sim.nodes, "n1", () => {});
+    const isDone = (): boolean => sim.layout.change === undefined && sim.members.length === 7;
+    assert.ok(sim.runUntil(isDone, { within: 30_000 }));
+    sim.runFor(100);
+    const replies = calls.map(({ own, call }) => deleteAs(own, { ...call, isResent: true }));
+    assert.deepEqual(new Set(replies), new Set([!hasRun]));
+  }
 });

@@ -172,6 +172,8 @@ export interface SettleResponse {
   /** The replica has not voted for the call, and has promised the ballot of the request. */
   readonly isFenced: boolean;
   readonly promised: number;
+  /** The fence counts only if all but one of these nodes have set one too. */
+  readonly formerOwners: readonly NodeId[];
   readonly write: ChosenWrite | undefined;
 }
 

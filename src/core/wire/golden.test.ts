@@ -95,7 +95,7 @@ const WITH_CALL: messages.ProposalTerms = {
   ballot: 300,
   reply: Uint8Array.of(1, 2),
 };
-const SETTLE_RESPONSE = { kind: "settle-response", id: 7, epoch: 300 } as const;
+const SETTLE_RESPONSE = { kind: "settle-response", id: 7, epoch: 300, formerOwners: [] } as const;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
   epoch: 300,

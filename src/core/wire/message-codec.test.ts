@@ -192,6 +192,7 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
       epoch: integer,
       isFenced: fc.boolean(),
       promised: integer,
+      formerOwners: fc.subarray([nodeId("n1"), nodeId("n2")]),
       write: fc.option(plain({ reply: bytes, replicas: u32, rows }), { nil: undefined }),
     }),
   ),

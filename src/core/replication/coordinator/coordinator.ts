@@ -487,12 +487,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   onProposalMessage(now: Instant, from: NodeId, message: ProposalRefused | SettleResponse): void {
-    const operation = this.#operationOf(now, from, message.id);
-    const replica = operation?.admitted.writeReplicas.indexOf(from) ?? -1;
-    if (replica < 0) return;
+    const operation = this.#operation(now, message.id);
+    if (operation === undefined) return this.#dropLateReply(from);
+    const replica = operation.admitted.writeReplicas.indexOf(from);
     if (message.kind === "settle-response") {
       if (operation instanceof SettleOperation) operation.onResponse(now, from, message);
-    } else if (operation instanceof WriteOperation) {
+    } else if (operation instanceof WriteOperation && replica >= 0) {
       if (message.refusal === "deposed") {
         this.roles.onDeposed(roleOfRequest(operation.admitted), from);
       }

@@ -24,6 +24,8 @@ export class SettleOperation extends CoordinatorOperation {
   #nextBallot = 1;
   /** The nodes that have promised the ballot. */
   readonly #fenced: Set<NodeId> = new Set();
+  /** The former owners that each node has named. They are asked too. */
+  readonly #formerOwners: Map<NodeId, readonly NodeId[]> = new Map();
   #askedAt: Instant | undefined = undefined;
   /** An earlier request of the call that this node is running. */
   #earlier: { readonly hasResponded: boolean } | undefined = undefined;
@@ -51,7 +53,8 @@ export class SettleOperation extends CoordinatorOperation {
       this.#ballot = Math.max(this.#nextBallot, env.votes.promised(request.call!) + 1);
       this.#fenced.clear();
     }
-    for (const node of writeReplicas) {
+    this.#formerOwners.set(env.self, env.votes.formerOwners(rowId.partition, request.call!.timeMs));
+    for (const node of new Set([writeReplicas, ...this.#formerOwners.values()].flat())) {
       if (node === env.self || this.#fenced.has(node) || !env.liveness.isConnected(node)) continue;
       env.effects.send(node, this.#request);
     }
@@ -85,7 +88,9 @@ export class SettleOperation extends CoordinatorOperation {
     return { kind: "settle-request", id, partition, epoch, call, ballot: this.#ballot };
   }
 
-  #count(now: Instant, from: NodeId, { write, isFenced, promised }: SettleResponse): void {
+  #count(now: Instant, from: NodeId, response: SettleResponse): void {
+    const { write, isFenced, promised, formerOwners } = response;
+    if (isFenced || !this.#fenced.has(from)) this.#formerOwners.set(from, formerOwners);
     if (write !== undefined) this.#complete(now, write);
     else if (!isFenced) this.#nextBallot = Math.max(this.#nextBallot, promised + 1);
     else if (promised === this.#ballot) this.#fenced.add(from);
@@ -107,8 +112,11 @@ export class SettleOperation extends CoordinatorOperation {
   /** Any two owners can choose a proposal. During a move, those are old or new ones. */
   #isEnough(expected: NodeId | undefined): boolean {
     const { owners, coOwners } = this.env.layout().holders(this.admitted.rowId.partition);
-    const isMissing = (node: NodeId): boolean => node !== expected && !this.#fenced.has(node);
-    return [owners, coOwners].every((nodes) => nodes.filter(isMissing).length < 2);
+    const hasFenced = (node: NodeId): boolean => node === expected || this.#fenced.has(node);
+    const counts = (node: NodeId): boolean => {
+      return hasFenced(node) && allButOne(this.#formerOwners.get(node)!, hasFenced);
+    };
+    return allButOne(owners, counts) && allButOne(coOwners, counts);
   }
 
   #complete(now: Instant, { reply, replicas, rows }: ChosenWrite): void {
@@ -133,4 +141,8 @@ export class SettleOperation extends CoordinatorOperation {
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+function allButOne(nodes: readonly NodeId[], test: (node: NodeId) => boolean): boolean {
+  return nodes.filter(test).length >= nodes.length - 1;
 }

@@ -28,6 +28,8 @@ import { DAMAGED, type RowRead } from "../../storage/engine.ts";
 
 /** How far the time in a call ID may be ahead of a replica that votes for the call. */
 export const LEAD_MS = 200;
+/** An owner first holds its partition for one epoch, so a layout this much newer hides none. */
+const EPOCH_STEP_MAX = 2;
 const FENCES_MAX = 50_000;
 /** The number of each coordinator's latest proposals whose answers are remembered. */
 const ANSWERS = 4_096;
@@ -70,6 +72,12 @@ interface Fence extends Pick<SettleRequest, "id" | "ballot"> {
   readonly at: Instant;
 }
 
+/** The nodes that could choose a proposal without this one, until a change of the layout. */
+interface FormerOwners {
+  readonly nodes: readonly NodeId[];
+  readonly until: Instant;
+}
+
 export interface VotesDeps {
   readonly self: NodeId;
   readonly config: { readonly recordBytesMax: number };
@@ -88,8 +96,10 @@ export class Votes implements Subsystem {
   #floorAt: Instant = Infinity;
   /** The floor, if no write from before it exists. */
   #emptyAt: Instant | undefined = undefined;
-  /** The floors of the partitions that this node has received since it started. */
-  readonly #ownedSince: (Instant | undefined)[] = [];
+  /** By partition, oldest first. */
+  readonly #formerOwners: (FormerOwners[] | undefined)[] = [];
+  /** The time since which all former owners of each partition are known. */
+  readonly #knownSince: (Instant | undefined)[] = [];
   /** How often each partition has lost rows. The rows of an earlier vote may lack its write. */
   readonly #losses: (number | undefined)[] = [];
 
@@ -106,11 +116,17 @@ export class Votes implements Subsystem {
     const { self } = this.#deps;
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (layout.epochOf(partition) === before.epochOf(partition)) continue;
-      const { owners, coOwners } = before.holders(partition);
+      const { owners, coOwners, all } = before.holders(partition);
       const hasStayed = owners.includes(self) && (coOwners.length === 0 || coOwners.includes(self));
       const isResized = owners.length !== layout.holders(partition).owners.length;
-      if (!hasStayed || isResized) this.#ownedSince[partition] = now;
       if (!layout.isHolder(self, partition)) this.onRowLost(partition);
+      if (hasStayed && !isResized) continue;
+      const former = (this.#formerOwners[partition] ??= []);
+      const hasSkipped = layout.epochOf(partition) > before.epoch + EPOCH_STEP_MAX;
+      former.push({ nodes: all, until: now });
+      while (former.length > 0 && (hasSkipped || now - former[0]!.until > RETENTION_MS)) {
+        this.#knownSince[partition] = former.shift()!.until;
+      }
     }
   }
 
@@ -130,7 +146,14 @@ export class Votes implements Subsystem {
   }
 
   floorMs(partition: number): number {
-    return this.timeAt(Math.max(this.#floorAt, this.#ownedSince[partition] ?? -Infinity));
+    return this.timeAt(Math.max(this.#floorAt, this.#knownSince[partition] ?? -Infinity));
+  }
+
+  /** Returns the nodes that may have chosen or fenced a call of that time without this one. */
+  formerOwners(partition: number, timeMs: number): readonly NodeId[] {
+    const former = this.#formerOwners[partition] ?? [];
+    const later = former.filter(({ until }) => timeMs <= this.timeAt(until) + LEAD_MS);
+    return [...new Set(later.flatMap(({ nodes }) => nodes))];
   }
 
   /** Returns the ballot below which this node votes for no proposal of the call. */
@@ -146,6 +169,9 @@ export class Votes implements Subsystem {
     ballot: number,
   ): "early" | "fenced" | undefined {
     if (call.timeMs > this.timeAt(now) + LEAD_MS) return "early";
+    // Only a higher ballot has asked the former owners for their fences.
+    const movedAt = ballot === 0 ? this.#formerOwners[partition]?.at(-1)?.until : undefined;
+    if (movedAt !== undefined && call.timeMs < this.timeAt(movedAt)) return "fenced";
     const isFenced = ballot < this.promised(call) || call.timeMs < this.floorMs(partition);
     return isFenced ? "fenced" : undefined;
   }
@@ -187,7 +213,7 @@ export class Votes implements Subsystem {
     const votes = replies.find(VOTES, call).filter(({ payload }) => payload[0] !== RETRACTED);
     const last = votes.findLast(({ payload }) => payload[0] !== OPEN);
     if (last !== undefined) return this.#writeOf(partition, last.token, last.payload) ?? "unknown";
-    const hasPast = this.#floorAt !== this.#emptyAt || this.#ownedSince[partition] !== undefined;
+    const hasPast = this.#floorAt !== this.#emptyAt || this.#knownSince[partition] !== undefined;
     const leadMs = hasPast ? LEAD_MS : -1;
     const isTooOld = call.timeMs <= this.floorMs(partition) + leadMs;
     return votes.length > 0 || isTooOld || replies.mayHaveForgotten(VOTES, call)
@@ -211,7 +237,16 @@ export class Votes implements Subsystem {
     if (isFenced) this.#addFence(call, { id, ballot, at: now });
     const write = typeof found === "object" ? found : undefined;
     const promised = found === "absent" ? this.promised(call) : 0;
-    return { kind: "settle-response", id, epoch: layout.epoch, isFenced, promised, write };
+    const formerOwners = this.formerOwners(partition, call.timeMs);
+    return {
+      kind: "settle-response",
+      id,
+      epoch: layout.epoch,
+      isFenced,
+      promised,
+      formerOwners,
+      write,
+    };
   }
 
   #addFence({ nonce }: CallId, fence: Fence): void {
