@@ -10,7 +10,6 @@ import {
 } from "#src/core/protocol/atomic-batch.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
-import { isRetryable } from "#src/core/retry/retries.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
@@ -240,12 +239,4 @@ test("atomic batch: one invalid item rejects the whole batch", () => {
   }
   for (const name of "abc") assert.deepEqual(valuesAt(cluster, name), [[], ["old"]]);
   cluster.finish();
-});
-
-test("atomic batch: an unknown outcome is retried only if every item is a delete with a context", () => {
-  const mayRetry = (request: ClientRequest): boolean => isRetryable("OUTCOME_UNKNOWN", request);
-  const context = bytesOf("context");
-  assert.ok(mayRetry(batch([remove(ONE, context), remove(TWO, context)])));
-  assert.ok(!mayRetry(batch([remove(ONE), remove(TWO, context)])));
-  assert.ok(!mayRetry(batch([put(ONE, "x"), remove(TWO, context)])));
 });

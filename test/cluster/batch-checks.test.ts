@@ -22,7 +22,6 @@ import {
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
-import { isRetryable } from "#src/core/retry/retries.ts";
 import { bytesOf, kindOrCode, SmallCluster, textOf } from "../support/small-cluster.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
@@ -195,13 +194,6 @@ test("batch checks: a batch that writes nothing needs only a read quorum", () =>
   assert.equal(kindOrCode(cluster.do("a", batch({ checks: [rangeIs()] }, { w: "all" }))), "result");
   const unread = batch({ checks: [rangeIs()] }, { r: "all" });
   assert.equal(kindOrCode(cluster.do("a", unread)), "QUORUM_NOT_MET");
-});
-
-test("batch checks: after an unknown outcome, a batch with checks is sent again only if it writes nothing", () => {
-  const checks = [{ key: ONE, version: ABSENT_VERSION }];
-  const remove = { ...put(TWO, ""), operation: "delete", context: bytesOf("context") } as const;
-  assert.ok(isRetryable("OUTCOME_UNKNOWN", batch({ checks })));
-  assert.ok(!isRetryable("OUTCOME_UNKNOWN", batch({ checks, items: [remove] })));
 });
 
 test("batch checks: the update that replaces the results of two coordinators reports the conflict", () => {

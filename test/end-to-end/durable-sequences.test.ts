@@ -65,10 +65,10 @@ test("sequences: a node that has just restarted acts on the writes that it misse
     return Object.entries(SEQUENCES).map(([name, each]) => ({ ...each, key: `${name}:${at}` }));
   }).flat();
   const sessions = keys.filter(({ before }) => before.length > 0);
-  /** A write can time out on a busy machine, and its key then has no single correct state. */
+  /** On a busy machine, a key can expire too early, and then has no single correct state. */
   const inDoubt = new Set<string>();
   const write = async (client: Redis, key: string, lines: readonly string[]): Promise<void> => {
-    for (const line of lines) if (!(await isAcknowledged(client, line, key))) inDoubt.add(key);
+    for (const line of lines) await send(client, line, key);
   };
 
   // The first TTL must outlast two more writes of each session, and the stop of a node.
@@ -84,7 +84,7 @@ test("sequences: a node that has just restarted acts on the writes that it misse
   const others = keys.filter(({ before }) => before.length === 0);
   await inParallel(others, ({ key, missed }) => write(first, key, missed));
   const padding = Array.from({ length: HINTS }, (_, at) => `other:${at}`);
-  await inParallel(padding, (key) => isAcknowledged(first, "SET % x", key));
+  await inParallel(padding, (key) => send(first, "SET % x", key));
   await sleep(Math.max(0, expiresAt - Date.now()));
 
   await cluster.start(2);
@@ -106,7 +106,7 @@ test("sequences: a node that has just restarted acts on the writes that it misse
   });
   t.diagnostic(`${checked.length} of ${keys.length} keys were checked`);
   assert.deepEqual(wrong, {});
-  assert.ok(inDoubt.size <= keys.length / 20, `the writes of ${inDoubt.size} keys failed`);
+  assert.ok(inDoubt.size <= keys.length / 20, `${inDoubt.size} keys have expired too early`);
 });
 
 const TIMEOUT_MS = 300;

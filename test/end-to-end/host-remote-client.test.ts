@@ -427,6 +427,17 @@ test("remote client: a failure of a resent write is definite only if it is settl
   }
 });
 
+test("remote client: learns the cluster's time before its first write", async (t) => {
+  const node = await FakeNode.start((_, layout) => layoutResponse(layout));
+  t.after(() => node.stop());
+  for (const hours of [1, -1]) {
+    node.clockOffsetMs = hours * 3_600_000;
+    const client = await RemoteClient.connect([node.address]);
+    await client.close();
+    assert.equal(Math.round((client.wallMs() - Date.now()) / 3_600_000), hours);
+  }
+});
+
 test("remote client: a pause of its own process causes no resend", async () => {
   const requestCounts = [0, 0];
   const { client, stop } = await connectToTwo((index, epoch) => {

@@ -17,6 +17,7 @@ export class FakeNode {
   readonly id: NodeId;
   readonly received: Message[] = [];
   layout: Layout;
+  clockOffsetMs = 0;
   readonly address: string;
   readonly #listener: NodeListener;
   readonly #reply: Reply;
@@ -65,6 +66,7 @@ export class FakeNode {
   #handshake(): HandshakeMessage {
     return {
       ...NODE,
+      clock: { clockMs: Date.now(), agreedMs: Date.now() + this.clockOffsetMs },
       nodeId: this.id,
       layoutEpoch: this.layout.epoch,
       layoutFingerprint: this.layout.fingerprint(),

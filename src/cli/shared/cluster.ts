@@ -77,14 +77,12 @@ async function connectWithDevPeers(
 
 /** All requests of a command share one retry budget. */
 const RETRY_BUDGET = retryBudget();
-/** A command on one key outlasts a failover, but reports an outage at once. */
-const RETRIES = 2;
 
 /** Rejects with a GrammeError if the request fails. */
 export function sendRequest(
   client: RemoteClient,
   request: ClientRequest,
-  options: Pick<AnyOptions, "retries"> = { retries: RETRIES },
+  options: Pick<AnyOptions, "retries"> = {},
 ): Promise<SuccessOutcome> {
   return new Promise((resolve, reject) => {
     const caller = { read: (done: SuccessOutcome) => done, resolve, reject };

@@ -555,7 +555,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   /**
    * Returns the milliseconds until the key expires, `Infinity` if it has no expiry, or undefined if
-   * it does not exist. The result is measured with this process's clock, and is at least 1.
+   * it does not exist. The result is at least 1.
    */
   async ttl(key: K, options?: GetOptions & ForMode<M>): Promise<number | undefined> {
     return readTtl(this.#ref(key), checkOptions("get", options));

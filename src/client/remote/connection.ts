@@ -80,6 +80,7 @@ export class Connection implements FrameHandler, DialDelegate {
   address: Address;
   /** The node that completed the latest handshake. */
   node: NodeId | undefined = undefined;
+  dialedAt = 0;
   /** The reason for the latest disconnect. */
   lossReason = "not tried yet";
   /** The code of the latest handshake rejection, until a handshake succeeds. */
@@ -183,6 +184,7 @@ export class Connection implements FrameHandler, DialDelegate {
   protected dial(socket?: Socket): void {
     const { host, port } = this.address;
     const { lookup } = this.#delegate;
+    this.dialedAt = performance.now();
     this.#frames = this.#dialer.dial({
       host,
       port,

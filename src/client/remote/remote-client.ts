@@ -77,6 +77,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
+  #clockOffsetMs = 0;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
   /**
@@ -120,6 +121,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     const { layout } = this.#cache;
     assert(layout !== undefined, "a connected client must have a layout");
     return layout;
+  }
+
+  wallMs(): number {
+    return Date.now() + this.#clockOffsetMs;
   }
 
   get callLimits(): RemoteOptions {
@@ -222,6 +227,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
     this.#pool.onReady(connection, peerHello);
+    this.#correctClock(peerHello.clock.agreedMs, performance.now() - connection.dialedAt);
     const isStarting = this.#onStart !== undefined;
     if (isStarting || this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
@@ -234,7 +240,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
       connection.onQuorumResult(false);
     }
     const pending = this.#requests.get(id);
-    if (pending === undefined) return;
+    if (pending === undefined) return this.#requests.onEarlierResponse(id, outcome);
     const now = performance.now();
     if (outcome.kind !== "failed") this.#silence.onSuccess(now - pending.firstSentAt);
     if (pending.connection === connection) this.#recordLatency(connection, pending, outcome, now);
@@ -294,6 +300,14 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   /** Redials for the requests that are waiting for a connection. */
   onDeadline(): void {
     this.#dispatchWaiting();
+  }
+
+  /** The node has read its time during the handshake, so a clock within that span is right. */
+  #correctClock(agreedMs: number, handshakeMs: number): void {
+    if (agreedMs === 0) return;
+    const offsetMs = agreedMs - Date.now();
+    const offsetMsMax = offsetMs + Math.ceil(handshakeMs);
+    this.#clockOffsetMs = Math.min(Math.max(this.#clockOffsetMs, offsetMs), offsetMsMax);
   }
 
   /** A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast. */

@@ -8,7 +8,7 @@
 import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
-import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {
   canResend,
   type ClientRequest,
@@ -22,6 +22,7 @@ import {
   lostResponse,
   unavailable,
 } from "../../core/retry/call-outcome.ts";
+import { isRetryable } from "../../core/retry/retries.ts";
 import { excessValueBytes } from "../../core/protocol/value-size.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
@@ -44,6 +45,12 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
   readonly id: number;
   /** The ID in the latest message. It differs from `id` once a write has been resent. */
   sentId: number;
+  /** The IDs of its earlier messages that may have taken effect. */
+  earlierIds: Set<number> | undefined = undefined;
+  /** Set if the latest message was refused, so that the earlier ones decide the outcome. */
+  refusal: Failed | undefined = undefined;
+  /** Whether an earlier message can no longer turn out to have had no effect. */
+  isInDoubt = false;
   request: ClientRequest;
   readonly settle: OutcomeCallback;
   readonly route: Route;
@@ -205,7 +212,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const { call } = pending.request;
     if (call === undefined) return;
     pending.request = withCallId(pending.request, { ...call, isResent: true });
-    if (pending.sentId !== pending.id) this.#pending.take(pending.sentId);
+    (pending.earlierIds ??= new Set()).add(pending.sentId);
     pending.sentId = this.#pending.nextId();
     this.#pending.set(pending.sentId, pending);
   }
@@ -235,12 +242,30 @@ export class RequestTable<Route = undefined> implements TickTask {
 
   /** Calls the callback immediately, because the outcome's bytes are a view of the frame. */
   complete(pending: PendingRequest<Route>, outcome: Outcome): void {
+    const mayLearnMore = !pending.isInDoubt && leavesDoubt(pending, outcome);
+    if (mayLearnMore && !isRetryable(outcome.code, pending.request)) {
+      pending.refusal = outcome;
+      pending.connection = undefined;
+      return;
+    }
     this.#remove(pending);
     try {
       pending.settle(coverAllSends(pending, outcome));
     } catch (error) {
       throwLater(error);
     }
+  }
+
+  /** Takes the response to a message that has been resent since. It counts if no other can act. */
+  onEarlierResponse(id: number, outcome: Outcome): void {
+    const pending = this.#pending.get(id);
+    if (pending?.earlierIds?.has(id) !== true) return;
+    const isLast = pending.refusal !== undefined && pending.earlierIds.size === 1;
+    if (isLast || (outcome.kind === "failed" && outcome.code !== "OUTCOME_UNKNOWN")) {
+      pending.earlierIds.delete(id);
+      if (id !== pending.id) this.#pending.take(id);
+    } else pending.isInDoubt = true;
+    if (isLast) this.complete(pending, outcome);
   }
 
   /** Calls the callback at the end of the tick. */
@@ -261,6 +286,7 @@ export class RequestTable<Route = undefined> implements TickTask {
         pending.connection = undefined;
         resendable.push(pending);
       } else if (canResend(pending.request) && pending.hasSendsLeft) {
+        pending.isInDoubt = true;
         this.prepareResend(pending);
         resendable.push(pending);
       } else {
@@ -273,7 +299,8 @@ export class RequestTable<Route = undefined> implements TickTask {
   }
 
   expire(pending: PendingRequest<Route>): void {
-    const { connection, request } = pending;
+    const { connection, request, refusal } = pending;
+    if (refusal !== undefined) return this.fail(pending, refusal);
     const waitedMs = request.timeoutMs || this.#limits.requestTimeoutMs;
     if (connection === undefined) {
       return this.fail(pending, unavailable(`no node accepted the request within ${waitedMs} ms`));
@@ -315,6 +342,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   #remove(pending: PendingRequest<Route>): void {
     this.#pending.take(pending.id);
     if (pending.sentId !== pending.id) this.#pending.take(pending.sentId);
+    pending.earlierIds?.forEach((id) => this.#pending.take(id));
     this.#waiting.delete(pending);
     this.wheel.cancel(pending.deadline);
     if (this.isEmpty) this.#drain.finish();
@@ -332,9 +360,16 @@ export class RequestTable<Route = undefined> implements TickTask {
 }
 
 /** Only a settled failure of a resent write says anything about its earlier requests. */
+function leavesDoubt<Route>(
+  { earlierIds }: PendingRequest<Route>,
+  outcome: CallOutcome,
+): outcome is Failed {
+  if (earlierIds === undefined || earlierIds.size === 0 || outcome.kind !== "failed") return false;
+  return outcome.isSettled !== true && outcome.code !== "OUTCOME_UNKNOWN";
+}
+
 function coverAllSends<Route>(pending: PendingRequest<Route>, outcome: CallOutcome): CallOutcome {
-  if (pending.sentId === pending.id || outcome.kind !== "failed") return outcome;
-  if (outcome.isSettled === true || outcome.code === "OUTCOME_UNKNOWN") return outcome;
+  if (!leavesDoubt(pending, outcome)) return outcome;
   return lostResponse(false, `the write got no response, and resending failed: ${outcome.detail}`);
 }
 

@@ -10,7 +10,6 @@ import { isRetryable, Retries, retryBudget } from "./retries.ts";
 
 const KEY = keyOf("users", "ada@example.com");
 const GET = clientRequest({ operation: "get", key: KEY });
-const DELETE = clientRequest({ operation: "delete", key: KEY, context: utf8Encode("context") });
 const UNAVAILABLE = unavailable("no node is reachable");
 const UNKNOWN = failed("OUTCOME_UNKNOWN", "no answer in time");
 const CALL = { timeMs: 1, nonce: 1, isResent: false };
@@ -65,9 +64,9 @@ test("retries: a shared budget limits retries to 10% of calls, and the failure r
 test("retries: one retry after a lost connection is exempt from the budget", () => {
   const budget = retryBudget();
   while (budget.take());
-  const lost = asConnectionLoss(UNKNOWN);
+  const lost = asConnectionLoss(UNAVAILABLE);
   for (let call = 0; call < 1_000; call++) {
-    const retries = new Retries(DELETE, 3, Infinity, budget);
+    const retries = new Retries(GET, 3, Infinity, budget);
     assert.equal(retries.waitMsAfter(lost, 0, 0.5), 5);
     assert.equal(retries.waitMsAfter(lost, 0, 0.5), undefined);
     assert.equal(retries.failure.throttled, "retry-budget");
@@ -75,7 +74,7 @@ test("retries: one retry after a lost connection is exempt from the budget", () 
 });
 
 test("retries: a lost connection is not retried if retries are disabled", () => {
-  assert.equal(retriesOf(DELETE, 0).waitMsAfter(asConnectionLoss(UNKNOWN), 0, 0), undefined);
+  assert.equal(retriesOf(GET, 0).waitMsAfter(asConnectionLoss(UNAVAILABLE), 0, 0), undefined);
 });
 
 test("retries: a call without retries is not reported as throttled", () => {
@@ -87,7 +86,7 @@ test("retries: a call without retries is not reported as throttled", () => {
 });
 
 test("retries: a later failure does not hide an earlier OUTCOME_UNKNOWN", () => {
-  const retries = retriesOf(DELETE, 2);
+  const retries = retriesOf(PUT, 2);
   retries.waitMsAfter(UNKNOWN, 0, 0);
   retries.waitMsAfter(UNAVAILABLE, 0, 0);
   assert.equal(retries.failure, UNKNOWN);
@@ -112,14 +111,14 @@ test("isRetryable: a permanent failure is not retryable", () => {
   for (const code of codes) assert.equal(isRetryable(code, request), false, code);
 });
 
-test("isRetryable: after OUTCOME_UNKNOWN, the only retryable write is a delete with a context", () => {
+test("isRetryable: after OUTCOME_UNKNOWN, no write may be repeated as a new call", () => {
   for (const mode of ["overwrite", "lww", "siblings", "merge"] as const) {
     for (const operation of ["put", "delete", "mutate", "transaction"] as const) {
       for (const context of ["", "context"]) {
         const request = clientRequest({ operation, mode, key: KEY, context: utf8Encode(context) });
         assert.equal(
           isRetryable("OUTCOME_UNKNOWN", request),
-          operation === "delete" && context !== "",
+          false,
           `${operation} ${mode} ${context}`,
         );
       }
@@ -144,18 +143,17 @@ test("retries: without a count, a call is retried until its deadline", () => {
       now += waitMs;
     }
   };
-  const write = { ...DELETE, call: { timeMs: 1, nonce: 1, isResent: false } };
   const loading = failed("OVERLOADED", COLLECTION_BUSY_DETAIL);
   assert.equal(secondsOf(GET, failed("OVERLOADED", "too many requests")), 10);
-  assert.equal(secondsOf(write, UNKNOWN), 10);
+  assert.equal(secondsOf(PUT, UNKNOWN), 10);
   assert.equal(secondsOf(GET, UNAVAILABLE), 2);
   assert.equal(secondsOf(GET, loading), 300);
   assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, UNAVAILABLE), 29);
   assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, loading), 29);
-  assert.equal(secondsOf({ ...write, timeoutMs: 30_000 }, UNKNOWN), 30);
+  assert.equal(secondsOf({ ...PUT, timeoutMs: 30_000 }, UNKNOWN), 30);
   assert.equal(secondsOf(GET, failed("DAMAGED", "no intact copy")), 0);
   assert.equal(secondsOf(GET, { ...UNAVAILABLE, isFinal: true }), 0);
-  assert.equal(secondsOf(write, { ...UNKNOWN, isSettled: true }), 0);
+  assert.equal(secondsOf(PUT, { ...UNKNOWN, isSettled: true }), 0);
 });
 
 /** Returns the call ID of the attempt that follows the failure. */

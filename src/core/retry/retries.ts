@@ -18,7 +18,6 @@
  * rules out any effect of the call, it starts again with a new ID. In an available bucket, it goes
  * on without one if the nodes keep refusing its IDs.
  */
-import { decodeAtomicBatch, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
@@ -207,19 +206,9 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * Whether a retry after this failure is equivalent to having sent the request once.
  *
  * After OUTCOME_UNKNOWN the first attempt may still run, for example on a paused node. It could do
- * so after the retry was acknowledged, and undo the writes that followed. Only a delete with a
- * context is safe from that, because it removes the same values whenever it runs. A linearizable
- * write must take effect at one instant, so it is repeated only under its call ID.
+ * so after the retry was acknowledged, and undo the writes that followed. A write is therefore
+ * repeated only under its call ID.
  */
-export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
-  if (NO_EFFECT_CODES.has(code)) return true;
-  if (code !== "OUTCOME_UNKNOWN") return false;
-  const { operation, mode } = request;
-  if (isReadOnly(operation)) return true;
-  if (mode === "linearizable") return false;
-  const batch = operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
-  const writes = batch === undefined ? [request] : writtenItemsOf(batch);
-  // The checks of a retry would fail because of the first attempt, and deny that it had an effect.
-  if (writes.length > 0 && batch !== undefined && batch.checks.length > 0) return false;
-  return writes.every((each) => each.operation === "delete" && each.context.length > 0);
+export function isRetryable(code: FailureCode, { operation }: ClientRequest): boolean {
+  return NO_EFFECT_CODES.has(code) || (code === "OUTCOME_UNKNOWN" && isReadOnly(operation));
 }
