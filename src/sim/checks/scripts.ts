@@ -8,7 +8,7 @@
  *   neither. A script with an unknown outcome is skipped after a loss of data, unless it was never
  *   sent, or a replica has acknowledged it and kept its rows.
  * - `script-isolation`: of two acknowledged increments, one has seen the other, and a script sees
- *   all of another one or nothing. This applies to commands that had the same coordinator, and
+ *   all of another one or nothing. In an available bucket, this needs one coordinator, and
  *   skips a pair if a replica has lost rows in between. Without strict majorities, it also skips a
  *   coordinator whose full disk has rejected its own writes.
  */
@@ -164,7 +164,7 @@ class IsolationChecker extends TallyChecker {
   #checkPair(keys: Tally["keys"], one: Increment, other: Increment): void {
     const [first, last] = [one.entry.call, other.entry.call];
     const { coordinator } = first.receipt!;
-    if (coordinator !== last.receipt!.coordinator) return;
+    if (coordinator !== last.receipt!.coordinator && first.mode !== "linearizable") return;
     const from = Math.min(first.invokedAt, last.invokedAt);
     const times = keys.flatMap((key) =>
       this.losses.lossTimesOf(coordinator, keyIn(first.mode, key)),

@@ -55,7 +55,7 @@ export class ClientOperation {
     client: ClientState,
     entry: RecordedEntry,
     request: ClientRequest,
-    retriesMax: number,
+    retriesMax: number | undefined,
   ) {
     this.client = client;
     this.entry = entry;

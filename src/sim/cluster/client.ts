@@ -94,8 +94,8 @@ export class Client implements ClientState {
   }
 
   /** Sends a request that the caller has built. By default it is not retried. */
-  send(request: ClientRequest, node: string, retries = 0): ClientOperation {
-    return this.#clients.send(this, request, node, retries);
+  send(request: ClientRequest, node: string, retries: number | "default" = 0): ClientOperation {
+    return this.#clients.send(this, request, node, retries === "default" ? undefined : retries);
   }
 
   /** Disables retries. Attempts that are in flight still complete. */

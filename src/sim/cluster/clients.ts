@@ -228,7 +228,7 @@ export class Clients {
     client: ClientState,
     request: ClientRequest,
     node: string,
-    retries: number,
+    retries: number | undefined,
   ): ClientOperation {
     const { operation, key, mode, r, w, session, ttlMs } = request;
     const host = this.#hostFor(node);

@@ -53,6 +53,7 @@ export class CommandClient {
   readonly #sim: Simulation;
   readonly #client: Client;
   readonly #mode: BucketMode;
+  readonly #retries: number | "default";
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
   /** For each key and prefix, the check that follows from its last versioned read. */
@@ -60,7 +61,8 @@ export class CommandClient {
   /** Those reads. */
   readonly #reads: Map<string, CommandEntry> = new Map();
 
-  constructor(sim: Simulation, mode: BucketMode = "overwrite") {
+  constructor(sim: Simulation, mode: BucketMode = "overwrite", hasDefaultRetries = false) {
+    this.#retries = hasDefaultRetries ? "default" : RETRIES;
     this.#sim = sim;
     this.#client = sim.client("commands", { bypassThrottle: true });
     this.#mode = mode;
@@ -79,7 +81,7 @@ export class CommandClient {
     const sentAt = this.#sim.commandHistory.length;
     const isFinal = this.#sim.phase === "liveness";
     const request = { ...this.#requestOf(command), ...options };
-    const operation = this.#client.send(request, node, RETRIES);
+    const operation = this.#client.send(request, node, this.#retries);
     operation.onDone = () => {
       const outcome = operation.outcome!;
       const isAnswered = outcome.kind !== "failed" || DATA_ERRORS.has(outcome.code);

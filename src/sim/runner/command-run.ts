@@ -125,16 +125,28 @@ export function withOutages(drawn: RunOptions): RunOptions {
   };
 }
 
-/** Like `withOutages`, on a sound network, so that every command must have a known outcome. */
+/** Like `withOutages`, but a linearizable run stays one. */
+export function withOutagesInMode(drawn: RunOptions): RunOptions {
+  const run = withOutages(drawn);
+  return drawn.workload.modes.includes("linearizable") ? withLinearizable(run) : run;
+}
+
+/**
+ * Makes the outages single faults, so that every command must have a known outcome. The network is
+ * sound, and the requests that one outage has hit time out and are resent before the next.
+ */
 export function withSingleFaults(drawn: RunOptions): RunOptions {
-  const outages = withOutages(drawn);
-  const isLinearizable = drawn.workload.modes.includes("linearizable");
-  const { simulation, ...run } = isLinearizable ? withLinearizable(outages) : outages;
+  const { simulation, nemesis, ...run } = withOutagesInMode(drawn);
   const network = { ...RELIABLE_NETWORK, delayMsMean: 2, inOrder: true };
   const config = { ...simulation.config, requestTimeoutMs: 1_000 };
   return {
     ...run,
     hasSingleFaults: true,
+    nemesis: {
+      ...nemesis,
+      outages: { ...nemesis.outages!, recoveryMs: 1.5 * config.requestTimeoutMs },
+    },
+    commands: { ...run.commands!, hasDefaultRetries: true },
     simulation: { ...simulation, config, network, collections: {}, connections: {}, disk: {} },
   };
 }

@@ -68,8 +68,10 @@ export interface NemesisOptions {
   readonly changePauses?: FaultPlan | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
-  /** One node at a time fails, and keeps its data. */
-  readonly outages?: (FaultPlan & { readonly kinds: readonly OutageKind[] }) | undefined;
+  /** One node at a time fails, and keeps its data. It then gets `recoveryMs` without a fault. */
+  readonly outages?:
+    | (FaultPlan & { readonly kinds: readonly OutageKind[]; readonly recoveryMs?: number })
+    | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
@@ -145,6 +147,7 @@ export class Nemesis {
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
   #hasOutage = false;
+  #recoveredAt = 0;
   #isDraining = false;
   #isStopped = false;
 
@@ -286,7 +289,7 @@ export class Nemesis {
 
   #failOneNode(random: Random, kinds: readonly OutageKind[], durationMs: number): void {
     const sim = this.#sim;
-    if (this.#hasOutage || !sim.areAllUp) return;
+    if (this.#hasOutage || sim.now < this.#recoveredAt || !sim.areAllUp) return;
     // A new node counts as a replica only after its first refill.
     if (sim.members.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
     this.#hasOutage = true;
@@ -296,6 +299,7 @@ export class Nemesis {
       this.#later(durationMs, () => {
         end();
         this.#hasOutage = false;
+        this.#recoveredAt = sim.now + (this.#options.outages!.recoveryMs ?? 0);
       });
     };
     if (kind === "drain") this.#drain(node, start);

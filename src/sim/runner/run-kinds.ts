@@ -10,7 +10,7 @@ import {
   withCommands,
   withLinearizable,
   withSingleFaults,
-  withOutages,
+  withOutagesInMode,
   withPlannedOperations,
 } from "./command-run.ts";
 import { drawElasticRun } from "./elastic-run.ts";
@@ -65,9 +65,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     share: 0.25,
     excludes: ["full", "elastic", "regions"],
     apply: (drawn) =>
-      drawn.workload.modes.includes("linearizable") || drawn.simulation.seed % 2 === 0
-        ? withSingleFaults(drawn)
-        : withOutages(drawn),
+      drawn.simulation.seed % 2 === 0 ? withSingleFaults(drawn) : withOutagesInMode(drawn),
   },
   planned: {
     description: "like --commands, with only graceful restarts and layout changes",

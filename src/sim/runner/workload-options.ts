@@ -60,4 +60,6 @@ export interface CommandOptions {
   readonly expiryRate: number;
   /** The probability that a replica coordinates a concurrent command itself, as in a failover. */
   readonly failoverRate: number;
+  /** Whether a command is retried until the deadline of the client library, and not three times. */
+  readonly hasDefaultRetries?: boolean;
 }

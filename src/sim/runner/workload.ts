@@ -195,7 +195,7 @@ export class RandomWorkload {
       hasDocuments: this.#options.hasDocuments === true,
       hasQueue: workers?.needsQueue === true,
     });
-    const client = new CommandClient(this.#sim, mode);
+    const client = new CommandClient(this.#sim, mode, commands.hasDefaultRetries);
     const generator = new CommandGenerator(random, keys, () => this.#clockMs);
     if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
     const group = {
