@@ -173,6 +173,10 @@ test("backup: a scan or backup directly after a put has it, even if its leader i
   t.after(() => client.close());
   const locks = db.bucket("locks", text);
   await locks.configure({ mode: "linearizable", sharded: false });
+  await until(
+    "the client has the mode",
+    () => client.layout().catalogue.get("locks") !== undefined,
+  );
   const [leader, other] = client.layout().ownersOf(keyOf("locks", "a"));
   const partition = client.layout().partitioner.of(keyOf("locks", "a"));
   const pid = (await dev.pids()).get(leader!)!;
