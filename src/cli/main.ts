@@ -22,6 +22,10 @@ process.env["UV_THREADPOOL_SIZE"] ??= "16";
 
 async function main(args: readonly string[]): Promise<void> {
   const requested = commandIn(args);
+  if (requested === "start") {
+    const { importCompiled } = await import("./node/import-compiled.ts");
+    await importCompiled(() => import("../core/node/node.ts"));
+  }
   const program = await createProgram((name) => name === requested);
   dropServiceVariables();
   warnAboutRepeatedFlags(program);

@@ -19,6 +19,7 @@ import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
 import { GRPC_LIMITS } from "../../gateway/grpc/grpc-limits.ts";
 import type { HttpGateway } from "../../gateway/http/http-gateway.ts";
 import { HTTP_LIMITS } from "../../gateway/http/http-limits.ts";
+import { preloadRedisPrograms } from "../../gateway/redis/lazy-program-runner.ts";
 import type { RespServer } from "../../gateway/redis/resp-server.ts";
 import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-settings.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
@@ -32,6 +33,7 @@ import type { NodeEvent } from "../../server/runtime/events.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
+import { importCompiled } from "./import-compiled.ts";
 import { areFree } from "./local-cluster.ts";
 import { stackOf } from "./process-log.ts";
 
@@ -180,7 +182,9 @@ export class Gateways {
     this.#http = await openHttp(this.#log, all, valueBytesMax, metrics);
     this.#grpc = await openGrpc(this.#log, all.grpc, all, valueBytesMax);
     // Loading code blocks the event loop, which would delay the requests of a running node.
-    if (this.#redisSettings.length > 0) await import("../../gateway/redis/resp-server.ts");
+    if (this.#redisSettings.length === 0) return;
+    await importCompiled(() => import("../../gateway/redis/resp-server.ts"));
+    await preloadRedisPrograms();
   }
 
   /** Returns the metrics of this process, or none without an HTTP gateway. */

@@ -10,3 +10,11 @@ export const runRedisProgram: ProgramRunner = async (program, store) => {
   loaded ??= (await import("./program-runner.ts")).runEncodedPrograms;
   return loaded(program, store);
 };
+
+/** Keeps the first script after a restart or a failover from stalling all other requests. */
+export async function preloadRedisPrograms(): Promise<void> {
+  loaded = (await import("./program-runner.ts")).runEncodedPrograms;
+  const { loadLuaEngine } = await import("./lua/lua-engine.ts");
+  // Only scripts need the interpreter, and each of them reports this error.
+  await loadLuaEngine().catch(() => {});
+}

@@ -23,16 +23,22 @@ export class CallLog {
   readonly periods: Period[] = [];
   readonly #finalChecks: Map<string, () => Promise<void>> = new Map();
   readonly #totals: Map<string, { sent: number; readonly replies: Set<number> }> = new Map();
-  readonly #callsPerSecond: number;
-  /** The time by which the calls so far are within the rate. */
-  #freeAt = 0;
+  readonly #waiting: (() => void)[] = [];
+  #freeTurns: number;
 
-  constructor(callsPerSecond: number) {
-    this.#callsPerSecond = callsPerSecond;
+  constructor(concurrency: number) {
+    this.#freeTurns = concurrency;
   }
 
-  async awaitRate(): Promise<void> {
-    while (performance.now() < this.#freeAt) await sleep(Math.random() * PAUSE_MS);
+  /** Runs a round as soon as fewer than `concurrency` others run. */
+  async inTurn(round: () => Promise<void>): Promise<void> {
+    if (this.#freeTurns-- <= 0) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    try {
+      await round();
+    } finally {
+      this.#freeTurns++;
+      this.#waiting.shift()?.();
+    }
   }
 
   begin(name: string): Period {
@@ -68,7 +74,6 @@ export class CallLog {
   /** Like `call`, but the duration does not count. */
   async blockingCall<T>(name: string, reply: Promise<T>): Promise<T> {
     this.period.calls++;
-    this.#freeAt = Math.max(this.#freeAt, performance.now()) + 1_000 / this.#callsPerSecond;
     try {
       return await reply;
     } catch (cause) {
@@ -145,9 +150,9 @@ export class RoutineCaller {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
-      await this.#log.awaitRate();
       try {
-        await this.#routine(this.#log, `${this.#name}-${this.#failures}`, ++this.#round);
+        const key = `${this.#name}-${this.#failures}`;
+        await this.#log.inTurn(() => this.#routine(this.#log, key, ++this.#round));
       } catch (error) {
         this.#log.period.failed.push(`${this.#name}, ${(error as Error).message}`);
         // The contents of its keys are now unknown, so the caller takes new ones.

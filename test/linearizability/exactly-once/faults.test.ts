@@ -6,7 +6,7 @@ import { CLIENT_KINDS, NODE_FAULTS, runFaults } from "./run-faults.ts";
 const PLAN = {
   nodes: 3,
   callsPerFault: 0,
-  callsPerSecond: Infinity,
+  concurrency: Infinity,
   clients: CLIENT_KINDS,
 };
 

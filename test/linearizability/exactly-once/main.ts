@@ -15,7 +15,7 @@ const { values } = parseArgs({
     nodes: { type: "string", default: "3,5" },
     faults: { type: "string", default: "100" },
     calls: { type: "string", default: "1000000" },
-    rate: { type: "string" },
+    concurrency: { type: "string", default: "8" },
     kinds: { type: "string", default: Object.keys(NODE_FAULTS).join() },
     clients: { type: "string", default: CLIENT_KINDS.join() },
     control: { type: "boolean", default: false },
@@ -24,7 +24,7 @@ const { values } = parseArgs({
 const sizes = values.nodes.split(",").map((size) => integer("--nodes", size, NODES_MIN));
 const count = integer("--faults", values.faults, 1);
 const callsPerFault = Math.ceil(integer("--calls", values.calls, 0) / count);
-const callsPerSecond = values.rate === undefined ? Infinity : integer("--rate", values.rate, 10);
+const concurrency = integer("--concurrency", values.concurrency, 1);
 const kinds = among("--kinds", values.kinds, Object.keys(NODE_FAULTS));
 const clients = among("--clients", values.clients, CLIENT_KINDS);
 
@@ -39,7 +39,7 @@ for (const nodes of sizes) {
           : randomInt(FAULT_MS.min, FAULT_MS.max),
     })),
     callsPerFault,
-    callsPerSecond,
+    concurrency,
     clients,
     isControl: values.control,
     print: console.log,

@@ -28,7 +28,7 @@ export interface FaultRunPlan {
   /** The `kind` is a name in `NODE_FAULTS`. */
   readonly faults: readonly { readonly kind: string; readonly ms: number }[];
   readonly callsPerFault: number;
-  readonly callsPerSecond: number;
+  readonly concurrency: number;
   /** Names in `CLIENT_KINDS`. */
   readonly clients: readonly string[];
   readonly isControl: boolean;
@@ -76,7 +76,7 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
     plan.isControl ? BLIND_RESEND : undefined,
   );
   const { cluster } = nodes;
-  const log = new CallLog(plan.callsPerSecond);
+  const log = new CallLog(plan.concurrency);
   const faults: Period[] = [];
   const boots = new Map<RunningProcess, number>();
   const recordBoot = (node: number): void => void boots.set(cluster.running(node), node);
