@@ -442,3 +442,16 @@ testModes("a call from before a move is settled, also if most replicas are new",
     assert.deepEqual(new Set(replies), new Set([!hasRun]));
   }
 });
+
+testModes("a node that returns from a long pause drops no new call as expired", (mode) => {
+  const cluster = started(mode);
+  const { sim, replicas } = cluster;
+  const longestMs = countDuring(cluster, replicas.slice(1), () => {
+    sim.runFor(100);
+    const resume = FAULTS["pauses"]!(sim, replicas[0]!);
+    sim.runFor(3_000);
+    resume();
+    sim.runFor(500);
+  });
+  assert.ok(longestMs < 400, `${longestMs} ms`);
+});

@@ -49,7 +49,12 @@ import { PendingRows } from "../protocol/pending-rows.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
-import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
+import {
+  type BucketMode,
+  canResend,
+  type ClientRequest,
+  isOrderedMode,
+} from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import { type LoadReport, LoadMonitor } from "../replication/admission/load-monitor.ts";
 import { SlowNodes } from "../replication/admission/slow-nodes.ts";
@@ -337,9 +342,10 @@ export class Node {
   }
 
   #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
-    const timely = batch.filter(({ from, request: { timeoutMs, mode } }) => {
-      // Its forwarder stops sending during a stall, so a linearizable request is probably new.
-      if (mode === "linearizable") return true;
+    const timely = batch.filter(({ from, request }) => {
+      const { timeoutMs, mode } = request;
+      // A forwarder sends no such request to a silent node, so it is probably new.
+      if (mode === "linearizable" || (isOrderedMode(mode) && canResend(request))) return true;
       // A timeout of 0 selects the default. It does not mean that the request has expired.
       const isLate = timeoutMs > 0 && this.#load.hasExpired(now, timeoutMs);
       if (isLate) this.#drop(from, "expired");
