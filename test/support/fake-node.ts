@@ -66,7 +66,10 @@ export class FakeNode {
   #handshake(): HandshakeMessage {
     return {
       ...NODE,
-      clock: { clockMs: Date.now(), agreedMs: Date.now() + this.clockOffsetMs },
+      clock: {
+        clockMs: Date.now() + this.clockOffsetMs,
+        agreedMs: Date.now() + this.clockOffsetMs,
+      },
       nodeId: this.id,
       layoutEpoch: this.layout.epoch,
       layoutFingerprint: this.layout.fingerprint(),

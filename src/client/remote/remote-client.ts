@@ -53,6 +53,7 @@ import { withTimeout } from "./with-timeout.ts";
 const OVERLOADED_RETRY_MS = 50;
 /** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
+const CLOCK_TOLERANCE_MS = 50;
 
 /** The credentials and the resolver with which a node connects to other members as a client. */
 export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
@@ -227,7 +228,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
     this.#pool.onReady(connection, peerHello);
-    this.#correctClock(peerHello.clock.agreedMs, performance.now() - connection.dialedAt);
+    this.#correctClock(peerHello, performance.now() - connection.dialedAt);
     const isStarting = this.#onStart !== undefined;
     if (isStarting || this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
@@ -302,12 +303,15 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     this.#dispatchWaiting();
   }
 
-  /** The node has read its time during the handshake, so a clock within that span is right. */
-  #correctClock(agreedMs: number, handshakeMs: number): void {
+  /**
+   * The node has read its clocks at some moment of the handshake, and its agreed time is only an
+   * estimate. This client's clock is corrected only as far as both readings contradict it.
+   */
+  #correctClock({ clock: { clockMs, agreedMs } }: HandshakeMessage, handshakeMs: number): void {
     if (agreedMs === 0) return;
-    const offsetMs = agreedMs - Date.now();
-    const offsetMsMax = offsetMs + Math.ceil(handshakeMs);
-    this.#clockOffsetMs = Math.min(Math.max(this.#clockOffsetMs, offsetMs), offsetMsMax);
+    const min = Math.min(clockMs, agreedMs) - Date.now() - CLOCK_TOLERANCE_MS;
+    const max = Math.max(clockMs, agreedMs) - Date.now() + CLOCK_TOLERANCE_MS + handshakeMs;
+    this.#clockOffsetMs = Math.round(Math.min(Math.max(this.#clockOffsetMs, min), max));
   }
 
   /** A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast. */
