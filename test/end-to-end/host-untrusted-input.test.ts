@@ -186,12 +186,15 @@ test("untrusted input: layout requests in one packet are coalesced", async () =>
   await cluster.stop();
 });
 
-test("untrusted input: the node stops reading from a client that does not read its responses", async () => {
+test("untrusted input: the node stops reading from a client that does not read its responses", async (t) => {
   const { cluster, address } = await lone({
-    settings: { limits: { clientOutboundBytesMax: 1024 * 1024 } },
+    // The last requests wait for 50 MiB of responses, and must not expire meanwhile.
+    settings: { request: { timeoutMs: 30_000 }, limits: { clientOutboundBytesMax: 1024 * 1024 } },
   });
+  t.after(() => cluster.stop());
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(512 * 1024));
   const raw = new RawConnection(address);
+  t.after(() => raw.close());
   raw.sendHandshake();
   await until("handshake", () => raw.frames.length === 1);
   raw.socket.pause();
@@ -208,8 +211,6 @@ test("untrusted input: the node stops reading from a client that does not read i
   raw.socket.resume();
   await until("every request eventually gets a response", () => outcomesOf(raw).length === 100);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found"]));
-  raw.close();
-  await cluster.stop();
 });
 
 test("untrusted input: responses beyond the outbound limit are replaced by OVERLOADED", async (t) => {
