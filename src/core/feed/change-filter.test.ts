@@ -74,6 +74,16 @@ test("filter: an old tombstone does not let a late value outlive a newer tombsto
   );
 });
 
+test("filter: an old state that is current again does not let a late value stay", () => {
+  const filter = new ChangeFilter(0);
+  const later = { ...B, epoch: 2 };
+  const deleted = recordOf([A, B, later]);
+  pass(filter, 1, [rowOf("k", recordOf([A, B, later], later))], deleted);
+  pass(filter, NO_STAMP, [rowOf("k", recordOf([{ ...A, epoch: 2 }]))], deleted);
+  const passed = pass(filter, 1, [rowOf("k", recordOf([A, B], B))], deleted);
+  assert.equal(passed.at(-1)!.record.dots.length, 0);
+});
+
 test("filter: a removal arrives even if the first replica never had the member", () => {
   const filter = new ChangeFilter(0);
   const [record, member] = [recordOf([A]), partPath("set", "ada")];

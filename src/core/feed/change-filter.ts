@@ -18,7 +18,7 @@
  */
 import { bytesEqual, retainable } from "../base/bytes.ts";
 import { compareActors } from "../model/causality/actor.ts";
-import { joinContexts } from "../model/causality/context.ts";
+import { contains, joinContexts } from "../model/causality/context.ts";
 import { decodeRecord, digestOf, type RecordDigest } from "../model/causality/record-codec.ts";
 import {
   CausalRecord,
@@ -295,9 +295,11 @@ export class ChangeFilter {
     if (this.isCurrent(write.record, stored)) {
       // An old entry can have the current values, but lack writes that they have replaced since.
       const last = this.#byKey.get(row.key);
-      const isLastCurrent = last !== undefined && this.isCurrent(knownOf(last), stored);
+      const isLastStored =
+        last !== undefined &&
+        knownOf(last).dots.every((dot) => contains(stored.context, dot, dot.n));
       const { context, dots, resets } = write.record;
-      const joined = isLastCurrent ? joinContexts(context, knownOf(last).context) : context;
+      const joined = isLastStored ? joinContexts(context, knownOf(last).context) : context;
       const record = new CausalRecord(joined, dots, resets);
       const latest = { ...write, record };
       this.#remember(latest);
