@@ -3,10 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import { WallTime } from "#src/core/base/wall-time.ts";
 import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { patchMethod } from "#src/sim/mutations/patch.ts";
 import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
 
 const PATH = "fmember";
@@ -80,4 +82,24 @@ test("change feeds: a member that joined later reports a hole after it has lost 
   node.restart("new-identity");
   sim.runFor(5_000);
   assert.ok(node.readJournal(read)!.from >= before.upTo);
+});
+
+test("change feeds: a new member has no hole, even if it does not know the time yet", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  sim.runFor(2_000);
+  for (const node of sim.nodes) sim.node(node).stop();
+  const undo = patchMethod(WallTime.prototype, "agree", () => () => {});
+  try {
+    for (const node of sim.nodes) sim.node(node).restart();
+    sim.runFor(1_000);
+    sim.changeMembers(sim.nodes, "n1", () => {});
+    sim.runFor(20_000);
+  } finally {
+    undo();
+  }
+  sim.runFor(5_000);
+  const result = sim.node("n4").readJournal({ ...query, author: "", after: 1, bytesMax: 1 })!;
+  assert.deepEqual([result.isKept, result.from], [true, 1]);
 });

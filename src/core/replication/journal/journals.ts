@@ -341,8 +341,10 @@ export class Journals implements Subsystem, DeadlineTarget {
       if (head.leasedUntil < time) head.retentionMs = 0;
       return;
     }
-    // The hole before a new journal must reach up to the present, which is not known yet.
-    if (!isOn && !this.#deps.wall.isAgreed) return;
+    // A new member has had no writes yet, so its journal is complete from the start.
+    const isNew = !isOn && journal.last === 0 && !this.#ownsPartitions();
+    // The hole before any other journal must reach up to the present, which is not known yet.
+    if (!isOn && !isNew && !this.#deps.wall.isAgreed) return;
     // A layout from before this node joined does not show whether it has lost a journal.
     if (!isOn && this.#deps.layout().node(this.#deps.self) === undefined) return;
     const setting = this.#deps.layout().catalogue.get(name)?.journal;
@@ -353,8 +355,6 @@ export class Journals implements Subsystem, DeadlineTarget {
     if (retentionMs > 0) this.#on.set(name, journal);
     else this.#on.delete(name);
     if (isOn === retentionMs > 0) return;
-    // A new member has had no writes yet, so its journal is complete from the start.
-    const isNew = !isOn && journal.last === 0 && !this.#ownsPartitions();
     this.#write(journal.reset(isNew ? 0 : time));
     const { self, layout, isUp } = this.#deps;
     const isAlone =
