@@ -50,7 +50,8 @@ abstract class IndexChecker extends BaseChecker {
   /** Returns the puts whose values no node has seen replaced. */
   protected livePuts(key: Key): readonly HistoryEntry[] {
     const { run } = this;
-    const hints = run.nodes.flatMap((node) => hintOf(run.hint(node, key))?.record ?? []);
+    // The hints of a removed node are never delivered, and the rows may have pruned their dots.
+    const hints = run.layout.nodes.flatMap(({ id }) => hintOf(run.hint(id, key))?.record ?? []);
     const rows = mergedRecord(run, key);
     const all = hints.reduce((record: CausalRecord, hint) => record.join(hint), rows);
     // The TTL of a key, or a concurrent part of a collection, can hide its documents.

@@ -39,7 +39,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { type ProposalTerms, type RowDelta, rowsOf } from "../../core/protocol/messages.ts";
-import type { RowWrite } from "../../core/storage/engine.ts";
+import { DAMAGED, type RowWrite } from "../../core/storage/engine.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
@@ -54,7 +54,7 @@ export interface MintedDot {
   readonly priorValues: readonly string[];
   /**
    * The values that rows rejected by the coordinator's full disk would have added to that row, or
-   * removed from it. The coordinator may still have known those rows.
+   * removed from it, and those of a damaged row. The coordinator may still have known those rows.
    */
   readonly unstoredValues: readonly string[];
 }
@@ -217,6 +217,10 @@ export class WriteEvidence {
       const added = record.dots.filter((dot) => !contains(stored.context, dot, dot.n));
       return [...added, ...stored.dots.filter((dot) => isSuperseded(record, dot))].map(valueOf);
     });
+    // The coordinator may have read the row just before it was damaged.
+    if (this.#run.row(node, key) === DAMAGED) {
+      unstoredValues.push(...(this.#rowsOf(node).get(key)?.dots.map(valueOf) ?? []));
+    }
     return { priorValues, unstoredValues };
   }
 

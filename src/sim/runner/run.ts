@@ -485,10 +485,10 @@ class Run {
     // Requests beyond the in-flight limit take turns. In each turn, a request waits to retry, and
     // may cross the link between regions four times: to its coordinator, to the replicas, and back.
     const requests = probes.length + probes.filter(({ goal }) => goal === "read-write").length;
-    // A refilling coordinator waits for a read quorum before it writes without one. Its writes then
+    // A refilling coordinator waits for a read quorum before it writes without one. The writes can
     // all need an epoch at once, and a tiny lease has only a few.
-    const writes = probes.filter(({ goal }) => goal === "write").length;
-    const waitMs = writes > 0 ? sim.config.requestTimeoutMs : 0;
+    const writes = probes.filter(({ goal }) => goal !== "read").length;
+    const waitMs = probes.some(({ goal }) => goal === "write") ? sim.config.requestTimeoutMs : 0;
     const turns = Math.floor(
       Math.max(requests / sim.config.inFlightMax, writes / sim.settings.leaseBlock),
     );
