@@ -24,7 +24,7 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /**
    * The time limit in milliseconds for the whole call, including its queueing and retries, at most
-   * 600,000. By default a call is retried for 10 seconds, or for 2 if too few nodes are reachable.
+   * 600,000. By default a call is retried for 10 seconds.
    */
   readonly timeoutMs?: number | undefined;
   /**

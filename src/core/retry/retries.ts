@@ -36,8 +36,6 @@ const OVER_BUDGET_BACKOFF_MS = 250;
 const RENEWALS_MAX = 2;
 /** How long a call without a timeout is retried after its first failure. */
 export const DEADLINE_MS_DEFAULT = 10_000;
-/** A failover is much shorter, so nodes that are missing for this long are reported. */
-const OUTAGE_MS = 2_000;
 /** A large collection can take minutes to load. */
 const COLLECTION_WAIT_MS_MAX = 300_000;
 /** The backoff lengthens a call by at most this fraction of the time that it has been failing. */
@@ -60,7 +58,6 @@ export class Retries {
   readonly #budget: RatioBudget;
   readonly #retriesMax: number | undefined;
   #firstFailedAt: Instant | undefined = undefined;
-  #outageSince: Instant | undefined = undefined;
   #call: CallId | undefined;
   #retries = 0;
   #backoffMs = BACKOFF_MS_INITIAL;
@@ -150,7 +147,7 @@ export class Retries {
   }
 
   /** Returns the latest time for the next attempt. */
-  #startBy({ code, detail, got }: CallFailure, now: Instant): Instant {
+  #startBy({ code, detail }: CallFailure, now: Instant): Instant {
     const isResend = this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN";
     // One read repair either replaces a damaged row or finds no intact copy.
     if (code === "DAMAGED" && this.#retries > 0 && !isResend) return now;
@@ -159,13 +156,7 @@ export class Retries {
       return this.#deadlineAt - (isResend ? 0 : timeoutMs - lastStartMs(timeoutMs));
     }
     const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
-    const endsAt =
-      this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
-    // A leader reports no count if a majority is connected, but has been too slow.
-    const isLate = this.#request.mode === "linearizable" && code === "QUORUM_NOT_MET" && got === 0;
-    const isTemporary = isResend || isLate || code === "OVERLOADED";
-    this.#outageSince = isTemporary ? undefined : (this.#outageSince ?? now);
-    return Math.min(endsAt, (this.#outageSince ?? Infinity) + OUTAGE_MS);
+    return this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
   }
 
   #mayRetry({ code, isFinal, isSettled }: CallFailure): boolean {
