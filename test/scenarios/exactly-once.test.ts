@@ -455,3 +455,30 @@ testModes("a node that returns from a long pause drops no new call as expired", 
   });
   assert.ok(longestMs < 400, `${longestMs} ms`);
 });
+
+test("exactly once: a plan reads again if a proposal has timed out since its read", () => {
+  const { sim, client, replicas } = started("overwrite");
+  const replies: (string | undefined)[] = [];
+  const increment = (timeoutMs: number): void => {
+    client.send(INCREMENT, replicas[0]!, { timeoutMs }, ({ reply }) => {
+      replies.push(reply?.parts?.[0]?.[1]);
+    });
+  };
+  client.run(INCREMENT, replicas[0]!);
+  sim.runFor(100);
+  const late: Parameters<typeof sim.network.send>[] = [];
+  const indexOf = (node: string): number => sim.nodes.findIndex((each) => each === node);
+  let deliver = dropMessages(sim, (message, to, from) => {
+    return message.kind === "digest-match" && late.push([indexOf(from), indexOf(to), message]) > 0;
+  });
+  increment(5_000);
+  sim.runFor(300);
+  deliver();
+  deliver = dropMessages(sim, ({ kind }) => kind === "write-ack" || kind === "settle-response");
+  increment(0);
+  sim.runFor(1_100);
+  for (const each of late) sim.network.send(...each);
+  deliver();
+  sim.runFor(3_000);
+  assert.deepEqual(new Set(replies), new Set(["1", "2"]));
+});

@@ -43,7 +43,7 @@ import type { BucketMode } from "../../core/protocol/requests.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
 type RequestOptions = Partial<
-  Pick<ClientRequest, "r" | "w" | "session" | "ignoresContext" | "forwarded">
+  Pick<ClientRequest, "r" | "w" | "session" | "ignoresContext" | "timeoutMs" | "forwarded">
 >;
 
 const RETRIES = 3;

@@ -97,6 +97,7 @@ export class Proposals {
   /** The number of the latest open proposal of each key. It builds on all others of that key. */
   readonly #latest: Map<Key, number> = new Map();
   readonly #waiters: Map<Key, KeyQueue> = new Map();
+  readonly #unknownCounts: Map<number, number> = new Map();
 
   /** `start` must be random, so that the numbers of two boots differ. */
   constructor(deps: ProposalsDeps, start: number) {
@@ -106,6 +107,11 @@ export class Proposals {
 
   get isEmpty(): boolean {
     return this.#latest.size === 0;
+  }
+
+  /** Counts the proposals of a partition that may be chosen, but that plans no longer see. */
+  unknownIn(partition: number): number {
+    return this.#unknownCounts.get(partition) ?? 0;
   }
 
   nextNumber(): number {
@@ -167,6 +173,8 @@ export class Proposals {
 
   /** Ends an open proposal, and those that share its fate. */
   end(now: Instant, proposal: WriteProposal, fate: ProposalFate): void {
+    const { partition } = proposal;
+    if (fate === "unknown") this.#unknownCounts.set(partition, this.unknownIn(partition) + 1);
     const ended = [proposal];
     proposal.fate = fate;
     for (const { earlier, later = NO_PROPOSALS } of ended) {

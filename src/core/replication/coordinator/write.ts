@@ -76,6 +76,7 @@ export class WriteOperation
   #freeRoom: (() => void) | undefined = undefined;
   #hasFullReplica = false;
   readonly #term: number = this.env.roles.termOf(roleOfRequest(this.admitted));
+  readonly #unknownCount: number = this.env.proposals.unknownIn(this.admitted.rowId.partition);
   /** The keys of a commit of several keys, once this node has failed to store it. */
   #unstoredKeys: readonly Key[] = [];
 
@@ -157,7 +158,7 @@ export class WriteOperation
     // Failing at once lets go of the keys, and so of the commit.
     if (!this.hasResponded && keys.hasUnstoredCommit) return this.#finish(now, unstoredCommit(env));
     if (!isPrepared) return;
-    if (proposes && this.isDeposed()) return env.restart(now, this.admitted.id);
+    if (proposes && this.#hasOutdatedReads()) return env.restart(now, this.admitted.id);
     const blockers = proposes || env.proposals.isEmpty ? [] : keys.proposals(plan.writes(this));
     if (blockers.length > 0) {
       this.#wait(now);
@@ -174,10 +175,11 @@ export class WriteOperation
     else this.#commit(now, result);
   }
 
-  /** Whether the replicas could accept a proposal whose reads another coordinator has overtaken. */
-  isDeposed(): boolean {
+  /** Whether another coordinator, or a proposal of unknown fate, may have overtaken the reads. */
+  #hasOutdatedReads(): boolean {
     const { env, admitted } = this;
     if (admitted.request.call === undefined) return false;
+    if (this.#unknownCount !== env.proposals.unknownIn(admitted.rowId.partition)) return true;
     return this.#term !== env.roles.termOf(roleOfRequest(admitted));
   }
 
