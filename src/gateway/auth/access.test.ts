@@ -5,6 +5,10 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
+import { keyOf } from "../../core/model/ring/key.ts";
+import { decodeAtomicBatch, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.test.ts";
 import { startStandaloneNode } from "../../server/lifecycle/standalone-node.ts";
@@ -23,6 +27,24 @@ test("grants: valid grants round-trip and invalid ones are rejected", () => {
   for (const scope of ["", "read", "read carts", "write carts/*x", "delete *", "admin *"]) {
     assert.ok("problem" in parseGrant(scope), scope);
   }
+});
+
+test("tokens: a batch of checks takes a turn only if its token may write", (t) => {
+  const path = join(temporaryDirectory(t), "tokens");
+  const token = tokenOf("shop", generateToken("shop"), ["read *", "write carts/*"]);
+  writeTokens(path, [token]);
+  const access = new TokenAccess(new TokenFile(path, () => {}), token, { client: LOCAL_CLIENT });
+  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 1_000 };
+  const turns = [keyOf("carts", "k"), keyOf("prices", "k")].map((key) => {
+    const value = encodeAtomicBatch({
+      checks: [{ key, version: ABSENT_VERSION }],
+      items: [],
+      turn,
+    });
+    const request = access.withPermittedTurn(clientRequest({ operation: "batch", key, value }));
+    return decodeAtomicBatch(request.value)!.turn;
+  });
+  assert.deepEqual(turns, [turn, undefined]);
 });
 
 test("tokens: a token allows only its grants, until it is revoked", async (t) => {

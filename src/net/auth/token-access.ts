@@ -3,7 +3,7 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicBatch, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -58,6 +58,14 @@ export class TokenAccess {
       return this.#refuse(problem, advice, operation, key);
     }
     return this.#acquire(token);
+  }
+
+  /** A turn delays the writes of others, so the batch of a token that only reads takes none. */
+  withPermittedTurn(request: ClientRequest): ClientRequest {
+    if (request.operation !== "batch" || this.allows("write", request.key)) return request;
+    const batch = decodeAtomicBatch(request.value);
+    if (batch?.turn === undefined || batch.items.length > 0) return request;
+    return { ...request, value: encodeAtomicBatch({ ...batch, turn: undefined }) };
   }
 
   /** Whether the token has a permission. Unlike a check, this only asks and is not recorded. */

@@ -348,7 +348,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
         ? NO_TRANSACTIONS
         : this.frames.access?.checkRequest(request);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
-    this.#delegate.handleRequest(request, this, request.id);
+    const permitted = this.frames.access?.withPermittedTurn(request) ?? request;
+    this.#delegate.handleRequest(permitted, this, request.id);
     this.#pauseWhenFull();
   }
 
