@@ -146,7 +146,7 @@ test("retries: without a count, a call is retried until its deadline", () => {
   const loading = failed("OVERLOADED", COLLECTION_BUSY_DETAIL);
   assert.equal(secondsOf(GET, failed("OVERLOADED", "too many requests")), 10);
   assert.equal(secondsOf(PUT, UNKNOWN), 10);
-  assert.equal(secondsOf(GET, UNAVAILABLE), 2);
+  assert.equal(secondsOf(GET, UNAVAILABLE), 10);
   assert.equal(secondsOf(GET, loading), 300);
   assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, UNAVAILABLE), 29);
   assert.equal(secondsOf({ ...GET, timeoutMs: 30_000 }, loading), 29);
