@@ -208,7 +208,7 @@ export class Node {
     this.#slowNodes = this.#createSlowNodes(deps);
     this.#peers = new Reachability(
       this.#membership,
-      (id) => this.#slowNodes.isSlow(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
+      (id) => this.#slowNodes.isDegraded(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
     );
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
@@ -243,6 +243,7 @@ export class Node {
     this.#subsystems = [
       this.#membership,
       this.#clocks,
+      this.#slowNodes,
       this.#journals,
       this.#indexes,
       this.#layouts,
@@ -1080,6 +1081,7 @@ export class Node {
       isConnected: (node) => this.#peers.isConnected(node),
       nextId: () => this.#coordinator.nextId(),
       isBusy: () => deps.isBusy?.() === true,
+      hasCrashed: deps.epochs.followsCrash,
     });
   }
 

@@ -21,6 +21,8 @@ const RETIRED_MAX = 10_000;
 
 export class EpochLease {
   readonly bootFloor: number;
+  /** Whether this boot has set the floor. */
+  readonly followsCrash: boolean;
   #next: number;
   #end: number;
   readonly #retired: Set<number> = new Set();
@@ -42,6 +44,7 @@ export class EpochLease {
       lease.next,
     );
     this.bootFloor = lease.bootFloor;
+    this.followsCrash = lease.bootFloor > 0 && lease.next === lease.bootFloor + 1;
     this.#next = lease.next;
     this.#end = lease.end;
   }

@@ -16,6 +16,7 @@ function isSlowAfter(reporters: readonly string[], gapMs: number, isBusy: boolea
     isConnected: () => true,
     nextId: () => 1,
     isBusy: () => isBusy,
+    hasCrashed: false,
   });
   let now = 0;
   for (const peer of reporters) slowNodes.receive((now += gapMs), nodeId(peer), slowNodeMessage(0));

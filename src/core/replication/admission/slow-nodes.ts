@@ -7,6 +7,8 @@
  *
  * Peers measure, because a process that gets little CPU time starts its own round trips only while
  * it runs. The node itself decides, so that all nodes route alike.
+ *
+ * A node is also degraded while it warms up after a crash, because it is known to be slow then.
  */
 import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -14,6 +16,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { ping, type SlowNodeMessage, slowNodeMessage } from "../../protocol/messages.ts";
+import type { Subsystem } from "../../protocol/subsystem.ts";
 
 export interface SlowNodesDeps {
   readonly self: NodeId;
@@ -24,6 +27,7 @@ export interface SlowNodesDeps {
   readonly nextId: () => number;
   /** Whether this node's own work explains its late responses. */
   readonly isBusy: () => boolean;
+  readonly hasCrashed: boolean;
 }
 
 const SLOW_FACTOR = 5;
@@ -42,6 +46,8 @@ const VALID_MS = 4_000;
 const ANNOUNCE_INTERVAL_MS = 1_000;
 /** The time from the last report to the recovery. It doubles if the node is soon slow again. */
 const RECOVERY_MS = { min: 10_000, max: 320_000 };
+/** The time in which a restarted node catches up, and V8 optimizes its code. */
+const WARM_UP_MS = 2_000;
 
 interface Comparison {
   readonly node: NodeId;
@@ -53,7 +59,7 @@ interface Comparison {
   slowRounds: number;
 }
 
-export class SlowNodes {
+export class SlowNodes implements Subsystem {
   readonly #deps: SlowNodesDeps;
   readonly #pingTimer: Deadline = new Deadline({ onDeadline: (now) => this.#ping(now) });
   readonly #announceTimer: Deadline = new Deadline({ onDeadline: (now) => this.#announce(now) });
@@ -64,9 +70,24 @@ export class SlowNodes {
   readonly #slowUntil: Map<NodeId, Instant> = new Map();
   #comparison: Comparison | undefined = undefined;
   #recoveryMs = RECOVERY_MS.min;
+  #warmAt: Instant = -Infinity;
 
   constructor(deps: SlowNodesDeps) {
     this.#deps = deps;
+  }
+
+  start(now: Instant): void {
+    const { hasCrashed, layout } = this.#deps;
+    if (hasCrashed && layout().ownersEach > 1) this.#warmAt = now + WARM_UP_MS;
+  }
+
+  onConnected(now: Instant, peer: NodeId): void {
+    const degradedMs = Math.floor(this.#warmAt - now);
+    if (degradedMs > 0) this.#deps.effects.send(peer, slowNodeMessage(degradedMs));
+  }
+
+  isDegraded(now: Instant, node: NodeId): boolean {
+    return this.isSlow(now, node) || (now < this.#warmAt && node === this.#deps.self);
   }
 
   isSlow(now: Instant, node: NodeId): boolean {
@@ -148,6 +169,8 @@ export class SlowNodes {
     const reports = this.#reportedAt;
     // Its keys would make the next coordinator just as busy.
     if (isBusy()) return reports.clear();
+    // A round that has begun during the warm-up says nothing about the time after it.
+    if (now < this.#warmAt + PINGS_PER_ROUND * PING_INTERVAL_MS) return;
     if (this.isSlow(now, self)) return void this.#slowUntil.set(self, now + this.#recoveryMs);
     for (const [peer, at] of reports) if (now - at > VALID_MS) reports.delete(peer);
     if (reports.set(from, now).size < REPORTERS_MIN) return;
