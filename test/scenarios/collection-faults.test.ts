@@ -261,6 +261,23 @@ test("collection faults: a majority suffices to empty a damaged chunk that has n
   assert.ok(!sim.node(first).isDamaged(chunk));
 });
 
+test("collection faults: a replica empties its only copy of a damaged chunk without coordinating", () => {
+  const sim = start(40);
+  const [, , third] = replicasOf(sim);
+  const isLost = ({ kind }: { readonly kind: string }): boolean => {
+    return kind === "anti-entropy" || kind.startsWith("write");
+  };
+  dropMessages(sim, isLost);
+  send(sim, { ...mutation(puts(40, 100)), r: 1, w: 1, forwarded: true }, third);
+  const chunk = chunksOf(sim, third).at(-1)!;
+  sim.node(third).stop();
+  sim.node(third).restart();
+  assert.ok(sim.node(third).damage(chunk));
+  sim.runFor(CONNECT_MS + 1_000);
+  send(sim, { ...QUERY, r: "all" });
+  assert.ok(!sim.node(third).isDamaged(chunk));
+});
+
 test("collection faults: accepting the loss of a damaged chunk ends a refill, and keeps the rest", () => {
   const sim = start(0);
   const [first, second, third] = replicasOf(sim);

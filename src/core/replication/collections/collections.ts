@@ -25,6 +25,8 @@ import { SyncResponder } from "./sync-responder.ts";
 /** A collection is never dropped sooner than this after its last use. */
 const IN_USE_MS = 1_000;
 const DROPS_PER_SLICE = 256;
+/** Without a pause, the syncs of two damaged replicas would keep starting each other. */
+const RESET_INTERVAL_MS = 2_000;
 const ID_START_MAX: number = 2 ** 48;
 
 export class Collections implements Subsystem, SyncRegistry {
@@ -159,6 +161,7 @@ export class Collections implements Subsystem, SyncRegistry {
     if (message.kind === "collection-clock") {
       return this.#markers.onClock(now, from, message.cutoffMs);
     }
+    if (message.kind === "collection-compare") this.#resetLoneDamage(now, message.key);
     if ("key" in message) return this.#responder.onRequest(now, from, message);
     const sync = this.#requests.get(message.id);
     if (sync?.peer === from) sync.onResponse(now, message);
@@ -197,6 +200,25 @@ export class Collections implements Subsystem, SyncRegistry {
       }
     }
     return unsynced.size > 0;
+  }
+
+  /** A coordinator cannot repair a damaged row of this node that no other replica has. */
+  #resetLoneDamage(now: Instant, key: Key): void {
+    const collection = this.#loaded.get(key);
+    if (!collection?.hasDigests || collection.digests.damaged.size === 0) return;
+    if (now < collection.resetsFrom) return;
+    collection.resetsFrom = now + RESET_INTERVAL_MS;
+    const { layout, self } = this.#env;
+    const { partition, rollbacks } = collection;
+    const peers = layout()
+      .owners(partition)
+      .filter((id) => id !== self);
+    let missing = peers.length;
+    const onSynced = (_at: Instant, isSynced: boolean): void => {
+      if (!isSynced || --missing > 0) return;
+      if (collection.rollbacks === rollbacks) collection.resetDamagedRows();
+    };
+    for (const peer of peers) this.sync(now, collection, peer, onSynced);
   }
 
   #dropUnused(now: Instant): void {

@@ -45,6 +45,8 @@ export class LoadedCollection {
   usedAt: Instant = 0;
   /** The index is not dropped before this time, so that a client that gave up can retry. */
   keptUntil: Instant = 0;
+  /** The time from which a peer can prompt the next attempt to reset damaged rows. */
+  resetsFrom: Instant = Number.NEGATIVE_INFINITY;
   /** Increases whenever rows turn out to have lost writes, through a full disk or damage. */
   rollbacks = 0;
   /**
