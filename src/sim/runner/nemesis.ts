@@ -147,7 +147,8 @@ export class Nemesis {
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
   #hasOutage = false;
-  #recoveredAt = 0;
+  /** The nodes recover from their first start like from any other. */
+  #outageEndedAt = 0;
   #isDraining = false;
   #isStopped = false;
 
@@ -289,7 +290,8 @@ export class Nemesis {
 
   #failOneNode(random: Random, kinds: readonly OutageKind[], durationMs: number): void {
     const sim = this.#sim;
-    if (this.#hasOutage || sim.now < this.#recoveredAt || !sim.areAllUp) return;
+    const recoveredAt = this.#outageEndedAt + (this.#options.outages!.recoveryMs ?? 0);
+    if (this.#hasOutage || sim.now < recoveredAt || !sim.areAllUp) return;
     // A new node counts as a replica only after its first refill.
     if (sim.members.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
     this.#hasOutage = true;
@@ -299,7 +301,7 @@ export class Nemesis {
       this.#later(durationMs, () => {
         end();
         this.#hasOutage = false;
-        this.#recoveredAt = sim.now + (this.#options.outages!.recoveryMs ?? 0);
+        this.#outageEndedAt = sim.now;
       });
     };
     if (kind === "drain") this.#drain(node, start);

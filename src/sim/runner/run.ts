@@ -262,6 +262,8 @@ class Run {
     // the collections can detect a damaged row.
     const mayDiffer = (this.#outage ?? this.#options.commands) !== undefined;
     if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
+    // The replicas can converge before all reads that repair them have their responses.
+    this.#until(() => sim.pendingOperations.length === 0, this.#drainMs());
     this.#expectIdle();
   }
 
