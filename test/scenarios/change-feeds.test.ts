@@ -5,10 +5,13 @@ import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
+import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
 
 const PATH = "fmember";
@@ -102,4 +105,30 @@ test("change feeds: a new member has no hole, even if it does not know the time 
   sim.runFor(5_000);
   const result = sim.node("n4").readJournal({ ...query, author: "", after: 1, bytesMax: 1 })!;
   assert.deepEqual([result.isKept, result.from], [true, 1]);
+});
+
+test("change feeds: a settled put has a stamp in the journals of a quorum", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const client = new CommandClient(sim, "overwrite");
+  const [first, second, third] = sim.replicas(client.keyOf("k"));
+  sim.runFor(3_000);
+  dropMessages(sim, ({ kind }, to, from) => {
+    return kind === "write"
+      ? from === first && to === second
+      : kind === "write-ack" && to === first;
+  });
+  sim.after(50, () => sim.node(first!).crash());
+  assert.equal(client.run({ kind: "put", key: "k", value: "1" }, third!)!.status, "ok");
+  for (const node of [second!, third!]) {
+    const read = () =>
+      sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    assert.ok(
+      decodeEntries(read()!.entries)!.some(({ stamp }) => stamp !== NO_STAMP),
+      node,
+    );
+  }
 });

@@ -482,3 +482,56 @@ test("exactly once: a plan reads again if a proposal has timed out since its rea
   sim.runFor(3_000);
   assert.deepEqual(new Set(replies), new Set(["1", "2"]));
 });
+
+test("exactly once: the next plan finds a timed-out proposal that only one replica has", () => {
+  for (const holder of [1, 2]) {
+    const { sim, client, replicas } = started("overwrite");
+    const replies = new Set<string | undefined>();
+    const increment = (): void => {
+      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.add(reply?.parts?.[0]?.[1]));
+    };
+    client.run(INCREMENT, replicas[0]!);
+    sim.runFor(100);
+    const deliver = dropMessages(sim, ({ kind }, to) => {
+      return kind === "write-ack" || (kind === "write" && to !== replicas[holder]);
+    });
+    increment();
+    sim.runFor(900);
+    sim.network.clog(replicas[holder]!, replicas[0]!, 400);
+    sim.runFor(150);
+    deliver();
+    increment();
+    sim.runFor(3_000);
+    assert.deepEqual(replies, new Set(["1", "2"]));
+  }
+});
+
+test("exactly once: a write with a local read level succeeds as the last replica of its region", () => {
+  const regions = ["eu", "us", "eu", "us", "eu", "us"];
+  const { sim } = started("overwrite", { nodes: 6, regions, config: { r: "local-quorum" } });
+  const client = sim.client("c");
+  const statusOf = (node: string): string => {
+    const put = client.put("p", node, { mode: "overwrite", node, w: "quorum" });
+    sim.runFor(3_000);
+    return put.entry.status;
+  };
+  assert.equal(statusOf("n1"), "ok");
+  for (const node of ["n4", "n6"]) sim.node(node).crash();
+  sim.runFor(1_000);
+  assert.equal(statusOf("n2"), "ok");
+});
+
+testModes("a node takes its keys back only two seconds after a crash", (mode) => {
+  const cluster = started(mode);
+  const { sim, client, replicas } = cluster;
+  const isCoordinator = (): boolean => {
+    return client.run(INCREMENT, replicas[1]!)!.call.receipt!.coordinator === replicas[0];
+  };
+  const recover = FAULTS["is killed"]!(sim, replicas[0]!);
+  sim.runFor(500);
+  recover();
+  sim.runFor(1_000);
+  assert.equal(isCoordinator(), false);
+  sim.runFor(1_500);
+  assert.equal(isCoordinator(), true);
+});

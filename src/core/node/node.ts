@@ -208,7 +208,8 @@ export class Node {
     this.#slowNodes = this.#createSlowNodes(deps);
     this.#peers = new Reachability(
       this.#membership,
-      (id) => this.#slowNodes.isDegraded(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
+      (id) =>
+        this.#slowNodes.isDegraded(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
     );
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);

@@ -129,13 +129,16 @@ export class ReplicaHandler {
   checkProposal(
     from: NodeId,
     { epoch, gcEpoch, remainingMs, key }: WriteMessage,
-    { call, ballot, after, isOverwrite }: ProposalTerms,
+    { call, ballot, after, isOverwrite, hasLocalRole }: ProposalTerms,
     partition: number,
   ): Refusal | undefined {
     const { hasExpired, isGcEpochExpired, hasUnmarkedChunks, votes, roles, now } = this.#deps;
     if (hasExpired(remainingMs) || isGcEpochExpired(from, gcEpoch)) return "outdated";
     if (this.#placementError(partition, epoch) !== undefined) return "outdated";
-    if (call && roles.coordinatorOf(roleOf(partition, false)) !== from) return "deposed";
+    const { self, layout } = this.#deps;
+    const isClaimedHere = !hasLocalRole || layout().regionOf(from) === layout().regionOf(self);
+    if (call && isClaimedHere && roles.coordinatorOf(roleOf(partition, false)) !== from)
+      return "deposed";
     for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
     if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
     return call && votes.check(now(), partition, call, ballot);

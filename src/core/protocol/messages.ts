@@ -105,6 +105,8 @@ export interface ProposalTerms {
   readonly after: readonly number[];
   /** The row must keep no other live dots beside the one of this write. */
   readonly isOverwrite: boolean;
+  /** The sender has claimed the role only in its own region. */
+  readonly hasLocalRole: boolean;
   /**
    * The replica must have last granted the role to the sender, and must not have fenced this call
    * with a higher ballot. It remembers the reply.

@@ -85,6 +85,7 @@ const terms: fc.Arbitrary<messages.ProposalTerms> = fc
       number: u48,
       after: fc.array(u48),
       isOverwrite: fc.boolean(),
+      hasLocalRole: fc.boolean(),
     }),
     fc.option(plain({ call, ballot: integer, reply: bytes }), {
       nil: { call: undefined, ballot: 0, reply: EMPTY_BYTES },

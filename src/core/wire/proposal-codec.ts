@@ -25,13 +25,18 @@ import {
   varint,
 } from "./schema.ts";
 
-const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL] = [1, 2, 4];
-const FLAGS_END = 8;
+const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE] = [1, 2, 4, 8];
+const FLAGS_END = 16;
 
 export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined): void {
   if (terms === undefined) return writer.u8(0);
   const { isOverwrite, call, number, after } = terms;
-  writer.u8(IS_PROPOSAL | (isOverwrite ? IS_OVERWRITE : 0) | (call === undefined ? 0 : HAS_CALL));
+  writer.u8(
+    IS_PROPOSAL |
+      (isOverwrite ? IS_OVERWRITE : 0) |
+      (call === undefined ? 0 : HAS_CALL) |
+      (terms.hasLocalRole ? HAS_LOCAL_ROLE : 0),
+  );
   writer.u48(number);
   writer.varint(after.length);
   for (let i = 0; i < after.length; i++) writer.u48(after[i]!);
@@ -49,6 +54,7 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
   return {
     number: reader.u48(),
     after: readNumbers(reader),
+    hasLocalRole: (flags & HAS_LOCAL_ROLE) !== 0,
     isOverwrite: (flags & IS_OVERWRITE) !== 0,
     call: hasCall ? readCallId(reader) : undefined,
     ballot: hasCall ? reader.varint() : 0,

@@ -120,7 +120,7 @@ export interface BucketLimit {
 
 export interface LocalJournals {
   /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
-  stampOf(now: Instant, startedAt: Instant): number;
+  stampOf(now: Instant, startedAt: Instant | undefined): number;
 }
 
 export interface LocalUniqueIndexes {

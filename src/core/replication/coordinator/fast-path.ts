@@ -461,6 +461,7 @@ export class CoordinatorFastPath {
       number,
       after: NO_NUMBERS,
       isOverwrite: true,
+      hasLocalRole: hasLocalRole(fast.request, fast.route),
       call,
       ballot: 0,
       reply,

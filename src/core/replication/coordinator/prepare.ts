@@ -528,7 +528,7 @@ export class PreparedKeys {
    * several regions, no majority has every write of every level.
    */
   #partOf(now: Instant, key: Key, isDamaged: boolean): AdmittedRequest {
-    const write = withOverwriteQuorum(this.#admitted);
+    const write = withRecentVoters(now, this.#env, withOverwriteQuorum(this.#admitted));
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
@@ -572,6 +572,23 @@ function withOverwriteQuorum(admitted: AdmittedRequest): AdmittedRequest {
   const readPrimaries = Math.min(readNeeded, writePrimaries);
   const readSets = [{ mask, needed: readNeeded, primaries: readPrimaries }];
   return { ...admitted, readNeeded, readPrimaries, regions: regions && { ...regions, readSets } };
+}
+
+/**
+ * A proposal that has just timed out may be on one replica alone, and its caller is about to settle
+ * it. After another timeout, staying available matters more than seeing it.
+ */
+function withRecentVoters(
+  now: Instant,
+  { self, config, liveness, proposals }: CoordinatorEnv,
+  admitted: AdmittedRequest,
+): AdmittedRequest {
+  const { request, replicas, regions, rowId } = admitted;
+  if (now >= proposals.unknownAt(rowId.partition) + config.requestTimeoutMs) return admitted;
+  if (!request.call || !isOrderedMode(request.mode) || regions !== undefined) return admitted;
+  const { length } = replicas.filter((node) => node === self || liveness.isConnected(node));
+  if (length <= admitted.readNeeded) return admitted;
+  return { ...admitted, readNeeded: length, readPrimaries: length };
 }
 
 /** Returns a number that increases whenever the earlier syncs of a collection stop counting. */

@@ -97,7 +97,7 @@ export class Proposals {
   /** The number of the latest open proposal of each key. It builds on all others of that key. */
   readonly #latest: Map<Key, number> = new Map();
   readonly #waiters: Map<Key, KeyQueue> = new Map();
-  readonly #unknownCounts: Map<number, number> = new Map();
+  readonly #unknownAt: Map<number, Instant> = new Map();
 
   /** `start` must be random, so that the numbers of two boots differ. */
   constructor(deps: ProposalsDeps, start: number) {
@@ -109,9 +109,9 @@ export class Proposals {
     return this.#latest.size === 0;
   }
 
-  /** Counts the proposals of a partition that may be chosen, but that plans no longer see. */
-  unknownIn(partition: number): number {
-    return this.#unknownCounts.get(partition) ?? 0;
+  /** When plans last stopped seeing a proposal of the partition that may be chosen. */
+  unknownAt(partition: number): Instant {
+    return this.#unknownAt.get(partition) ?? -Infinity;
   }
 
   nextNumber(): number {
@@ -173,8 +173,7 @@ export class Proposals {
 
   /** Ends an open proposal, and those that share its fate. */
   end(now: Instant, proposal: WriteProposal, fate: ProposalFate): void {
-    const { partition } = proposal;
-    if (fate === "unknown") this.#unknownCounts.set(partition, this.unknownIn(partition) + 1);
+    if (fate === "unknown") this.#unknownAt.set(proposal.partition, now);
     const ended = [proposal];
     proposal.fate = fate;
     for (const { earlier, later = NO_PROPOSALS } of ended) {

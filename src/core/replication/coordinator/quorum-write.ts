@@ -46,19 +46,19 @@ export class QuorumWrite {
   #relays = 0;
   /** Rows of the request's partition, which each node stores atomically. */
   #rows: WrittenRows;
-  /** Whether the rows are those of a replica, and not the deltas of this request. */
-  readonly #isCopy: boolean;
+  /** A time at which no later write had replaced the rows, if one is known. */
+  readonly #currentAt: Instant | undefined;
 
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
     rows: readonly RowDelta[],
-    isCopy: boolean,
+    currentAt: Instant | undefined,
   ) {
     this.#env = env;
     this.#admitted = admitted;
     this.#rows = inlineFirst(rows);
-    this.#isCopy = isCopy;
+    this.#currentAt = currentAt;
     this.tracker = writeTracker(admitted);
   }
 
@@ -270,7 +270,7 @@ export class QuorumWrite {
   }
 
   #stamp(now: Instant): number {
-    return this.#isCopy ? 0 : this.#env.journals.stampOf(now, this.#admitted.startedAt);
+    return this.#env.journals.stampOf(now, this.#currentAt);
   }
 
   /** Returns the bitmask of the replica's region, or 0 if that is the region of this node. */

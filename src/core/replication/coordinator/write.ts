@@ -19,6 +19,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
+import { hasOnlyValue } from "../../model/causality/simple-overwrite.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { ProposalFate } from "../../protocol/log-term.ts";
@@ -32,7 +33,7 @@ import { type CoreReceipt, type Outcome, type Failed, failed } from "../../proto
 import { isOrderedMode } from "../../protocol/requests.ts";
 import { encodeReply, mayPropose, staleCall, STORED_IN_PART, withReceipt } from "./calls.ts";
 import type { CoordinatorEnv, RequestChanges } from "./env.ts";
-import { roleOfRequest } from "./handover-wait.ts";
+import { hasLocalRole, roleOfRequest } from "./handover-wait.ts";
 import { damagedRow, mixedModes, noVersion } from "./local-rows.ts";
 import { type AdmittedRequest, CoordinatorOperation, fullReceipt } from "./operation.ts";
 import { type PlannedWrite, type Commit, isVisible, type Plan } from "./plan.ts";
@@ -40,7 +41,7 @@ import { PreparedKeys } from "./prepare.ts";
 import { ProposalRound } from "./proposal-round.ts";
 import { type KeyWaiter, WriteProposal, type ProposalOwner } from "./proposals.ts";
 import { QuorumWrite } from "./quorum-write.ts";
-import type { Vote } from "./votes.ts";
+import { LEAD_MS, type Vote } from "./votes.ts";
 import type { QuorumTracker } from "./quorum.ts";
 import { headerKeyOf, type Key } from "../../model/ring/key.ts";
 
@@ -76,7 +77,7 @@ export class WriteOperation
   #freeRoom: (() => void) | undefined = undefined;
   #hasFullReplica = false;
   readonly #term: number = this.env.roles.termOf(roleOfRequest(this.admitted));
-  readonly #unknownCount: number = this.env.proposals.unknownIn(this.admitted.rowId.partition);
+  readonly #unknownAt: Instant = this.env.proposals.unknownAt(this.admitted.rowId.partition);
   /** The keys of a commit of several keys, once this node has failed to store it. */
   #unstoredKeys: readonly Key[] = [];
 
@@ -141,7 +142,12 @@ export class WriteOperation
   ): void {
     if (fast.hasResponded) this.markResponded();
     this.#vote = vote;
-    this.#quorumWrite = new QuorumWrite(this.env, this.admitted, this.#progress.sent!.rows, false);
+    this.#quorumWrite = new QuorumWrite(
+      this.env,
+      this.admitted,
+      this.#progress.sent!.rows,
+      this.admitted.startedAt,
+    );
     this.#quorumWrite.resume(fast.acked, fast.relays);
     this.#awaitReplicas(now, this.admitted.startedAt);
   }
@@ -179,7 +185,7 @@ export class WriteOperation
   #hasOutdatedReads(): boolean {
     const { env, admitted } = this;
     if (admitted.request.call === undefined) return false;
-    if (this.#unknownCount !== env.proposals.unknownIn(admitted.rowId.partition)) return true;
+    if (this.#unknownAt !== env.proposals.unknownAt(admitted.rowId.partition)) return true;
     return this.#term !== env.roles.termOf(roleOfRequest(admitted));
   }
 
@@ -409,6 +415,7 @@ export class WriteOperation
       number: proposal.number,
       after: proposal.earlier.map(({ number }) => number),
       isOverwrite: planned.isOverwrite === true,
+      hasLocalRole: hasLocalRole(request, admitted),
       call,
       ballot,
       reply,
@@ -498,10 +505,22 @@ export class WriteOperation
   #resend(now: Instant, commit: Commit, rows: readonly RowDelta[]): void {
     const { localReplica, self } = this.env;
     const { rowId, id, writeReplicas } = this.admitted;
+    const stamp = this.env.journals.stampOf(now, this.#currentAt(now, commit, rows));
     const isStored =
       writeReplicas.includes(self) &&
-      localReplica.receiveRows(rowId.partition, rows, { to: self, id }) === undefined;
+      localReplica.receiveRows(rowId.partition, rows, { to: self, id, stamp }) === undefined;
     this.#replicate(now, commit, rows, isStored);
+  }
+
+  /**
+   * A settled write sends the rows of a replica, which are no older than its call. A feed recognizes
+   * those as the same write only if they are plain values.
+   */
+  #currentAt(now: Instant, { changes }: Commit, rows: readonly RowDelta[]): Instant | undefined {
+    const { request, startedAt } = this.admitted;
+    if (changes.length > 0) return startedAt;
+    if (!request.call || !rows.every(({ delta }) => hasOnlyValue(delta))) return undefined;
+    return now - (this.env.votes.timeAt(now) - request.call.timeMs) - LEAD_MS;
   }
 
   #replicate(
@@ -515,7 +534,7 @@ export class WriteOperation
     this.#progress.sent = { commit, rows };
     admitted.timer.begin(now, "replicas");
     if (round === undefined) this.keys.onCommitted(commit.changes);
-    const quorumWrite = new QuorumWrite(env, admitted, rows, commit.changes.length === 0);
+    const quorumWrite = new QuorumWrite(env, admitted, rows, this.#currentAt(now, commit, rows));
     this.#quorumWrite = quorumWrite;
     const self = admitted.writeReplicas.indexOf(env.self);
     if (!isStored && self >= 0) quorumWrite.tracker.reject(self);

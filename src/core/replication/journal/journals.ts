@@ -156,8 +156,8 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
-  stampOf(now: Instant, startedAt: Instant): number {
-    if (this.#on.size === 0) return NO_STAMP;
+  stampOf(now: Instant, startedAt: Instant | undefined): number {
+    if (this.#on.size === 0 || startedAt === undefined) return NO_STAMP;
     return Math.max(1, this.#time() - Math.ceil((now - startedAt) * US_PER_MS));
   }
 
