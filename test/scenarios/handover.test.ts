@@ -168,7 +168,7 @@ test("handover: a write that has waited for a pong returns to a coordinator that
   client.send({ kind: "put", key: "a", value: "2" }, outsider, { w: "local-quorum" }, () => {});
   assert.ok(sim.runUntil(() => pinged === second, { within: 3_000 }));
   stop();
-  sim.node(first!).crash();
+  sim.node(first!).stop();
   sim.node(first!).restart();
   sim.runFor(4_000);
   assert.deepEqual(targets, [first]);

@@ -1,6 +1,7 @@
 /** Tombstone GC prunes the context entries that unclean restarts leave in live rows. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WARM_UP_MS } from "#src/core/replication/admission/slow-nodes.ts";
 import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { recordOf } from "#src/sim/checks/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
@@ -28,7 +29,7 @@ function crashAndPut(sim: Simulation, times: number, options: OperationOptions =
   for (let i = 0; i < times; i++) {
     sim.node(node).crash();
     sim.node(node).restart();
-    sim.runFor(700 + (sim.nodes.every((id) => sim.node(id).isUp) ? 0 : CONNECT_MS));
+    sim.runFor(700 + (sim.nodes.every((id) => sim.node(id).isUp) ? WARM_UP_MS : CONNECT_MS));
     done(sim, sim.client("c").put(KEY, `v${i}`, { node, ...options }));
   }
 }

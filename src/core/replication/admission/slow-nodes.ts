@@ -47,7 +47,7 @@ const ANNOUNCE_INTERVAL_MS = 1_000;
 /** The time from the last report to the recovery. It doubles if the node is soon slow again. */
 const RECOVERY_MS = { min: 10_000, max: 320_000 };
 /** The time in which a restarted node catches up, and V8 optimizes its code. */
-const WARM_UP_MS = 2_000;
+export const WARM_UP_MS = 2_000;
 
 interface Comparison {
   readonly node: NodeId;
