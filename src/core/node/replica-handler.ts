@@ -137,8 +137,9 @@ export class ReplicaHandler {
     if (this.#placementError(partition, epoch) !== undefined) return "outdated";
     const { self, layout } = this.#deps;
     const isClaimedHere = !hasLocalRole || layout().regionOf(from) === layout().regionOf(self);
-    if (call && isClaimedHere && roles.coordinatorOf(roleOf(partition, false)) !== from)
+    if (call && isClaimedHere && roles.coordinatorOf(roleOf(partition, false)) !== from) {
       return "deposed";
+    }
     for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
     if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
     return call && votes.check(now(), partition, call, ballot);
