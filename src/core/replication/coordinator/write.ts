@@ -513,7 +513,7 @@ export class WriteOperation
   }
 
   /**
-   * A settled write sends the rows of a replica, which are no older than its call. A feed recognizes
+   * A settled write sends the rows of a replica, which are no older than its call. A feed sees
    * those as the same write only if they are plain values.
    */
   #currentAt(now: Instant, { changes }: Commit, rows: readonly RowDelta[]): Instant | undefined {
