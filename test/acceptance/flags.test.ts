@@ -85,12 +85,10 @@ test("flags: request flags take effect with one of three replicas left", async (
     ];
     for (const [command, done, rejected] of alone) {
       assert.match(await run(command), done, command);
-      const answers = await Promise.all(rejected.map((flag) => run(`${command} ${flag}`)));
-      for (const [each, answer] of answers.entries()) {
-        assert.match(answer, /^3/, `${command} ${rejected[each]!}`);
-      }
       const withDefaults = command.replaceAll(/ -[rw] 1/g, "");
-      assert.match(await run(withDefaults), /^3/, withDefaults);
+      const failing = [withDefaults, ...rejected.map((flag) => `${command} ${flag}`)];
+      const answers = await Promise.all(failing.map((each) => run(each)));
+      for (const [each, answer] of answers.entries()) assert.match(answer, /^3/, failing[each]!);
       assert.match(await run(`${withDefaults} --consistency one`), done, withDefaults);
     }
     assert.match(await run("get key --bucket two -r 1"), /^0 other/);

@@ -5,7 +5,6 @@
  * repeats the puts after it, and two puts of one key are never concurrent, so the last row wins.
  */
 import { createReadStream, statSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, InvalidArgumentError } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { PutOptions } from "../../client/request/call-options.ts";
@@ -69,7 +68,6 @@ interface PendingRow {
 const MIB = 2 ** 20;
 const PENDING_ROWS_MAX = 256;
 const PENDING_BYTES_MAX = 4 * MIB;
-const RETRY_DELAYS_MS = [100, 400, 1_000, 2_000];
 /** These errors would reject every row alike. */
 const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "MODE_MISMATCH"]);
 
@@ -173,7 +171,6 @@ class RowWriter {
   readonly #pending: PendingRow[] = [];
   readonly #pendingKeys: Set<string> = new Set();
   #pendingBytes = 0;
-  #hasEnded = false;
 
   constructor(bucket: Bucket<Uint8Array>, options: PutOptions, rejects: Rejects, start?: Counts) {
     this.#bucket = bucket;
@@ -188,17 +185,13 @@ class RowWriter {
 
   async write(rows: AsyncIterable<InputRow>): Promise<void> {
     const [pending, done] = [this.#pending, this.counts.row];
-    try {
-      for await (const row of rows) {
-        if (row.number <= done) continue;
-        const [key, entry] = this.#parse(row);
-        while (this.#isFull || this.#pendingKeys.has(key)) this.#complete(await pending[0]!.result);
-        this.#start(row, key, entry);
-      }
-      while (pending.length > 0) this.#complete(await pending[0]!.result);
-    } finally {
-      this.#hasEnded = true;
+    for await (const row of rows) {
+      if (row.number <= done) continue;
+      const [key, entry] = this.#parse(row);
+      while (this.#isFull || this.#pendingKeys.has(key)) this.#complete(await pending[0]!.result);
+      this.#start(row, key, entry);
     }
+    while (pending.length > 0) this.#complete(await pending[0]!.result);
   }
 
   get #isFull(): boolean {
@@ -222,20 +215,15 @@ class RowWriter {
     this.#pendingBytes += bytes;
   }
 
-  /** It also repeats a put whose outcome is unknown, because the value is the same. */
   async #put({ key, value, expiresAt }: Entry): Promise<RowResult> {
-    for (let attempt = 0; ; attempt++) {
-      const ttlMs = expiresAt === undefined ? undefined : expiresAt - Date.now();
-      if (ttlMs !== undefined && ttlMs <= 0) return "expired";
-      try {
-        const options = ttlMs === undefined ? this.#options : { ...this.#options, ttlMs };
-        await this.#bucket.put(key, value, options);
-        return "stored";
-      } catch (error) {
-        const delayMs = RETRY_DELAYS_MS[attempt];
-        if (delayMs === undefined || !isTransient(error) || this.#hasEnded) return error as Error;
-        await sleep(delayMs);
-      }
+    const ttlMs = expiresAt === undefined ? undefined : expiresAt - Date.now();
+    if (ttlMs !== undefined && ttlMs <= 0) return "expired";
+    try {
+      const options = ttlMs === undefined ? this.#options : { ...this.#options, ttlMs };
+      await this.#bucket.put(key, value, options);
+      return "stored";
+    } catch (error) {
+      return error as Error;
     }
   }
 
@@ -251,12 +239,6 @@ class RowWriter {
     } else throw result;
     this.counts.row = row.number;
   }
-}
-
-function isTransient(error: unknown): boolean {
-  if (!GrammeError.is(error)) return false;
-  const code = exitCodeOf(error.code);
-  return code === EXIT.unavailable || code === EXIT.unknownOutcome;
 }
 
 function isCausedByRow(error: Error): boolean {
