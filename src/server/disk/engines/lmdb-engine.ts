@@ -23,6 +23,8 @@ const OPTIONS = {
   // promise, and the unhandled rejection ends the process.
   eventTurnBatching: false,
 } as const;
+const MDB_BAD_TXN = -30_782;
+const COMMIT_ATTEMPTS = 3;
 
 export const lmdbEngine: StorageEngine = {
   name: "lmdb",
@@ -46,18 +48,15 @@ export const lmdbEngine: StorageEngine = {
         return entries;
       },
       prefetch: (range) => ranges.prefetch(range),
-      write: async (changes) => {
-        try {
-          await database.batch(() => {
+      write: (changes) =>
+        commit(() =>
+          database.batch(() => {
             for (const change of changes) {
               if (change.type === "del") void database.remove(change.key);
               else void database.put(change.key, change.value);
             }
-          });
-        } catch (error) {
-          throw await causeOf(error);
-        }
-      },
+          }),
+        ),
       close: async () => {
         await ranges.close();
         await database.close();
@@ -95,6 +94,23 @@ function checkKeyOrder(database: KeySource, range: EngineKeyRange, count: number
     above.every(isAscending) &&
     Buffer.compare(start, above[0] ?? start) <= 0;
   if (!isOrdered) throw new Error("the keys of a corrupt page are out of order");
+}
+
+/**
+ * The package sometimes aborts a valid transaction with MDB_BAD_TXN while it saves its list of free
+ * pages. The abort leaves the data unchanged and reloads that list, so the batch can run again.
+ */
+export async function commit(runBatch: () => Promise<unknown>): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await runBatch();
+      return;
+    } catch (error) {
+      const cause = await causeOf(error);
+      const isAborted = cause instanceof Error && "code" in cause && cause.code === MDB_BAD_TXN;
+      if (!isAborted || attempt === COMMIT_ATTEMPTS) throw cause;
+    }
+  }
 }
 
 /** The package provides the cause of a failed commit as a promise attached to the error. */
