@@ -72,6 +72,7 @@ const RANDOM_SEED_MAX = 2 ** 30;
 const CONCURRENCY = 3;
 /** How often a progress line is printed when the output is not a terminal. */
 const PROGRESS_INTERVAL_MS = 20_000;
+const CAUSE_LENGTH_MAX = 400;
 
 /** One process to start. */
 interface Job {
@@ -212,7 +213,9 @@ async function runJob(job: Job): Promise<void> {
 
 function fail(job: Job, name: string, detail: string): void {
   counts.failed += 1;
-  failures.push(`${job.name}: ${name}`);
+  // The summary repeats the cause, because the middle of a long log is often cut off.
+  const cause = detail.replace(/\s+/g, " ").slice(0, CAUSE_LENGTH_MAX);
+  failures.push(`${job.name}: ${name}\n    ${cause}`);
   print(`FAIL ${job.name}: ${name}\n${detail.replace(/^/gm, "    ")}\n`);
 }
 

@@ -12,10 +12,12 @@ import { Ledger } from "../support/durable-ledger.ts";
 import { Load } from "../support/durable-load.ts";
 import { enginePackage } from "../support/programs.ts";
 import { FIRST_SEED } from "../support/seeds.ts";
+import { until } from "../support/local-cluster.ts";
 
 /** Set CRASH_CYCLES for more cycles. */
 const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 3);
 const LOAD = { keys: 300, writers: 16, valueBytesMax: 2_000 };
+const CHANGES_PER_CYCLE = 20;
 const UP_MS_MAX = 400;
 const DOWN_MS_MAX = 100;
 const STARTING_MS_MAX = 400;
@@ -75,6 +77,8 @@ async function killAndVerify(
   const load = new Load(store, random, LOAD);
   const nemesis = new Nemesis(cluster, random);
   for (let cycle = 0; cycle < CYCLES; cycle++) {
+    const target = load.ledger.counts.acknowledged + CHANGES_PER_CYCLE;
+    await until("writes are acknowledged", () => load.ledger.counts.acknowledged >= target);
     await nemesis.injectFault();
     if (load.problems.length > 0) break;
   }
@@ -94,7 +98,6 @@ async function killAndVerify(
       `start ${Math.round(nemesis.slowestStartMs)} ms`,
   );
   assert.deepEqual(load.problems, []);
-  assert.ok(counts.acknowledged > CYCLES, `only ${counts.acknowledged} changes`);
   for (const index of cluster.indices) {
     // A kill must not cause corruption, a new identity or a rejected connection.
     assert.doesNotMatch(
