@@ -12,13 +12,15 @@ import { type Nodes, startNodes } from "./nodes.ts";
 const CLIENT = fileURLToPath(new URL("./contention-client.js", import.meta.url));
 const WARM_UP_MS = 3_000;
 const MEASURED_MS = 3_000;
+/** The cases alternate, because the nodes get faster as their code is compiled. */
+const ROUNDS = 3;
 const CASES = [
   { processes: 1, callers: 50 },
   { processes: 5, callers: 10 },
   { processes: 1, callers: 1 },
 ];
 
-/** Yields one line for each kind of bucket and each case. */
+/** Yields one line for each kind of bucket, round and case. */
 export async function* benchContention(): AsyncGenerator<string> {
   const dir = await mkdtemp(join(tmpdir(), "gramme-contention-"));
   let nodes: Nodes | undefined = undefined;
@@ -28,7 +30,7 @@ export async function* benchContention(): AsyncGenerator<string> {
     await store.bucket("linearizable").configure({ mode: "linearizable" });
     await store.close();
     for (const bucket of ["default", "linearizable"]) {
-      for (const { processes, callers } of CASES) {
+      for (const { processes, callers } of Array.from({ length: ROUNDS }, () => CASES).flat()) {
         const result = await measure(nodes.addresses[0]!, bucket, processes, callers);
         yield `${bucket}, ${processes} × ${callers} callers: ${result}`;
       }

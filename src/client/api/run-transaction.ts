@@ -13,6 +13,7 @@ import {
   batchKeysOf,
   decodeConflict,
   type TurnRequest,
+  writtenItemsOf,
 } from "../../core/protocol/atomic-batch.ts";
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";
@@ -92,7 +93,8 @@ async function sendInTurn(
   batch: AtomicBatch,
   turn: TurnRequest,
 ): Promise<Conflict | undefined> {
-  const [key] = batchKeysOf(batch);
+  const written = writtenItemsOf(batch)[0]?.key;
+  const key = written ?? batchKeysOf(batch)[0];
   if (key === undefined) return undefined;
   const clock = clockOf(bucket.scope);
   const sentAt = clock.now();
@@ -104,10 +106,12 @@ async function sendInTurn(
       () => undefined,
       (encoded) => (encoded.length === 0 ? "waiting" : readConflict(batch, encoded)),
     );
-  let answer = await send();
-  if (answer !== "waiting") return answer;
-  // The queue is long, so only the store's oldest batch keeps asking. An update has locked `key`.
+  // In a long queue, only the store's oldest batch keeps asking. An update has locked `key` itself.
   const lock = `turn of ${key}`;
+  const isBehind =
+    written !== undefined && !turn.isRerun && turn.turnMs > 0 && queue.isLocked(lock);
+  let answer = isBehind ? ("waiting" as const) : await send();
+  if (answer !== "waiting") return answer;
   await queue.acquire(lock, options.signal, budget.deadlineAt);
   try {
     while (answer === "waiting") answer = await send();
