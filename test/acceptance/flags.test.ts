@@ -88,7 +88,7 @@ test("flags: request flags take effect with one of three replicas left", async (
       const withDefaults = command.replaceAll(/ -[rw] 1/g, "");
       const failing = [withDefaults, ...rejected.map((flag) => `${command} ${flag}`)];
       const answers = await Promise.all(failing.map((each) => run(each)));
-      for (const [each, answer] of answers.entries()) assert.match(answer, /^3/, failing[each]!);
+      for (const [each, answer] of answers.entries()) assert.match(answer, /^3/, failing[each]);
       assert.match(await run(`${withDefaults} --consistency one`), done, withDefaults);
     }
     assert.match(await run("get key --bucket two -r 1"), /^0 other/);

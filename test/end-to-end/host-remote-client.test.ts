@@ -390,7 +390,7 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
   await stop();
 });
 
-const CALL = { timeMs: 1, nonce: 2, isResent: false };
+const CALL = { timeMs: 1, nonce: 2, isResent: false, ageMs: 0 };
 const WRITE = {
   operation: "put",
   key: keyOf("test", "a"),
@@ -402,14 +402,15 @@ const WRITE = {
 test("remote client: a write with a call ID leaves a silent node, and later ones avoid it", async () => {
   const received: unknown[] = [];
   const { client, stop } = await connectToTwo((index, epoch, { call }) => {
-    received.push([index, call]);
+    // The resent request has waited for the silent node.
+    received.push([index, { ...call, ageMs: Math.min(call!.ageMs, call!.isResent ? 1 : 0) }]);
     return index === 0 ? undefined : notFound(epoch);
   });
   assert.equal((await done(client, WRITE)).kind, "not-found");
   await done(client, WRITE);
   assert.deepEqual(received, [
     [0, CALL],
-    [1, { ...CALL, isResent: true }],
+    [1, { ...CALL, isResent: true, ageMs: 1 }],
     [1, CALL],
   ]);
   await stop();

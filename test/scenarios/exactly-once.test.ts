@@ -535,3 +535,32 @@ testModes("a node takes its keys back only two seconds after a crash", (mode) =>
   sim.runFor(1_500);
   assert.equal(isCoordinator(), true);
 });
+
+/** Loses the response to an increment, restarts replicas with earlier clocks, and reads the key. */
+function totalAfterClocksGoBack(restarted: number): readonly string[] {
+  const { sim, client, replicas } = started("overwrite", { nodes: 4 });
+  const forwarder = sim.nodes.find((node) => !replicas.includes(node))!;
+  const deliver = dropMessages(sim, ({ kind }, to) => {
+    return kind === "forward-response" || (kind === "write" && to === replicas[2]);
+  });
+  client.send(INCREMENT, forwarder, {}, () => {});
+  sim.runFor(40);
+  for (const node of replicas.slice(0, restarted)) sim.node(node).crash({ silent: true });
+  for (const node of sim.nodes) sim.node(node).jumpClock(-2_000);
+  sim.runFor(100);
+  deliver();
+  for (const node of replicas.slice(0, restarted)) sim.node(node).restart();
+  sim.runFor(15_000);
+  return client.run(GET, forwarder)!.reply!.values!;
+}
+
+test("exactly once: a call does not act again if the clocks go back while replicas restart", () => {
+  for (const restarted of [2, 3]) {
+    assert.deepEqual(totalAfterClocksGoBack(restarted), ["1"]);
+    const undo = patchMethod(Votes.prototype, "startMs", () => (_now, call) => call.timeMs);
+    assert.deepEqual(
+      withBug(undo, () => totalAfterClocksGoBack(restarted)),
+      ["2"],
+    );
+  }
+});

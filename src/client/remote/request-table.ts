@@ -7,6 +7,7 @@
  */
 import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
+import { agedBy } from "../../core/protocol/call-id.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {
@@ -189,9 +190,11 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** Returns false, and fails the request, if it cannot be encoded. */
   send(pending: PendingRequest<Route>, connection: Connection, timeoutMs: number): boolean {
     const { sentId: id, request } = pending;
+    const heldMs = (request.timeoutMs || this.#limits.requestTimeoutMs) - timeoutMs;
+    const call = request.call && agedBy(request.call, heldMs);
     try {
       connection.send(
-        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
+        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call })),
       );
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);

@@ -7,8 +7,8 @@
  *     signal aborted, at any time ────────────────────────────────────▶ reject
  *
  * This is the hot path. A call allocates one promise (in its caller), this object and one callback.
- * It uses timers, listeners and the clock only if an option requires them or an attempt fails. The
- * retry policy is in `core/retry/retries.ts`.
+ * It uses timers and listeners only if an option requires them or an attempt fails. The retry
+ * policy is in `core/retry/retries.ts`.
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -76,6 +76,7 @@ export class Call<T> implements QueuedCall {
   #waiter: QueuePlace | undefined = undefined;
   #isAdmitted = false;
   #retries: Retries | undefined = undefined;
+  #callMadeAt = 0;
   #id = 0;
   #modeChanges = 0;
   #cancelRetry: (() => void) | undefined = undefined;
@@ -128,8 +129,9 @@ export class Call<T> implements QueuedCall {
   #submitFirst(hasWaited: boolean): void {
     const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
     if (callMs !== undefined) {
-      const call = newCallId(callMs, clockOf(this.#scope).random());
-      this.#request = withCallId(this.#request, call);
+      const clock = clockOf(this.#scope);
+      this.#callMadeAt = clock.now();
+      this.#request = withCallId(this.#request, newCallId(callMs, clock.random()));
     }
     if (!hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
     const { id, wallMs, forwarded } = this.#request;
@@ -193,6 +195,7 @@ export class Call<T> implements QueuedCall {
       this.#retriesMax,
       this.#deadlineAt,
       this.#scope.retryBudget,
+      this.#callMadeAt,
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());

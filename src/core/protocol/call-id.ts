@@ -11,6 +11,8 @@ export interface CallId {
   readonly nonce: number;
   /** Whether an earlier request with this ID may have taken effect, or may still do so. */
   readonly isResent: boolean;
+  /** How long its senders have held the ID, by their monotonic clocks. */
+  readonly ageMs: number;
 }
 
 /** `got` of a STALE_CALL whose `needed` is 0, if a default of the nodes allows no call ID. */
@@ -19,27 +21,35 @@ export const LOW_DEFAULT = 2;
 
 const NONCE_END = 2 ** 53;
 const TIME_MS_MAX = 2 ** 48 - 1;
+const AGE_MS_MAX = 2 ** 27 - 1;
 
 /** `fraction` is a uniform random number in [0, 1). */
 export function newCallId(wallMs: number, fraction: number): CallId {
   const timeMs = Math.min(Math.max(1, Math.floor(wallMs)), TIME_MS_MAX);
-  return { timeMs, nonce: Math.floor(fraction * NONCE_END), isResent: false };
+  return { timeMs, nonce: Math.floor(fraction * NONCE_END), isResent: false, ageMs: 0 };
+}
+
+/** Returns the ID as it must be sent after its sender has held it for this long. */
+export function agedBy(call: CallId, heldMs: number): CallId {
+  if (heldMs < 1) return call;
+  return { ...call, ageMs: Math.min(call.ageMs + Math.floor(heldMs), AGE_MS_MAX) };
 }
 
 export function isSameCall(one: CallId, other: CallId | undefined): boolean {
   return one.nonce === other?.nonce && one.timeMs === other.timeMs;
 }
 
-export function writeCallId(writer: ByteWriter, { timeMs, nonce, isResent }: CallId): void {
+export function writeCallId(writer: ByteWriter, { timeMs, nonce, isResent, ageMs }: CallId): void {
   writer.u48(timeMs);
   writer.u64(nonce);
-  writer.u8(isResent ? 1 : 0);
+  writer.varint(2 * ageMs + (isResent ? 1 : 0));
 }
 
 export function readCallId(reader: ByteReader): CallId {
   const timeMs = reader.u48();
   const nonce = reader.u64();
-  const flags = reader.u8();
-  if (flags > 1) reader.fail();
-  return { timeMs, nonce, isResent: flags === 1 };
+  const state = reader.varint();
+  const ageMs = Math.floor(state / 2);
+  if (ageMs > AGE_MS_MAX) reader.fail();
+  return { timeMs, nonce, isResent: state % 2 === 1, ageMs };
 }

@@ -12,7 +12,7 @@ import { type CallId, isSameCall, readCallId, writeCallId } from "./call-id.ts";
 
 export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
-export const REPLY_HEAD_BYTES = 28;
+export const REPLY_HEAD_BYTES = 31;
 /** The source of the replies of available buckets. That of a commit log is its partition. */
 export const VOTES = -1;
 const BYTES_MAX = 32 * 1024 * 1024;

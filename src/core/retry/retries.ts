@@ -21,7 +21,7 @@
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
-import { type CallId, newCallId } from "../protocol/call-id.ts";
+import { agedBy, type CallId, newCallId } from "../protocol/call-id.ts";
 import { COLLECTION_BUSY_DETAIL, type FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "../protocol/requests.ts";
 import type { CallFailure } from "./call-outcome.ts";
@@ -59,6 +59,7 @@ export class Retries {
   readonly #retriesMax: number | undefined;
   #firstFailedAt: Instant | undefined = undefined;
   #call: CallId | undefined;
+  #callMadeAt: Instant;
   #retries = 0;
   #backoffMs = BACKOFF_MS_INITIAL;
   #wasLost = false;
@@ -75,7 +76,9 @@ export class Retries {
     retriesMax: number | undefined,
     deadlineAt: Instant,
     budget: RatioBudget,
+    callMadeAt: Instant = 0,
   ) {
+    this.#callMadeAt = callMadeAt;
     this.#budget = budget;
     this.#request = { ...request, call: undefined };
     this.#call = request.call;
@@ -115,10 +118,12 @@ export class Retries {
     const { id, wallMs, forwarded } = this.#request;
     const timeoutMs = leftMs === Infinity ? 0 : leftMs;
     const { code, needed = 0 } = this.#failure ?? {};
-    const call = (this.#call &&=
+    if (code !== "OUTCOME_UNKNOWN") this.#callMadeAt = now;
+    this.#call &&=
       code === "OUTCOME_UNKNOWN"
         ? { ...this.#call, isResent: true }
-        : newCallId(code === "STALE_CALL" ? needed : callMs, fraction));
+        : newCallId(code === "STALE_CALL" ? needed : callMs, fraction);
+    const call = this.#call && agedBy(this.#call, now - this.#callMadeAt);
     return withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded, call });
   }
 

@@ -78,7 +78,7 @@ const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
   { kind: "collection-rejected", id: 7, epoch: 300 },
 ];
 const ID = 0x1f_ffff_0000_0007;
-const CALL = { timeMs: 8, nonce: 6, isResent: true };
+const CALL = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
 const OVERWRITE: messages.ProposalTerms = {
   number: 5,
   after: [],
@@ -901,7 +901,7 @@ function logMessages(): readonly LogMessage[] {
     groupSizes: [1],
     rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }],
   };
-  const call = { timeMs: 8, nonce: 6, isResent: true };
+  const call = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
   const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
   const [vote, request] = [
     { partition: 9, ballot },

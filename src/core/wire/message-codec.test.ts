@@ -78,7 +78,7 @@ const receipt = fc.record(
 const sibling = fc.record({ value: bytes, writtenMs: integer }, { noNullPrototype: true });
 
 const u48: fc.Arbitrary<number> = integer.map((value) => value % 2 ** 48);
-const call = plain({ timeMs: u48, nonce: integer, isResent: fc.boolean() });
+const call = plain({ timeMs: u48, nonce: integer, isResent: fc.boolean(), ageMs: fc.nat(1e8) });
 const terms: fc.Arbitrary<messages.ProposalTerms> = fc
   .tuple(
     plain({

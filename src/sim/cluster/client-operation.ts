@@ -61,7 +61,13 @@ export class ClientOperation {
     this.entry = entry;
     const { timeoutMs } = request;
     const deadlineAt = timeoutMs === 0 ? Infinity : entry.invokedAt + timeoutMs;
-    this.retries = new Retries(request, retriesMax, deadlineAt, client.retryBudget);
+    this.retries = new Retries(
+      request,
+      retriesMax,
+      deadlineAt,
+      client.retryBudget,
+      entry.invokedAt,
+    );
     client.retryBudget.deposit();
   }
 

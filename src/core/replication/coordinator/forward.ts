@@ -18,6 +18,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { agedBy } from "../../protocol/call-id.ts";
 import {
   type ForwarderDigest,
   forwardRequest,
@@ -388,7 +389,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
       wallMs: request.wallMs,
       forwarded: true,
       declined: this.#declined,
-      call: request.call,
+      call: request.call && agedBy(request.call, now - this.admitted.startedAt),
     };
     effects.send(target, forwardRequest(withEnvelope(received, envelope), this.#digest()));
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });

@@ -8,6 +8,7 @@
  * coordinator simply stores it.
  */
 import type { Instant } from "../../base/instant.ts";
+import { agedBy } from "../../protocol/call-id.ts";
 import {
   inlineFirst,
   NO_ROWS,
@@ -147,12 +148,13 @@ export class ProposalRound {
   }
 
   #send(now: Instant, targets: number, terms: ProposalTerms): void {
-    const { id, epoch, gcEpoch, rowId, replicas } = this.#admitted;
+    const { id, epoch, gcEpoch, rowId, replicas, startedAt } = this.#admitted;
     const { rows, stamp } = this.proposal;
     const { key, delta, more } =
       rows.length > 0 ? inlineFirst(rows) : { key: rowId.key, delta: EMPTY_BYTES, more: NO_ROWS };
     const leftMs = remainingMs(this.#admitted, now);
-    const message = write(id, epoch, gcEpoch, leftMs, key, delta, more, terms, stamp);
+    const sent = { ...terms, call: terms.call && agedBy(terms.call, now - startedAt) };
+    const message = write(id, epoch, gcEpoch, leftMs, key, delta, more, sent, stamp);
     this.awaited |= targets;
     for (let at = 0; at < replicas.length; at++) {
       if ((targets & (1 << at)) === 0) continue;

@@ -8,6 +8,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { agedBy } from "../../protocol/call-id.ts";
 import type { ChosenWrite, SettleRequest, SettleResponse } from "../../protocol/messages.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { decodeReply, withReceipt } from "./calls.ts";
@@ -46,17 +47,18 @@ export class SettleOperation extends CoordinatorOperation {
       this.#earlier = env.earlierRequestOf(now, admitted.id, request.call!);
     }
     if (this.#earlier !== undefined) return;
-    const own = env.votes.lookUp(rowId.partition, request.call!);
+    const { call } = this.#requestAt(now);
+    const own = env.votes.lookUp(now, rowId.partition, call);
     if (typeof own === "object") return this.#complete(now, own);
     this.#askedAt ??= now;
     if (this.#nextBallot > this.#ballot) {
-      this.#ballot = Math.max(this.#nextBallot, env.votes.promised(request.call!) + 1);
+      this.#ballot = Math.max(this.#nextBallot, env.votes.promised(call) + 1);
       this.#fenced.clear();
     }
-    this.#formerOwners.set(env.self, env.votes.formerOwners(rowId.partition, request.call!.timeMs));
+    this.#formerOwners.set(env.self, env.votes.formerOwners(now, rowId.partition, call));
     for (const node of new Set([writeReplicas, ...this.#formerOwners.values()].flat())) {
       if (node === env.self || this.#fenced.has(node) || !env.liveness.isConnected(node)) continue;
-      env.effects.send(node, this.#request);
+      env.effects.send(node, this.#requestAt(now));
     }
     this.#proceed(now);
   }
@@ -81,10 +83,10 @@ export class SettleOperation extends CoordinatorOperation {
 
   protected abandonPending(): void {}
 
-  get #request(): SettleRequest {
-    const { id, epoch, rowId, request } = this.admitted;
+  #requestAt(now: Instant): SettleRequest {
+    const { id, epoch, rowId, request, startedAt } = this.admitted;
     const { partition } = rowId;
-    const call = request.call!;
+    const call = agedBy(request.call!, now - startedAt);
     return { kind: "settle-request", id, partition, epoch, call, ballot: this.#ballot };
   }
 
@@ -100,7 +102,7 @@ export class SettleOperation extends CoordinatorOperation {
   #proceed(now: Instant): void {
     const { env, admitted } = this;
     if (this.#fenced.size === 0 || !this.#isEnough(env.self)) return;
-    this.#count(now, env.self, env.votes.settle(now, this.#request));
+    this.#count(now, env.self, env.votes.settle(now, this.#requestAt(now)));
     if (this.hasResponded || !this.#isEnough(undefined)) return;
     if (this.#term !== env.roles.termOf(roleOfRequest(admitted))) {
       return env.restart(now, admitted.id);

@@ -149,8 +149,14 @@ export class Votes implements Subsystem {
     return this.timeAt(Math.max(this.#floorAt, this.#knownSince[partition] ?? -Infinity));
   }
 
-  /** Returns the nodes that may have chosen or fenced a call of that time without this one. */
-  formerOwners(partition: number, timeMs: number): readonly NodeId[] {
+  /** If the clocks have gone back, only its age shows that a call is from before the floor. */
+  startMs(now: Instant, { timeMs, ageMs }: CallId): number {
+    return Math.min(timeMs, this.timeAt(now) - ageMs);
+  }
+
+  /** Returns the nodes that may have chosen or fenced the call without this one. */
+  formerOwners(now: Instant, partition: number, call: CallId): readonly NodeId[] {
+    const timeMs = this.startMs(now, call);
     const former = this.#formerOwners[partition] ?? [];
     const later = former.filter(({ until }) => timeMs <= this.timeAt(until) + LEAD_MS);
     return [...new Set(later.flatMap(({ nodes }) => nodes))];
@@ -171,8 +177,9 @@ export class Votes implements Subsystem {
     if (call.timeMs > this.timeAt(now) + LEAD_MS) return "early";
     // Only a higher ballot has asked the former owners for their fences.
     const movedAt = ballot === 0 ? this.#formerOwners[partition]?.at(-1)?.until : undefined;
-    if (movedAt !== undefined && call.timeMs < this.timeAt(movedAt)) return "fenced";
-    const isFenced = ballot < this.promised(call) || call.timeMs < this.floorMs(partition);
+    const startMs = this.startMs(now, call);
+    if (movedAt !== undefined && startMs < this.timeAt(movedAt)) return "fenced";
+    const isFenced = ballot < this.promised(call) || startMs < this.floorMs(partition);
     return isFenced ? "fenced" : undefined;
   }
 
@@ -208,14 +215,14 @@ export class Votes implements Subsystem {
   }
 
   /** Returns the chosen write of the call. "absent" means that this node has voted for none. */
-  lookUp(partition: number, call: CallId): ChosenWrite | "absent" | "unknown" {
+  lookUp(now: Instant, partition: number, call: CallId): ChosenWrite | "absent" | "unknown" {
     const { replies } = this.#deps;
     const votes = replies.find(VOTES, call).filter(({ payload }) => payload[0] !== RETRACTED);
     const last = votes.findLast(({ payload }) => payload[0] !== OPEN);
     if (last !== undefined) return this.#writeOf(partition, last.token, last.payload) ?? "unknown";
     const hasPast = this.#floorAt !== this.#emptyAt || this.#knownSince[partition] !== undefined;
     const leadMs = hasPast ? LEAD_MS : -1;
-    const isTooOld = call.timeMs <= this.floorMs(partition) + leadMs;
+    const isTooOld = this.startMs(now, call) <= this.floorMs(partition) + leadMs;
     return votes.length > 0 || isTooOld || replies.mayHaveForgotten(VOTES, call)
       ? "unknown"
       : "absent";
@@ -224,7 +231,7 @@ export class Votes implements Subsystem {
   /** Fences the call unless this node may have voted for it. */
   settle(now: Instant, { id, partition, epoch, call, ballot }: SettleRequest): SettleResponse {
     const layout = this.#deps.layout();
-    const found = partition < layout.partitionCount ? this.lookUp(partition, call) : "unknown";
+    const found = partition < layout.partitionCount ? this.lookUp(now, partition, call) : "unknown";
     const fence = this.#fences.get(call.nonce);
     const isFenced =
       found === "absent" &&
@@ -237,7 +244,7 @@ export class Votes implements Subsystem {
     if (isFenced) this.#addFence(call, { id, ballot, at: now });
     const write = typeof found === "object" ? found : undefined;
     const promised = found === "absent" ? this.promised(call) : 0;
-    const formerOwners = this.formerOwners(partition, call.timeMs);
+    const formerOwners = this.formerOwners(now, partition, call);
     return {
       kind: "settle-response",
       id,
