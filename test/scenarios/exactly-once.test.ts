@@ -10,6 +10,7 @@ import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
 import { Votes } from "#src/core/replication/coordinator/votes.ts";
 import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
@@ -563,4 +564,33 @@ test("exactly once: a call does not act again if the clocks go back while replic
       ["2"],
     );
   }
+});
+
+test("exactly once: a coordinator with a full disk does not plan from an old digest", () => {
+  const distinctReplies = (): number => {
+    const { sim, client, replicas } = started("overwrite", { nodes: 4 });
+    const replies = new Set<string | undefined>();
+    const increment = (node: string): void => {
+      client.send(INCREMENT, node, {}, ({ reply }) => replies.add(reply!.parts?.[0]?.[1]));
+    };
+    client.run(INCREMENT, replicas[0]!);
+    sim.runFor(3_000);
+    sim.node(replicas[0]!).fillDisk();
+    const late: Parameters<typeof sim.network.send>[] = [];
+    const indexOf = (node: string): number => sim.nodes.findIndex((each) => each === node);
+    const deliver = dropMessages(sim, (message, to, from) => {
+      const isForwarded = message.kind === "forward-request";
+      return isForwarded && late.push([indexOf(from), indexOf(to), message]) > 0;
+    });
+    increment(replicas[1]!);
+    increment(replicas[0]!);
+    sim.runFor(40);
+    deliver();
+    for (const each of late) sim.network.send(...each);
+    sim.runFor(3_000);
+    return replies.size;
+  };
+  assert.equal(distinctReplies(), 2);
+  const undo = patchMethod(PreparedKeys.prototype, "trustsDigest", () => () => true);
+  assert.equal(withBug(undo, distinctReplies), 1);
 });

@@ -331,6 +331,16 @@ export class PreparedKeys {
     return false;
   }
 
+  /**
+   * A forwarder's digest can be as old as its request. It stands for a response only if this node
+   * has stored all writes since then, which rules out a new role and a full disk.
+   */
+  trustsDigest(now: Instant): boolean {
+    const { roles, proposals, config } = this.#env;
+    if (now < proposals.unstoredAt + config.requestTimeoutMsMax) return false;
+    return !roles.isNew(now, roleOfRequest(this.#admitted));
+  }
+
   close(now: Instant): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -532,8 +542,7 @@ export class PreparedKeys {
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
-    // The previous coordinator may have written the key after the forwarder computed its digest.
-    const hasDigest = key === write.rowId.key && !this.#env.roles.isNew(now, roleOfRequest(write));
+    const hasDigest = key === write.rowId.key && this.trustsDigest(now);
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
     return {
       id: this.#env.nextId(),

@@ -91,6 +91,8 @@ export interface ProposalsDeps {
 }
 
 export class Proposals {
+  /** When a proposal last ended that may be chosen, but is not in this node's rows. */
+  unstoredAt: Instant = -Infinity;
   readonly #deps: ProposalsDeps;
   /** By number. `id-table.ts` explains why no `Map` refers to them. */
   readonly #open: IdTable<WriteProposal>;
@@ -186,6 +188,7 @@ export class Proposals {
     if (fate === "chosen") for (const each of ended) this.#store(each);
     else this.#discard(ended, fate);
     for (const each of ended) {
+      if (fate === "unknown" || each.stored !== "submitted") this.unstoredAt = now;
       this.#open.take(each.number);
       each.earlier = NO_PROPOSALS;
       each.later = undefined;
