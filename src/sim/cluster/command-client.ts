@@ -232,10 +232,12 @@ export class CommandClient {
       const { dataType: type = "none", size, expiresAtMs, count, rank } = outcome.summary;
       const isOrdered = selectorOf(command as Query | Mutation)?.kind === "range";
       if (type === "stream") {
-        // One part of a stream is its metadata.
         const entries = outcome.parts.filter(([name]) => name.startsWith(ENTRIES));
         const parts = entries.map(([, value]): NamedValue => ["", textOf(value)]);
-        return { type, size: size - 1, expiresAtMs, count: isOrdered ? count - 1 : count, parts };
+        // One part of a stream is its metadata, unless a concurrent delete has removed it.
+        const metadata = entries.length === size ? 0 : 1;
+        const selected = isOrdered ? count - metadata : count;
+        return { type, size: size - metadata, expiresAtMs, count: selected, parts };
       }
       return { type, size, expiresAtMs, count, rank, parts: namedValuesOf(outcome, isOrdered) };
     }
