@@ -11,6 +11,7 @@ import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
 import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { ProposalRound } from "#src/core/replication/coordinator/proposal-round.ts";
 import { Votes } from "#src/core/replication/coordinator/votes.ts";
 import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
@@ -593,4 +594,30 @@ test("exactly once: a coordinator with a full disk does not plan from an old dig
   assert.equal(distinctReplies(), 2);
   const undo = patchMethod(PreparedKeys.prototype, "trustsDigest", () => () => true);
   assert.equal(withBug(undo, distinctReplies), 1);
+});
+
+test("exactly once: proposals go to another region after one has timed out in their own", () => {
+  const lastStatus = (): string => {
+    const regions = ["eu", "us", "eu", "us"];
+    const options = { nodes: 4, replicas: 2, regions, regionDelayMs: 5 };
+    const { sim, replicas } = started("overwrite", options);
+    const node = replicas[0]!;
+    const client = sim.client("c", { mode: "overwrite", node, w: "quorum", retries: 0 });
+    client.put("k", "1");
+    sim.runFor(1_000);
+    dropMessages(sim, ({ kind }, to) => {
+      const isNear =
+        regions[sim.nodes.findIndex((each) => each === to)] === sim.layout.regionOf(node);
+      return isNear && (kind === "write" || kind === "read");
+    });
+    const puts = ["2", "3"].map((value) => {
+      const put = client.put("k", value, { timeoutMs: 150 });
+      sim.runFor(1_010);
+      return put;
+    });
+    return puts[1]!.entry.status;
+  };
+  assert.equal(lastStatus(), "ok");
+  const undo = patchMethod(ProposalRound.prototype, "reportOverdue", () => () => {});
+  assert.equal(withBug(undo, lastStatus), "info");
 });

@@ -82,11 +82,14 @@ export class ProposalRound {
 
   /** Call this at intervals while the proposal is open. */
   onSlow(now: Instant): void {
-    const { liveness } = this.#env;
-    for (const node of this.refusals.length > 0 ? this.#awaitedNodes : []) {
-      liveness.onUnresponsive(node);
-    }
+    this.reportOverdue();
     if (this.#openEarlier.length === 0) this.#repeat(now);
+  }
+
+  /** Keeps the next proposals from depending on the awaited replicas, if others can vote. */
+  reportOverdue(): void {
+    if (this.refusals.length === 0 && (this.#voters & ~this.awaited) === 0) return;
+    for (const node of this.#awaitedNodes) this.#env.liveness.onUnresponsive(node);
   }
 
   abandonPending(now: Instant): void {

@@ -471,6 +471,7 @@ export class WriteOperation
       return round.onSlow(now);
     }
     if (now >= endsAt || this.#proposed!.commit.isPartial === true) {
+      round.reportOverdue();
       this.plan?.end?.(now, NOT_STORED);
       return this.expire(now);
     }
