@@ -235,7 +235,7 @@ export class CommandClient {
         const entries = outcome.parts.filter(([name]) => name.startsWith(ENTRIES));
         const parts = entries.map(([, value]): NamedValue => ["", textOf(value)]);
         // One part of a stream is its metadata, unless a concurrent delete has removed it.
-        const metadata = entries.length === size ? 0 : 1;
+        const metadata = command.kind === "query" && entries.length === size ? 0 : 1;
         const selected = isOrdered ? count - metadata : count;
         return { type, size: size - metadata, expiresAtMs, count: selected, parts };
       }
