@@ -1,6 +1,5 @@
 /**
- * Connects CLI commands to a cluster. A command uses one remote client for its whole run, and a
- * request is retried twice if that is safe.
+ * Connects CLI commands to a cluster. A command uses one remote client for its whole run.
  */
 import { ConnectError } from "../../client/remote/connect-error.ts";
 import { RemoteClient } from "../../client/remote/remote-client.ts";

@@ -66,7 +66,8 @@ interface PendingRow {
 }
 
 const MIB = 2 ** 20;
-const PENDING_ROWS_MAX = 256;
+/** The limit grows with each completed row, because a node is slow until its code is compiled. */
+const PENDING_ROWS = { first: 16, step: 1 / 16, max: 256 };
 const PENDING_BYTES_MAX = 4 * MIB;
 /** These errors would reject every row alike. */
 const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "MODE_MISMATCH"]);
@@ -171,6 +172,7 @@ class RowWriter {
   readonly #pending: PendingRow[] = [];
   readonly #pendingKeys: Set<string> = new Set();
   #pendingBytes = 0;
+  #rowsMax = PENDING_ROWS.first;
 
   constructor(bucket: Bucket<Uint8Array>, options: PutOptions, rejects: Rejects, start?: Counts) {
     this.#bucket = bucket;
@@ -195,7 +197,7 @@ class RowWriter {
   }
 
   get #isFull(): boolean {
-    return this.#pending.length >= PENDING_ROWS_MAX || this.#pendingBytes >= PENDING_BYTES_MAX;
+    return this.#pending.length >= this.#rowsMax || this.#pendingBytes >= PENDING_BYTES_MAX;
   }
 
   #parse(row: InputRow): [key: string, entry: Entry | Error] {
@@ -232,6 +234,7 @@ class RowWriter {
     const { row, key, bytes } = this.#pending.shift()!;
     this.#pendingKeys.delete(key);
     this.#pendingBytes -= bytes;
+    this.#rowsMax = Math.min(this.#rowsMax + PENDING_ROWS.step, PENDING_ROWS.max);
     if (typeof result === "string") this.counts[result]++;
     else if (isCausedByRow(result)) {
       const document = { row: row.number, input: row.input() };
