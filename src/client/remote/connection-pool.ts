@@ -120,7 +120,8 @@ export class ConnectionPool {
   pickInsteadOf(silent: Connection, request: ClientRequest, now: number): Connection | undefined {
     const other = this.pick(request, silent, now);
     if (other === undefined || other === silent || !this.#isLocal(other.node!)) return undefined;
-    return other.silentSince === undefined ? other : undefined;
+    // If a burst keeps all nodes silent, resending it would only multiply their work.
+    return other.silentSince === undefined && !other.latencyTracker.hasBacklog ? other : undefined;
   }
 
   get region(): string {

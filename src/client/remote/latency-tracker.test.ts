@@ -115,3 +115,14 @@ test("latency tracker: lost and canceled requests no longer count as pending", (
   latencyTracker.onAbandoned();
   assert.equal(latencyTracker.isSuspect(now + 100), false);
 });
+
+test("latency tracker: a backlog needs many open requests, and ends with a response", () => {
+  const tracker = new LatencyTracker();
+  tracker.onSent(0);
+  for (let check = 0; check < 5; check++) tracker.countSilentCheck();
+  assert.equal(tracker.hasBacklog, false);
+  for (let request = 0; request < 100; request++) tracker.onSent(50);
+  assert.equal(tracker.hasBacklog, true);
+  tracker.onResponse(60, 60);
+  assert.equal(tracker.hasBacklog, false);
+});

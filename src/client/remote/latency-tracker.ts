@@ -33,6 +33,7 @@ const AVOID_MS_MIN = 500;
 const AVOID_MS_MAX = 8_000;
 /** The avoidance period resets to its minimum after a node has been healthy for this long. */
 const BACKOFF_RESET_MS = 10_000;
+const BACKLOG = { requests: 32, silentChecks: 3 };
 
 export class LatencyTracker {
   #open = 0;
@@ -50,6 +51,11 @@ export class LatencyTracker {
 
   get isSlow(): boolean {
     return this.#isSlow;
+  }
+
+  /** Whether many requests wait for the node, and it has not responded to any for a while. */
+  get hasBacklog(): boolean {
+    return this.#open >= BACKLOG.requests && this.#silentChecks >= BACKLOG.silentChecks;
   }
 
   expectedMs(now: Instant): number {

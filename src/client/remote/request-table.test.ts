@@ -31,3 +31,15 @@ test("request table: a resent write is refused only once all of its messages are
     await table.close();
   }
 });
+
+test("request table: the default timeout of a resent write grows with its age", async () => {
+  const table = new RequestTable(DEFAULT_REMOTE_OPTIONS, new Tick());
+  const timeoutOf = (ageMs: number, timeoutMs = 0): number => {
+    const request = { ...PUT, timeoutMs, call: { ...PUT.call!, isResent: true, ageMs } };
+    const pending = table.add(request, () => {}, undefined, 0);
+    table.cancel(pending.id);
+    return pending.respondBy;
+  };
+  assert.deepEqual([timeoutOf(1_100), timeoutOf(9_000), timeoutOf(9_000, 50)], [2_100, 4_000, 50]);
+  await table.close();
+});

@@ -39,6 +39,7 @@ const SEND_COUNT_MAX = 3;
 /** How much longer than the node's timeout the client waits. */
 const GRACE_MS = 100;
 const REQUEST_ID_END = 2 ** 30;
+const EXTRA_TIMEOUT_MS_MAX = 3_000;
 export const CLIENT_CLOSED = "the client is closed";
 
 /** `Route` is any routing state that the owner of the table stores with a request. */
@@ -172,7 +173,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     now: number,
   ): PendingRequest<Route> {
     const id = this.#pending.nextId();
-    const respondBy = now + (request.timeoutMs || this.#limits.requestTimeoutMs);
+    const respondBy = now + this.#timeoutMsOf(request);
     const pending = new PendingRequest(id, request, settle, route, this, respondBy);
     this.#pending.set(id, pending);
     this.#added.push(pending);
@@ -190,7 +191,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** Returns false, and fails the request, if it cannot be encoded. */
   send(pending: PendingRequest<Route>, connection: Connection, timeoutMs: number): boolean {
     const { sentId: id, request } = pending;
-    const heldMs = (request.timeoutMs || this.#limits.requestTimeoutMs) - timeoutMs;
+    const heldMs = this.#timeoutMsOf(request) - timeoutMs;
     const call = request.call && agedBy(request.call, heldMs);
     try {
       connection.send(
@@ -304,7 +305,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   expire(pending: PendingRequest<Route>): void {
     const { connection, request, refusal } = pending;
     if (refusal !== undefined) return this.fail(pending, refusal);
-    const waitedMs = request.timeoutMs || this.#limits.requestTimeoutMs;
+    const waitedMs = this.#timeoutMsOf(request);
     if (connection === undefined) {
       return this.fail(pending, unavailable(`no node accepted the request within ${waitedMs} ms`));
     }
@@ -331,12 +332,18 @@ export class RequestTable<Route = undefined> implements TickTask {
     this.#timer.stop();
   }
 
+  /** A resent write needs more round trips, and on a slow cluster it would time out every time. */
+  #timeoutMsOf({ timeoutMs, call }: ClientRequest): number {
+    const { requestTimeoutMs } = this.#limits;
+    return timeoutMs || requestTimeoutMs + Math.min(call?.ageMs ?? 0, EXTRA_TIMEOUT_MS_MAX);
+  }
+
   /** Requests leave at the end of the tick, so synchronous work until then must not count. */
   #setDeadlines(): void {
     const now = performance.now();
     for (const pending of this.#added) {
       if (this.#pending.get(pending.id) !== pending) continue;
-      pending.respondBy = now + (pending.request.timeoutMs || this.#limits.requestTimeoutMs);
+      pending.respondBy = now + this.#timeoutMsOf(pending.request);
       this.wheel.set(pending.deadline, pending.respondBy + GRACE_MS);
     }
     this.#added.length = 0;

@@ -962,7 +962,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       const detail = `the value has ${length} bytes, but request.valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: length });
     }
-    if (!(timeoutMs >= 0 && timeoutMs <= requestTimeoutMsMax)) {
+    // A client extends the timeout of a resent write by itself, so that one is cut to the limit.
+    if (!(timeoutMs >= 0 && (timeoutMs <= requestTimeoutMsMax || request.call?.isResent))) {
       const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }

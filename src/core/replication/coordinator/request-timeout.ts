@@ -12,7 +12,7 @@ const PROGRAM_SECONDS = 3;
 const PROGRAM_BYTES_PER_SECOND = 32 * 1024;
 
 export function timeoutMsOf(request: ClientRequest, config: NodeConfig): number {
-  if (request.timeoutMs !== 0) return request.timeoutMs;
+  if (request.timeoutMs !== 0) return Math.min(request.timeoutMs, config.requestTimeoutMsMax);
   const { operation, value } = request;
   if (operation !== "mutate" && operation !== "transaction") return config.requestTimeoutMs;
   const seconds =
