@@ -43,6 +43,8 @@ export abstract class MonotonicRead<T extends Mergeable<T>> extends ReadOperatio
   #writeBack: WriteBack | undefined = undefined;
   /** Responses that arrive during the write-back do not change it. */
   #result: T | undefined = undefined;
+  /** The replicas whose responses are in the result of a write-back. */
+  protected sources: number = -1;
 
   protected abstract unstored(merged: T): UnstoredResult<T>;
 
@@ -124,6 +126,7 @@ export abstract class MonotonicRead<T extends Mergeable<T>> extends ReadOperatio
       return undefined;
     }
     this.#result = unstored.result;
+    this.sources = quorumRead.tracker.acked;
     const writeBack = new WriteBack(env, admitted, unstored.rows, now);
     const { fallbackDelayMs } = env.config;
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));

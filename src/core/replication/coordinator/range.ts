@@ -59,7 +59,8 @@ export class RangeOperation extends MonotonicRead<RangePage> {
   }
 
   protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
+    const all = this.receipt(this.quorumRead.tracker, stored, 0);
+    const receipt = { ...all, answered: all.answered & this.sources };
     const { env, admitted } = this;
     this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
     this.quorumRead.startReadRepair(now, 0);
