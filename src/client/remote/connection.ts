@@ -191,6 +191,7 @@ export class Connection implements FrameHandler, DialDelegate {
       ...(lookup && { lookup }),
       ...(socket && { socket }),
     });
+    this.#frames.unref();
   }
 
   /**

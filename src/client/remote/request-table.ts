@@ -27,6 +27,7 @@ import { isRetryable } from "../../core/retry/retries.ts";
 import { excessValueBytes } from "../../core/protocol/value-size.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
+import { KeepAlive } from "../../net/tcp/keep-alive.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
@@ -111,6 +112,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   readonly #limits: RemoteOptions;
   readonly #tick: Tick;
   readonly #onTimeout: TimeoutListener<Route> | undefined;
+  readonly #keepAlive: KeepAlive = new KeepAlive();
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
   readonly #pending: IdTable<PendingRequest<Route>> = new IdTable(0, REQUEST_ID_END);
   /** Requests for which no connection is ready. */
@@ -177,6 +179,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const pending = new PendingRequest(id, request, settle, route, this, respondBy);
     this.#pending.set(id, pending);
     this.#added.push(pending);
+    this.#keepAlive.set(true);
     this.#tick.schedule();
     return pending;
   }
@@ -355,7 +358,9 @@ export class RequestTable<Route = undefined> implements TickTask {
     pending.earlierIds?.forEach((id) => this.#pending.take(id));
     this.#waiting.delete(pending);
     this.wheel.cancel(pending.deadline);
-    if (this.isEmpty) this.#drain.finish();
+    if (!this.isEmpty) return;
+    this.#keepAlive.set(false);
+    this.#drain.finish();
   }
 
   #settleLater(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {

@@ -117,6 +117,11 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     this.#attachment = { at: this.writer.length, bytes };
   }
 
+  /** Lets the process exit while the connection is open. */
+  unref(): void {
+    this.#socket.unref();
+  }
+
   /** Stops reading. The rest of the current chunk is still delivered. */
   pause(): void {
     this.#socket.pause();

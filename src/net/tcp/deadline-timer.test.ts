@@ -1,8 +1,16 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { DeadlineTimer } from "./deadline-timer.ts";
+import { KeepAlive } from "./keep-alive.ts";
 
-test("deadline timer: fires once, and not before the earliest deadline", async () => {
+function keepAliveDuring(t: TestContext): void {
+  const keepAlive = new KeepAlive();
+  keepAlive.set(true);
+  t.after(() => keepAlive.set(false));
+}
+
+test("deadline timer: fires once, and not before the earliest deadline", async (t) => {
+  keepAliveDuring(t);
   const start = performance.now();
   let fired = 0;
   await new Promise<void>((resolve) => {
@@ -18,7 +26,8 @@ test("deadline timer: fires once, and not before the earliest deadline", async (
   assert.equal(fired, 1);
 });
 
-test("deadline timer: an earlier deadline replaces a later one, and the callback can reschedule", async () => {
+test("deadline timer: an earlier deadline replaces a later one, and the callback can reschedule", async (t) => {
+  keepAliveDuring(t);
   const start = performance.now();
   const fired: number[] = [];
   await new Promise<void>((resolve) => {

@@ -1,5 +1,5 @@
 /**
- * One timer for a deadline that changes frequently.
+ * One timer for a deadline that changes frequently. It does not keep the process alive.
  *
  * The next deadline changes with every request, and rearming a timer each time would cost more than
  * the request. The timer is therefore rearmed only for an earlier deadline. If the deadline moves
@@ -28,7 +28,7 @@ export class DeadlineTimer {
     this.#armedFor = deadline;
     // Timers have millisecond resolution, so round up to avoid firing just before the deadline.
     const waitMs = Math.ceil(deadline - performance.now());
-    if (waitMs > 0) this.#timer = setTimeout(this.#onTimer, waitMs);
+    if (waitMs > 0) this.#timer = setTimeout(this.#onTimer, waitMs).unref();
     else this.#onTimer();
   }
 

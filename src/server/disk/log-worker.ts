@@ -4,6 +4,7 @@
  */
 import { type BackgroundJob, SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import type { LogEngine } from "../../core/storage/log/log-engine.ts";
+import { SLICES_PER_PAUSE } from "./scrub-schedule.ts";
 
 /** Compacting this many bytes of small rows takes about 1 ms. */
 const WORK_BYTES = 32 * 1024;
@@ -15,6 +16,7 @@ export class LogWorker {
   readonly #job: () => BackgroundJob | undefined;
   #timer: NodeJS.Timeout;
   #immediate: NodeJS.Immediate | undefined = undefined;
+  #slices = 0;
   #isStopped = false;
 
   /** `job` returns undefined while no node uses the engine. The work then never waits. */
@@ -42,6 +44,7 @@ export class LogWorker {
     job?.charge(startedAt, (now - startedAt) * SLICE_ROWS);
     let waitMs = (job?.readyAt ?? now) - now;
     if (engine.isWaitingForDisk) waitMs = Math.max(waitMs, POLL_MS.disk);
+    if (!hasJob && ++this.#slices % SLICES_PER_PAUSE === 0) waitMs = Math.max(waitMs, 1);
     if (!hasJob && !engine.isScrubbing) waitMs = POLL_MS.idle;
     if (waitMs > 0) this.#timer = setTimeout(this.#runSlice, waitMs).unref();
     else this.#immediate = setImmediate(this.#runSlice);

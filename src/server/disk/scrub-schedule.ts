@@ -19,6 +19,12 @@ export interface Scrubbed {
 const INTERVAL_MS = 24 * 60 * 60 * 1000;
 const SAVE_INTERVAL_MS = 5_000;
 
+/**
+ * A scrub waits for an unreferenced timer after this many slices. An idle process can exit then,
+ * instead of first reading all of its data.
+ */
+export const SLICES_PER_PAUSE = 32;
+
 export class ScrubSchedule {
   /** The result of the last completed scrub, or undefined if there has been none. */
   last: ScrubResult | undefined = undefined;

@@ -24,6 +24,7 @@ import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Transport } from "../runtime/host.ts";
 import { NodeLog } from "../runtime/node-log.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
+import { closeAtExit } from "./close-at-exit.ts";
 import { describeLayout, createHost, emitStorageOpened } from "./create-node.ts";
 
 export interface StandaloneNode {
@@ -66,6 +67,7 @@ export async function startStandaloneNode({
   // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
   host.start();
+  if (opened !== undefined) closeAtExit(host);
   if (onEvent !== undefined) host.onEveryEvent(onEvent);
   if (opened !== undefined) emitStorageOpened(host, opened);
   const status = (): NodeStatus => buildNodeStatus(host, ADDRESS, [], opened);

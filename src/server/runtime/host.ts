@@ -70,6 +70,7 @@ import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { BusyMeter } from "./busy-meter.ts";
+import { KeepAlive } from "../../net/tcp/keep-alive.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
@@ -267,6 +268,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   runProgram: ProgramRunner | undefined = undefined;
   /** Called at the end of a tick in which journal entries have become readable. */
   onJournaled: (() => void) | undefined = undefined;
+  /** Called once, when the node closes or crashes. */
+  onStopped: (() => void) | undefined = undefined;
   /** The timeout of requests that do not set their own. */
   requestTimeoutMs: number;
   readonly #gate: RequestGate;
@@ -278,6 +281,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #tick: Tick;
   #drainMs: number;
   readonly #alarm: DeadlineTimer;
+  readonly #keepAlive: KeepAlive = new KeepAlive();
   /** The writes for which the alarm waits after a pause of this process. */
   #grace: { readonly writes: readonly OpenRequest[]; readonly endsAt: number } | undefined;
   #refusedAt = Number.NEGATIVE_INFINITY;
@@ -790,6 +794,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
+    this.#keepAlive.set(this.#open.size > 0);
     if (this.#closing !== undefined && this.#isIdle) this.#drain.finish();
   }
 
@@ -1142,6 +1147,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #stop(reason: string): void {
     if (this.#stopped !== undefined) return;
     this.#stopped = { reason };
+    this.onStopped?.();
     this.#alarm.stop();
     this.history.stop();
     this.overlay?.close();

@@ -13,7 +13,7 @@ import { DAMAGED } from "../../../core/storage/engine.ts";
 import type { ScrubResult } from "../../../core/storage/log/scrub.ts";
 import { LEAVES } from "../../../core/storage/merkle-shape.ts";
 import { KEYS_END } from "../../../core/storage/ordered-keys.ts";
-import type { Scrubbed } from "../scrub-schedule.ts";
+import { type Scrubbed, SLICES_PER_PAUSE } from "../scrub-schedule.ts";
 import { leafKey, parseKey, rowKey } from "./database-keys.ts";
 import type { OrderedEngine } from "./ordered-engine.ts";
 
@@ -25,6 +25,7 @@ export class OrderedScrub implements Scrubbed {
   #result = { segments: 0, bytes: 0, damagedRows: 0 };
   /** The lower bound of the database keys that are left, or that include a damaged row. */
   #position: string | undefined = undefined;
+  #slices = 0;
   #isStopped = false;
 
   /** `job` returns undefined while no node uses the engine. The scrub then never waits. */
@@ -81,7 +82,8 @@ export class OrderedScrub implements Scrubbed {
       const job = this.#job();
       const now = performance.now();
       job?.charge(startedAt, (now - startedAt) * SLICE_ROWS);
-      const waitMs = (job?.readyAt ?? now) - now;
+      const pauseMs = ++this.#slices % SLICES_PER_PAUSE === 0 ? 1 : 0;
+      const waitMs = Math.max((job?.readyAt ?? now) - now, pauseMs);
       await (waitMs > 0 ? sleep(waitMs, undefined, { ref: false }) : nextTurn());
     }
     return true;
