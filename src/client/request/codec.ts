@@ -2,6 +2,7 @@
  * The `Codec` interface, the `bytes` and `text` codecs, and the wrappers that turn codec errors
  * into `CODEC_FAILED`. Errors from the built-in codecs never contain the value.
  */
+import { brand } from "./brand.ts";
 import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
 
 /**
@@ -68,6 +69,10 @@ export const text: Codec<string> = {
  * Thrown by the built-in codecs. The message describes the problem and never contains the value.
  */
 export class CodecRejection extends Error {
+  static {
+    brand(this, "CodecRejection");
+  }
+
   override readonly name = "CodecRejection";
   readonly hint: string | undefined;
   /** Private, because the issues may quote the value and this error is printed as a cause. */

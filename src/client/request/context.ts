@@ -1,5 +1,6 @@
 /** The client's wrapper for the causal context that nodes return with each read and write. */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { brand } from "./brand.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 const BASE64URL = /^[A-Za-z0-9_-]*$/;
@@ -18,6 +19,10 @@ const BASE64URL = /^[A-Za-z0-9_-]*$/;
  * ```
  */
 export class Context {
+  static {
+    brand(this, "Context");
+  }
+
   /** The encoded context. Treat it as opaque. */
   readonly bytes: Uint8Array;
 

@@ -10,6 +10,7 @@ import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 import { decodeAtomicBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
+import { brand } from "./brand.ts";
 
 /**
  * Identifies the cause of a {@link GrammeError}. See docs/reference/errors.md for all codes. In
@@ -75,6 +76,10 @@ export interface ErrorDetails {
  * ```
  */
 export class GrammeError extends Error {
+  static {
+    brand(this, "GrammeError");
+  }
+
   /** Always "GrammeError". */
   override readonly name = "GrammeError";
   /** Identifies the cause of the error. */
