@@ -72,7 +72,11 @@ export type {
   IndexValues,
 } from "./api/indexes/index-contract.ts";
 export type { IndexRange, SecondaryIndex } from "./api/indexes/secondary-index.ts";
-export type { IndexDefinition, IndexDefinitions } from "../core/model/ring/index-definition.ts";
+export type {
+  IndexChanges,
+  IndexDefinition,
+  IndexDefinitions,
+} from "../core/model/ring/index-definition.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";
@@ -121,7 +125,7 @@ export { resolver } from "./request/resolver.ts";
 export type { Resolver } from "./request/resolver.ts";
 export { Context } from "./request/context.ts";
 export { GrammeError } from "./request/gramme-error.ts";
-export type { ErrorCode, SchemaIssue } from "./request/gramme-error.ts";
+export type { ErrorCode, IndexDuplicate, SchemaIssue } from "./request/gramme-error.ts";
 export type { ThrottleReason } from "../core/retry/call-outcome.ts";
 export type { Receipt } from "./request/receipt.ts";
 export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";

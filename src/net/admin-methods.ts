@@ -182,9 +182,7 @@ interface AdminApi {
     readonly change: BucketSettingsChange;
     /** It is required if `sharded` changes. */
     readonly proof?: EmptyBucketProof | undefined;
-    /** The indexes of the change are unique only if the same paths are unique already. */
-    readonly isStaged?: boolean | undefined;
-  }) => LayoutCommandResult;
+  }) => LayoutCommandResult | { readonly kind: "unchanged"; readonly epoch: number };
   /** Makes a bucket refuse writes, unless `sharded` has this value already. */
   "bucket.close": (params: {
     readonly bucket: string;
@@ -305,7 +303,13 @@ export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObje
   indexes: v.nullish(
     v.record(
       v.string(),
-      v.strictObject({ paths: v.array(v.string()), unique: v.exactOptional(v.boolean()) }),
+      v.nullable(
+        v.strictObject({
+          paths: v.array(v.string()),
+          unique: v.exactOptional(v.boolean()),
+          isUnverified: v.exactOptional(v.boolean()),
+        }),
+      ),
     ),
   ),
   database: v.nullish(COUNT),
@@ -580,9 +584,8 @@ const METHODS: {
       proof: v.optional(
         v.strictObject({ closedAt: COUNT, members: list(NODE_ID, LAYOUT_NODES_MAX) }),
       ),
-      isStaged: v.optional(v.boolean()),
     }),
-    result: LAYOUT_RESULT,
+    result: v.union([LAYOUT_RESULT, v.object({ kind: v.literal("unchanged"), epoch: COUNT })]),
   },
   "bucket.close": {
     permission: "admin",

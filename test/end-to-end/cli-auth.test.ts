@@ -110,15 +110,22 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   assert.match(await redis.send(`AUTH ${root}`, "GRAMME.BUCKET default", "KEYS *"), /motto/);
 });
 
-test("auth: configureIndexes needs the admin grant only to change the indexes", async () => {
+test("auth: a declaration needs the admin grant only if it changes something", async () => {
   const indexes = { byN: { paths: ["n"] }, byM: { paths: ["m"], unique: false } };
   await using all = await connect(cluster, { token: root });
+  const settings = { sharded: false, indexes: { byId: { paths: ["id"], unique: true } } };
+  await all.bucket("indexed").configure(settings);
   await all.bucket("indexed").configureIndexes(indexes);
   await all.bucket("indexed").put("a", { n: 1 });
   await using db = await connect(cluster, { token: reader });
   const { byN } = await db.bucket("indexed").configureIndexes(indexes);
   assert.equal((await byN.find([1]))?.key, "a");
-  await assert.rejects(db.bucket("indexed").configureIndexes({ byN: indexes.byN }), isForbidden);
+  const bucket = db.bucket("indexed");
+  await bucket.configureIndexes({ byN: indexes.byN });
+  await assert.rejects(bucket.configureIndexes({ byK: { paths: ["k"] } }), isForbidden);
+  await assert.rejects(bucket.removeIndex("byN"), isForbidden);
+  assert.deepEqual(await bucket.configure(settings), bucket.settings());
+  await assert.rejects(bucket.configure({ ...settings, ttlMs: 1 }), isForbidden);
 });
 
 test("auth: a monitor token reads status, but no data, and changes nothing", async () => {

@@ -210,10 +210,17 @@ test("unique: existing duplicates are reported, and nothing is enforced until th
   // The equal values are on two pages of the search.
   await putAll(bucket, 1_030, (n) => ({ n: n === 1_024 ? 1_023 : n }));
   const indexes = { byN: { paths: ["n"], unique: true } } as const;
-  const duplicate = { code: "UNIQUE_VIOLATION", key: /k102[34]$/ };
+  // This key leaves no room for its entry, so it has no position.
+  const long = "x".repeat(4_096);
+  await bucket.put(long, { n: 7 });
+  const duplicates = [
+    { values: [7], keys: ["k7", long] },
+    { values: [1_023], keys: ["k1023", "k1024"] },
+  ];
+  const duplicate = { code: "UNIQUE_VIOLATION", message: /because 4 keys/, duplicates };
   await assert.rejects(bucket.configureIndexes(indexes), duplicate);
   assert.deepEqual(bucket.settings().indexes, { byN: { paths: ["n"] } });
-  await bucket.delete("k1024");
+  for (const key of ["k1024", long]) await bucket.delete(key);
   await bucket.configureIndexes(indexes);
   assert.deepEqual(bucket.settings().indexes, indexes);
 });
@@ -222,14 +229,91 @@ test("unique: a client with an old catalogue does not turn it off", async () => 
   const bucket = db.bucket("staged", json<{ n: number }>());
   await bucket.configure({ sharded: false });
   const indexes = { byN: { paths: ["n"], unique: true } } as const;
-  await bucket.configureIndexes(indexes);
-  const change = { indexes: { ...indexes, byM: { paths: ["m"], unique: true } } };
   const late = await RemoteClient.connect([dev.addresses[1]!]);
   after(() => late.close());
-  await new CatalogueClient(late).change("staged", change, undefined, true);
-  await eventually("the change arrives", async () => {
-    assert.deepEqual(bucket.settings().indexes, { ...indexes, byM: { paths: ["m"] } });
+  const before = late.layout();
+  await bucket.configureIndexes(indexes);
+  const stale = new CatalogueClient({ layout: () => before, admin: late.admin.bind(late) });
+  const byM = { paths: ["m"] };
+  await stale.change("staged", { indexes: { byM } });
+  await stale.change("staged", { indexes: { byN: { paths: ["n"], unique: false } } });
+  await stale.change("staged", { indexes: { byN: { ...indexes.byN, isUnverified: true } } });
+  await assert.rejects(stale.change("staged", { indexes: { byN: byM } }), /with other paths/);
+  assert.deepEqual((await bucket.configure({})).indexes, { ...indexes, byM });
+  await bucket.put("a", { n: 1 });
+  await assert.rejects(bucket.put("b", { n: 1 }), { code: "UNIQUE_VIOLATION" });
+});
+
+test("unique: a declaration that was interrupted before its second search is resumed", async () => {
+  const bucket = db.bucket("resumed", json<{ n: number }>());
+  await bucket.configure({ sharded: false });
+  await putAll(bucket, 2, () => ({ n: 1 }));
+  const other = await RemoteClient.connect([dev.addresses[1]!]);
+  after(() => other.close());
+  const byN = { paths: ["n"], unique: true } as const;
+  const indexes = { byN: { ...byN, isUnverified: true } };
+  await new CatalogueClient(other).change("resumed", { indexes });
+  await assert.rejects(bucket.configureIndexes({ byN }), { code: "UNIQUE_VIOLATION" });
+  await assert.rejects(bucket.put("k2", { n: 1 }), { code: "UNIQUE_VIOLATION" });
+  await bucket.put("k1", { n: 2 });
+  await bucket.configureIndexes({ byN });
+  assert.deepEqual(bucket.settings().indexes, { byN });
+});
+
+test("unique: the commands in the refusal move the data of a sharded bucket", async () => {
+  const [old, next] = [db.bucket("people"), db.bucket("people2")];
+  await putAll(old, 3, (n) => ({ n: Math.min(n, 1) }));
+  const indexes = { byN: { paths: ["n"], unique: true } };
+  await assert.rejects(old.configureIndexes(indexes), /gramme export .* gramme import/);
+  await next.configure({ mode: "linearizable", sharded: false });
+  const { stdout: input } = await dev.run(["export", "-b", "people", "-"]);
+  assert.equal((await dev.run(["import", "-b", "people2", "-"], { input })).code, 0);
+  const { stderr } = await dev.run(["index", "add", "-b", "people2", "byN", "n", "--unique"]);
+  assert.match(stderr, /duplicate \[1\]: keys "k1", "k2"/);
+  await next.delete("k2");
+  await next.configureIndexes(indexes);
+  await assert.rejects(next.put("k2", { n: 0 }), { code: "UNIQUE_VIOLATION" });
+});
+
+test("indexes: concurrent declarations add up, and only removeIndex removes one", async () => {
+  const bucket = db.bucket("declared");
+  const [{ a }] = await Promise.all([
+    bucket.configureIndexes({ a: { paths: ["a"] } }),
+    bucket.configureIndexes({ b: { paths: ["b"] } }),
+  ]);
+  await bucket.configure({ indexes: {} });
+  assert.deepEqual(Object.keys(bucket.settings().indexes!), ["a", "b"]);
+  await bucket.removeIndex("a");
+  assert.deepEqual(Object.keys(bucket.settings().indexes!), ["b"]);
+  await bucket.configureIndexes({ a: { paths: ["c"] } });
+  await assert.rejects(a.count(), /index a exists with other paths/);
+});
+
+test("indexes: a single bound selects only its own type and its first values", async () => {
+  const bucket = db.bucket("bounds");
+  const { byN, byStatus } = await bucket.configureIndexes({
+    byN: { paths: ["n"] },
+    byStatus: { paths: ["status", "n"] },
   });
+  const values = [null, false, true, -Number.MAX_VALUE, 3, Number.MAX_VALUE, "", "x"];
+  await putAll(bucket, values.length, (n) => ({ status: "open", n: values[n] }));
+  for (const status of ["new", "open", "paid"]) await bucket.put(status, { status });
+  for (const [side, value, keys] of [
+    ["end", 3, ["k3"]],
+    ["start", 3, ["k4", "k5"]],
+    ["end", "x", ["k6"]],
+    ["start", false, ["k1", "k2"]],
+    ["end", true, ["k1"]],
+  ] as const) {
+    assert.deepEqual(await keysOf(byN.range({ [side]: [value] })), keys);
+    const bound = { [side]: ["open", value] };
+    assert.deepEqual(await keysOf(byStatus.range({ ...bound, prefix: ["open"] })), keys);
+    assert.deepEqual(await keysOf(byStatus.range({ ...bound, reverse: true })), keys.toReversed());
+  }
+  assert.equal(await byStatus.count({ start: ["open"], end: ["open", 3] }), 1);
+  assert.equal(await byStatus.count({ start: ["open", null], end: ["open", 3] }), 5);
+  const url = `http://${at(httpPort)}/v1/indexes/bounds/byStatus/count?start=["open",3]`;
+  assert.deepEqual(await (await fetch(url)).json(), { count: 2 });
 });
 
 test("unique: many values can share the part of an entry that is stored", async () => {
@@ -318,6 +402,9 @@ test("indexes: gRPC", async () => {
     keys.push(...entries.map(({ key }) => Buffer.from(key).toString()));
   }
   assert.deepEqual(keys, ["k7", "k6"]);
+  await client.removeIndex({ bucket: "declared", index: "a" });
+  const kept = await catalogue.setBucketSettings({ bucket: "declared" });
+  assert.deepEqual(Object.keys(kept.settings!.indexes), ["b"]);
 });
 
 test("indexes: the CLI adds, lists, queries and removes them", async () => {
@@ -374,7 +461,7 @@ for (const engine of ["log", "lmdb"] as const) {
     }
     await using second = await open(options);
     assert.equal((await second.index("byN").status()).isReady, true);
-    await second.configure({ indexes: null });
+    await second.removeIndex("byN");
     await second.put("k1", { n: 2 });
     const { byN } = await second.configureIndexes(indexes);
     assert.deepEqual(await keysOf(byN.range({ start: [1], end: [3] })), ["k1", "k2"]);

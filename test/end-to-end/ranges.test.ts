@@ -40,6 +40,12 @@ test("ranges: keys are returned in value order, within their bounds", async () =
   assert.deepEqual(await keysOf({ prefix: ["ada"], reverse: true }), keys.toReversed());
   assert.deepEqual(await keysOf({ prefix: ["ada", 2] }), keys.slice(3, 5));
   assert.deepEqual(await keysOf({ start: ["ada", 0], end: ["ada", 10] }), keys.slice(2, 5));
+  assert.deepEqual(await keysOf({ end: ["ada", 2] }), keys.slice(1, 3));
+  assert.deepEqual(await keysOf({ prefix: ["ada"], start: ["ada", 2] }), keys.slice(3, 6));
+  assert.deepEqual(await keysOf({ start: ["ada", 2, "a"] }), keys.slice(4, 5));
+  assert.deepEqual(await keysOf({ end: ["ada", 2, "y"] }), keys.slice(4, 5));
+  assert.deepEqual(await keysOf({ prefix: ["ada"], start: ["ada", 2, "a"] }), keys.slice(4, 6));
+  assert.deepEqual(await keysOf({ start: ["ada"] }), keys);
   assert.deepEqual(await keysOf({ prefix: [7] }), [[7, 1]]);
   assert.deepEqual(await keysOf({ prefix: ["7"] }), []);
   assert.deepEqual(bucket.ownersOf(["ada", 2]), bucket.ownersOf("ada"));

@@ -105,7 +105,7 @@ export function BucketIndexes({ bucket, settings: { indexes = {} }, onChange }: 
         <ConfirmDialog
           title={`Remove ${removed}?`}
           confirmLabel="Remove index"
-          onConfirm={() => run(() => changeIndex(bucket, removed, undefined).then(onChange))}
+          onConfirm={() => run(() => changeIndex(bucket, removed, null).then(onChange))}
           onClose={() => setRemoved(undefined)}
         >
           Queries of this index then fail. The keys and values are kept.

@@ -193,15 +193,9 @@ export async function changeSettings(bucket: string, change: object): Promise<vo
   await request(bucketUrl(bucket, "/settings"), { method: "PATCH", headers, body });
 }
 
-/** Adds an index, or removes it. A change replaces all indexes, so they are read again first. */
-export async function changeIndex(
-  bucket: string,
-  name: string,
-  index: object | undefined,
-): Promise<void> {
-  const { [name]: existing, ...others } = (await loadSettings(bucket)).indexes ?? {};
-  if (index && existing) throw new Error(`the index ${name} exists already; remove it first`);
-  await changeSettings(bucket, { indexes: { ...others, [name]: index } });
+/** Adds an index, or removes it for null. */
+export function changeIndex(bucket: string, name: string, index: object | null): Promise<void> {
+  return changeSettings(bucket, { indexes: { [name]: index } });
 }
 
 export async function dropBucket(bucket: string): Promise<void> {

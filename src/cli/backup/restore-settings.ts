@@ -62,7 +62,13 @@ async function restoreBucket(
     current !== undefined && JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded });
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
-    if (!dryRun) await bucketOf(client, { bucket }).configure(replacementBy(saved));
+    if (dryRun) return { bucket, result: "restored" };
+    const target = bucketOf(client, { bucket });
+    for (const [name, index] of Object.entries(current?.indexes ?? {})) {
+      const isSaved = JSON.stringify(index) === JSON.stringify(saved.indexes?.[name]);
+      if (!isSaved) await target.removeIndex(name);
+    }
+    await target.configure(replacementBy(saved));
     return { bucket, result: "restored" };
   } catch (error) {
     if (!GrammeError.is(error)) throw error;

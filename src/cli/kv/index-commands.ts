@@ -3,7 +3,9 @@ import type { Command } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { IndexRangeOptions } from "../../client/api/indexes/index-contract.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { parseIndexValues } from "../../client/request/tuple-json.ts";
+import { keyFields } from "../../gateway/http/response.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
@@ -73,11 +75,21 @@ function defineAdd(command: Command): void {
       const onProgress = (share: number): void => {
         for (; shown < Math.floor(100 * share); shown++) progress.step();
       };
-      const indexes = { ...bucket.settings().indexes, [name]: { paths, unique } };
-      await bucket.configureIndexes(indexes, { onProgress }).finally(() => progress.end());
+      await bucket
+        .configureIndexes({ [name]: { paths, unique } }, { onProgress })
+        .finally(() => progress.end())
+        .catch(listDuplicates);
       await printIndexes(bucket, flags);
     });
   });
+}
+
+function listDuplicates(error: unknown): never {
+  for (const { values, keys } of GrammeError.is(error) ? (error.duplicates ?? []) : []) {
+    const names = keys.map((key) => JSON.stringify(Object.values(keyFields(key))[0]));
+    printStderr(`duplicate ${JSON.stringify(values)}: keys ${names.join(", ")}`);
+  }
+  throw error;
 }
 
 function defineRemove(command: Command): void {
@@ -85,13 +97,11 @@ function defineRemove(command: Command): void {
   addExamples(command, [["gramme index remove -b orders byStatus", ""]]);
   command.action((name: string, flags: IndexFlags) => {
     return withBucket(flags, async (bucket) => {
-      const before = Object.entries(bucket.settings().indexes ?? {});
-      const after = before.filter(([each]) => each !== name);
-      if (after.length === before.length) {
+      if (!Object.hasOwn(bucket.settings().indexes ?? {}, name)) {
         const problem = `bucket ${bucket.name} has no index ${name}`;
         throw new CommandError(EXIT.usage, problem, "see gramme index list");
       }
-      await bucket.configure({ indexes: Object.fromEntries(after) });
+      await bucket.removeIndex(name);
       await printIndexes(bucket, flags);
     });
   });

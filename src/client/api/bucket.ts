@@ -261,9 +261,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   /**
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
-   * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
-   * voters. A change of `sharded` needs an empty bucket and a response from every member. A new
-   * index is built in the background, but the call waits for a unique one.
+   * are kept, and `null` removes one. It needs a majority of the layout voters, and the `admin`
+   * grant unless the bucket has these settings already. A change of `sharded` needs an empty bucket
+   * and a response from every member. `indexes` adds to the existing ones. A new index is built in
+   * the background, but the call waits for a unique one.
    *
    * @example
    * ```ts
@@ -286,17 +287,20 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
     const { catalogue, client } = scope;
-    const apply = (each: BucketSettingsChange, isStaged?: boolean): Promise<BucketSettings> =>
-      catalogue.change(this.name, each, client, isStaged);
+    const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
+      catalogue.change(this.name, each, client);
     if (!change?.indexes) return apply(change);
     const { configureIndexes } = await import("./indexes/configure-indexes.ts");
     return configureIndexes(this.#indexSource(), change, apply, options);
   }
 
   /**
-   * Makes these the bucket's secondary indexes, and removes any others. It resolves once they are
-   * built, with a handle for each one whose queries know the types of its fields. Call it when your
-   * program starts. If the indexes exist already, it changes nothing and needs no `admin` grant.
+   * Adds these secondary indexes to the bucket. It resolves once they are built, with a handle for
+   * each one whose queries know the types of its fields. Call it when your program starts. If the
+   * indexes exist already, it changes nothing and needs no `admin` grant.
+   *
+   * It never removes an index, changes its paths or turns `unique` off. If stored values prevent a
+   * unique index, it fails with `UNIQUE_VIOLATION`, and {@link GrammeError.duplicates} lists them.
    *
    * @example
    * ```ts
@@ -318,10 +322,19 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }> {
     if (!indexes) throw invalidOption("indexes", "an object", indexes);
     const { hasIndexes } = await import("./indexes/configure-indexes.ts");
-    if (!hasIndexes(this.#indexSource(), indexes)) await this.#configure({ indexes }, options);
-    const handles = Object.keys(indexes).map((name) => [name, this.index(name)] as const);
+    const source = { ...this.#indexSource(), declared: indexes };
+    if (!hasIndexes(source)) await this.#configure({ indexes }, options);
+    const handles = Object.keys(indexes).map(
+      (name) => [name, new SecondaryIndex(source, name)] as const,
+    );
     for (const [, handle] of handles) await handle.ready(options);
     return Object.fromEntries(handles) as never;
+  }
+
+  /** Removes a secondary index, if it exists, and keeps the keys. It needs the `admin` grant. */
+  async removeIndex(name: string): Promise<void> {
+    if (typeof name !== "string") throw invalidOption("name", "a string", name);
+    await this.configure({ indexes: { [name]: null } });
   }
 
   /**

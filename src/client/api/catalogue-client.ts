@@ -46,10 +46,9 @@ export class CatalogueClient {
     bucket: string,
     input: BucketSettingsChange,
     client?: RequestClient,
-    isStaged?: boolean,
   ): Promise<BucketSettings> {
     const { checkAdminParams } = await import("../../net/admin-methods.ts");
-    const checked = checkAdminParams("bucket.change", { bucket, change: input, isStaged });
+    const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();
     const planned = catalogue.with(bucket, checked.params.change);
@@ -111,7 +110,9 @@ export class CatalogueClient {
         "INVALID_ARGUMENT",
         `bucket ${bucket} has data, so sharded cannot change`,
         {
-          hint: "Use a new bucket, or delete all keys and wait for their tombstones to be removed",
+          hint:
+            "Declare a new bucket, and copy the keys with " +
+            `gramme export -b ${bucket} - | gramme import -b NEW -`,
         },
       );
     }
@@ -132,13 +133,14 @@ export class CatalogueClient {
     client: RequestClient | undefined,
   ): Promise<number> {
     const backend = this.#backend;
-    const result: LayoutCommandResult | CallFailure = await backend.admin(
+    const result: AdminResult<"bucket.change"> | CallFailure = await backend.admin(
       undefined,
       method,
       params,
       CHANGE_TIMEOUT_MS,
       client,
     );
+    if (result.kind === "unchanged") return result.epoch;
     if (result.kind !== "agreed") throw toError(result);
     const adoption = { epoch: result.epoch };
     await Promise.all(

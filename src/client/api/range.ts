@@ -1,7 +1,7 @@
 /** The iterator behind `Bucket.range`. It requests pages on demand and tracks a cursor. */
 import { assert } from "../../core/base/assert.ts";
 import { type Key, type KeyBounds, keyspaceOf, userKeyOf } from "../../core/model/ring/key.ts";
-import { isValidKey, tupleOf } from "../../core/model/ring/tuple.ts";
+import { isValidKey, partTypeBoundsOf, tupleOf } from "../../core/model/ring/tuple.ts";
 import {
   decodeRangeResult,
   encodeRangeQuery,
@@ -32,7 +32,8 @@ export interface RangeOptions<
 > extends Omit<GetOptions, "session"> {
   /**
    * Selects the keys that start with these whole parts, including this key itself. The default is
-   * the first part of `start` or `end`.
+   * a single bound without its last part, or the first part of both bounds. A single bound selects
+   * only the keys whose part after the prefix has the same type as its own.
    */
   readonly prefix?: Prefix | undefined;
   /** The lowest key to include, in either direction. It must start with the prefix. */
@@ -238,15 +239,19 @@ export function rangeBoundsOf(
     const hint = "Pass the first part of the keys. To list a whole bucket, use a scan";
     throw new GrammeError("INVALID_ARGUMENT", "a range needs a prefix", { hint });
   }
-  const key = toFullKey(bucket, prefix ?? (start ?? end)!.slice(0, 1));
+  const single = start && end ? undefined : (start ?? end);
+  const fixedParts = Math.max(1, (single?.length ?? 0) - 1);
+  const key = toFullKey(bucket, prefix ?? (start ?? end)!.slice(0, fixedParts));
   const suffixOf = (name: string, bound: TupleKey): string => {
     const whole = toFullKey(bucket, bound);
     if (whole.startsWith(key)) return whole.slice(key.length);
     const hint = "Pass a whole key. All keys of a range have the same first part";
     throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
   };
-  const from = start === undefined ? "" : suffixOf("start", start);
-  const to = end === undefined ? RANGE_END : suffixOf("end", end);
+  const rest = single && suffixOf(start ? "start" : "end", single);
+  const open = rest ? partTypeBoundsOf(rest) : { from: "", to: RANGE_END };
+  const from = start === undefined ? open.from : suffixOf("start", start);
+  const to = end === undefined ? open.to : suffixOf("end", end);
   if (from <= to) return { key, bounds: { from, to } };
   const hint = "Swap them. To list keys in descending order, set reverse";
   throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });

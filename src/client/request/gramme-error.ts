@@ -8,6 +8,7 @@ import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { Tuple } from "../../core/model/ring/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 import { decodeAtomicBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
 import { brand } from "./brand.ts";
@@ -47,6 +48,14 @@ export interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
+/** Stored keys that have the same values in an index, which therefore cannot be unique. */
+export interface IndexDuplicate {
+  /** The value of each path of the index. */
+  readonly values: readonly unknown[];
+  /** The keys that have these values. There are at least two. */
+  readonly keys: readonly (string | Uint8Array | Tuple)[];
+}
+
 export interface ErrorDetails {
   /** Overrides the default hint for the code. */
   readonly hint?: string;
@@ -58,6 +67,7 @@ export interface ErrorDetails {
   readonly key?: string;
   readonly version?: string;
   readonly issues?: readonly SchemaIssue[] | undefined;
+  readonly duplicates?: readonly IndexDuplicate[];
   readonly cause?: unknown;
 }
 
@@ -111,6 +121,11 @@ export class GrammeError extends Error {
    * or serialized error does not show them.
    */
   declare readonly issues?: readonly SchemaIssue[];
+  /**
+   * For `UNIQUE_VIOLATION` from the declaration of an index, the stored duplicates. A printed or
+   * serialized error does not show them.
+   */
+  declare readonly duplicates?: readonly IndexDuplicate[];
 
   /** Creates an error with the message "CODE: problem. Hint." */
   constructor(code: ErrorCode, problem: string, details: ErrorDetails = {}) {
@@ -136,7 +151,9 @@ export class GrammeError extends Error {
     if (throttleReason !== undefined) this.throttleReason = throttleReason;
     if (key !== undefined) this.key = key;
     if (version !== undefined) this.version = version;
-    if (details.issues) Object.defineProperty(this, "issues", { value: details.issues });
+    for (const name of ["issues", "duplicates"] as const) {
+      if (details[name]) Object.defineProperty(this, name, { value: details[name] });
+    }
   }
 
   /** A type guard for caught errors. If you pass `code`, the error must also have that code. */

@@ -6,7 +6,7 @@
  *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
  *                 · the database plus 1 (u8)
- *     index       name · unique u8 · count u8 · paths …
+ *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
  *
@@ -28,7 +28,12 @@ import {
   QUORUM_KINDS,
 } from "../model/ring/catalogue.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
-import type { IndexDefinition, IndexDefinitions } from "../model/ring/index-definition.ts";
+import {
+  type IndexDefinition,
+  type IndexDefinitions,
+  stageOf,
+  UNIQUE_STAGES,
+} from "../model/ring/index-definition.ts";
 import { readName } from "./field-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
@@ -110,9 +115,10 @@ function readJournal(reader: ByteReader): JournalSettings | undefined {
 
 function writeIndexes(writer: ByteWriter, indexes: IndexDefinitions): void {
   writer.u8(Object.keys(indexes).length);
-  for (const [name, { paths, unique }] of Object.entries(indexes)) {
+  for (const [name, index] of Object.entries(indexes)) {
+    const { paths } = index;
     writer.binary(name);
-    writer.u8(unique === true ? 1 : 0);
+    writer.u8(stageOf(index));
     writer.u8(paths.length);
     for (const path of paths) writer.binary(toBinary(path));
   }
@@ -121,10 +127,10 @@ function writeIndexes(writer: ByteWriter, indexes: IndexDefinitions): void {
 function readIndexes(reader: ByteReader): IndexDefinitions {
   const indexes: [string, IndexDefinition][] = [];
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) {
-    const [name, unique, length] = [readName(reader), reader.u8(), reader.u8()];
+    const [name, stage, length] = [readName(reader), reader.u8(), reader.u8()];
     const paths = Array.from({ length }, () => utf8Decode(reader.blob()) ?? "");
-    if (unique > 1 || name <= (indexes.at(-1)?.[0] ?? "")) reader.fail();
-    indexes.push([name, { paths, unique: unique === 1 }]);
+    if (stage >= UNIQUE_STAGES.length || name <= (indexes.at(-1)?.[0] ?? "")) reader.fail();
+    indexes.push([name, { paths, ...UNIQUE_STAGES[stage] }]);
   }
   return Object.fromEntries(indexes);
 }

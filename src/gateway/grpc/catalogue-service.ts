@@ -48,7 +48,8 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
     },
     setBucketSettings: async (request, call) => {
       const { settings } = request;
-      const change = settings === undefined ? replacementBy({}) : toReplacement(settings);
+      const change =
+        settings === undefined ? { ...replacementBy({}), indexes: {} } : toReplacement(settings);
       return {
         settings: toMessage(await bucketFor(backend, request, call).configure(change)),
       };

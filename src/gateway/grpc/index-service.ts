@@ -16,6 +16,10 @@ export function indexes(backend: GatewayBackend): ServiceImpl<typeof Indexes> {
       const status = await bucketFor(backend, request, call).index(request.index).status();
       return { ...status, paths: [...status.paths] };
     },
+    removeIndex: async (request, call) => {
+      await bucketFor(backend, request, call).removeIndex(request.index);
+      return {};
+    },
     indexRange: (request, call) => {
       const { index, selector, reverse, limit, pageToken, options } = request;
       const range = bucketFor(backend, request, call)

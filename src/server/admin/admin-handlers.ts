@@ -20,7 +20,6 @@ import {
   withPause,
 } from "../../core/model/ring/change-steps.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
-import { stagedChange } from "../../core/model/ring/catalogue.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
@@ -120,9 +119,8 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": ({ bucket, change: wanted, proof, isStaged }) =>
+    "bucket.change": ({ bucket, change, proof }) =>
       queueChange((layout) => {
-        const change = isStaged ? stagedChange(layout.catalogue.get(bucket), wanted) : wanted;
         const problem = checkSwitch(layout, bucket, change, proof);
         return problem === undefined ? withBucketSettings(layout, bucket, change) : { problem };
       }),

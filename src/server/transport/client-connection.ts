@@ -44,6 +44,7 @@ import { decodeRouting } from "../../core/wire/routing-codec.ts";
 import {
   type AdminHandlers,
   type AdminMethod,
+  type AdminParams,
   adminPermission,
   isAdminMethod,
   parseAdminParams,
@@ -314,7 +315,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (params === undefined) return false;
     const { id } = request;
     const { access } = this.frames;
-    const permission = adminPermission(method, params);
+    const unchanged =
+      method === "bucket.change"
+        ? this.#unchangedResult(params as AdminParams<"bucket.change">)
+        : undefined;
+    const permission = unchanged ? undefined : adminPermission(method, params);
     const isCounted = permission !== "admin" && permission !== "monitor";
     const denial =
       (permission && access?.checkPermission(permission, "", method)) ??
@@ -335,10 +340,17 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       this.#pauseWhenFull();
     };
     this.#inFlightCount++;
-    const result = this.#delegate.admin[method](params, this.client);
+    const result = unchanged ?? this.#delegate.admin[method](params, this.client);
     if (result instanceof Promise) void result.then(respond);
     else respond(result);
     return true;
+  }
+
+  /** A token without the admin grant may declare what a bucket has already. Nothing is proposed. */
+  #unchangedResult({ bucket, change }: AdminParams<"bucket.change">): object | undefined {
+    if (this.frames.access?.allows("admin") ?? true) return undefined;
+    const { catalogue, epoch } = this.#delegate.layout();
+    return catalogue.satisfies(bucket, change) ? { kind: "unchanged", epoch } : undefined;
   }
 
   #serve(request: ClientRequest): void {

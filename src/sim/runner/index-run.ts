@@ -102,8 +102,8 @@ export class IndexClient {
     this.#after(MS_MEAN.change, () => {
       const [sim, bucket] = [this.#sim, this.#random.pick(this.#modes)];
       if (sim.phase !== "safety") return;
-      const { byTags, ...others } = sim.layout.catalogue.get(bucket)!.indexes!;
-      const indexes = byTags === undefined ? { ...others, ...TAGS } : others;
+      const { byTags } = sim.layout.catalogue.get(bucket)!.indexes!;
+      const indexes = byTags === undefined ? TAGS : { byTags: null };
       const node = this.#random.pick(sim.members);
       // A smaller cluster has one voter, whose lost disk can take an agreed layout with it.
       if (sim.isUp(node) && sim.members.length >= 3) sim.changeBucket(bucket, { indexes }, node);

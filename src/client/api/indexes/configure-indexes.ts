@@ -1,75 +1,77 @@
 /**
- * Changes the indexes of a bucket. A unique index is enforced only once it is complete, so that
+ * Declares the indexes of a bucket. A unique index is enforced only once it is complete, so that
  * writes go on while it is built:
  *
- *     declare it without unique ─▶ wait ─▶ search duplicates ─▶ set unique ─▶ search again
+ *     not unique ──wait, search duplicates──▶ unique, unverified ──search again──▶ unique
  *
- * The second search finds a duplicate that was written during the first.
+ * The second search finds a duplicate that was written during the first. The catalogue lets an
+ * index move only to the right, so any number of clients can run or resume these steps.
  */
-import {
-  type BucketSettings,
-  type BucketSettingsChange,
-  stagedChange,
-} from "../../../core/model/ring/catalogue.ts";
-import {
-  type IndexDefinitions,
-  newUniqueIndexes,
-  normalizedIndexes,
-} from "../../../core/model/ring/index-definition.ts";
 import { objectOf } from "../../../core/base/json-fields.ts";
+import type { BucketSettings, BucketSettingsChange } from "../../../core/model/ring/catalogue.ts";
+import { type IndexDefinition, isVerified } from "../../../core/model/ring/index-definition.ts";
 import {
   choicesOf,
+  ENTRY_BYTES_MAX,
   entryAt,
   keyAt,
   uniqueEntriesOf,
+  valuesOfEntry,
 } from "../../../core/model/ring/index-entry.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { checkAdminParams } from "../../../net/admin-methods.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
+import { toUserKey } from "../../request/user-key.ts";
 import type { IndexReadyOptions, IndexSource } from "./index-contract.ts";
 import { awaitReady, readPage, selectionOf } from "./index-reader.ts";
+
+/** The keys that have one entry. */
+interface Holders {
+  readonly values: readonly unknown[];
+  readonly keys: Set<Key>;
+}
+
+/** A search ends with the page in which it has found this many keys with duplicates. */
+const REPORTED_KEYS = 10_000;
 
 export async function configureIndexes<V>(
   source: IndexSource<V>,
   change: BucketSettingsChange,
-  apply: (change: BucketSettingsChange, isStaged?: boolean) => Promise<BucketSettings>,
+  apply: (change: BucketSettingsChange) => Promise<BucketSettings>,
   options: IndexReadyOptions,
 ): Promise<BucketSettings> {
   const { bucket } = source;
-  const { catalogue } = source.rows().layout();
   const isInvalid =
     "problem" in checkAdminParams("bucket.change", { bucket, change }) ||
-    "problem" in catalogue.with(bucket, change);
+    "problem" in source.rows().layout().catalogue.with(bucket, change);
   // The change itself reports what is wrong with it.
   if (isInvalid) return apply(change);
-  const indexes = change.indexes!;
-  const added = newUniqueIndexes(catalogue.get(bucket)?.indexes ?? {}, indexes);
-  if (added.length === 0) return apply(change);
-  // The cluster decides what is new, because another client may have completed these steps.
-  await apply(change, true);
-  for (const name of added) await awaitReady(source, name, options);
-  for (const name of added) await assertUnique(source, name, options);
-  const settings = await apply({ indexes });
-  try {
-    for (const name of added) await assertUnique(source, name, options);
-  } catch (error) {
-    const hasDuplicate = GrammeError.is(error, "UNIQUE_VIOLATION");
-    if (hasDuplicate) await apply(stagedChange(catalogue.get(bucket), { indexes }));
-    throw error;
+  const unique = Object.entries(change.indexes!).flatMap(([name, index]) => {
+    return index?.unique === true ? [[name, { paths: index.paths }] as const] : [];
+  });
+  const indexes = { ...change.indexes, ...Object.fromEntries(unique) };
+  let settings = await apply({ ...change, indexes });
+  for (const [name, { paths }] of unique) {
+    const stages: readonly IndexDefinition[] = [
+      { paths, unique: true, isUnverified: true },
+      { paths, unique: true },
+    ];
+    for (const stage of stages) {
+      if (isVerified(settings.indexes?.[name])) break;
+      await awaitReady(source, name, options);
+      await assertUnique(source, name, options);
+      settings = await apply({ indexes: { [name]: stage } });
+    }
   }
   return settings;
 }
 
-/** Whether the bucket has exactly these indexes. Invalid definitions never match. */
-export function hasIndexes<V>(
-  { bucket, rows }: IndexSource<V>,
-  indexes: IndexDefinitions,
-): boolean {
+/** Whether the bucket has these indexes already. Invalid definitions never match. */
+export function hasIndexes<V>({ bucket, rows, declared: indexes }: IndexSource<V>): boolean {
   if ("problem" in checkAdminParams("bucket.change", { bucket, change: { indexes } })) return false;
-  const declared = rows().layout().catalogue.get(bucket)?.indexes;
-  return JSON.stringify(declared) === JSON.stringify(normalizedIndexes(indexes));
+  return rows().layout().catalogue.satisfies(bucket, { indexes });
 }
 
 /** Equal entries are adjacent, so only the keys of adjacent, equal entries are read. */
@@ -79,35 +81,59 @@ async function assertUnique<V>(
   { signal }: IndexReadyOptions,
 ): Promise<void> {
   const selection = selectionOf(source, name, {});
-  const entriesOf = async (key: Key): Promise<readonly string[]> => {
+  const { paths } = selection;
+  const byEntry = new Map<string, Holders>();
+  /** Records the entries of a key, and returns them as a position has them. */
+  const read = async (key: Key): Promise<readonly string[]> => {
     const stored = await source.read(key, { signal });
     const object = stored && objectOf(source.encoded(stored.siblings, key));
-    return (object && uniqueEntriesOf(choicesOf(key, object, selection.paths))) ?? [];
+    if (object === undefined) return [];
+    return (uniqueEntriesOf(choicesOf(key, object, paths)) ?? []).map((entry) => {
+      const keys = byEntry.get(entry)?.keys.add(key) ?? new Set([key]);
+      byEntry.set(entry, { values: valuesOfEntry(key, object, paths, entry), keys });
+      return entry.slice(0, ENTRY_BYTES_MAX);
+    });
   };
+  const keyOf = (position: string): Key => keyAt(source.bucket, position);
   let after: string | undefined;
-  let last: string[] = [];
-  const holders = new Map<string, Key>();
+  let found: readonly Holders[];
   do {
     const wanted = { selection, after, limit: INDEX_PAGE_MAX };
-    const { positions, next } = (await readPage(source, name, wanted, { signal })).candidates();
-    const all = [...last, ...positions];
-    const repeated = all.filter((position, at) => {
-      return [all[at - 1], all[at + 1]].some((other) => entryAt(other ?? "") === entryAt(position));
+    const page = (await readPage(source, name, wanted, { signal })).candidates();
+    const indexed = new Set(page.positions.map(keyOf));
+    const unindexed = page.keys.filter((key) => !indexed.has(key));
+    const unlisted = new Set((await mapConcurrent(unindexed, read)).flat());
+    const positions = after === undefined ? page.positions : [after, ...page.positions];
+    const entries = positions.map(entryAt);
+    const repeated = positions.filter((_, at) => {
+      const entry = entries[at]!;
+      return entry === entries[at - 1] || entry === entries[at + 1] || unlisted.has(entry);
     });
-    const keys = repeated.map((position) => keyAt(source.bucket, position));
-    for (const [at, entries] of (await mapConcurrent(keys, entriesOf)).entries()) {
-      if (at > 0 && entryAt(repeated[at]!) !== entryAt(repeated[at - 1]!)) holders.clear();
-      for (const entry of entries) {
-        if ((holders.get(entry) ?? keys[at]) !== keys[at]) throw duplicate(name, keys[at]!);
-        holders.set(entry, keys[at]!);
-      }
+    await mapConcurrent([...new Set(repeated.map(keyOf))], read);
+    for (const [entry, { keys }] of byEntry) {
+      // Only the last entry can continue on the next page.
+      if (keys.size === 1 && !entry.startsWith(entries.at(-1) ?? "")) byEntry.delete(entry);
     }
-    [last, after] = [all.slice(-1), next];
-  } while (after !== undefined);
+    found = [...byEntry.keys()].sort().map((entry) => byEntry.get(entry)!);
+    found = found.filter(({ keys }) => keys.size > 1);
+    after = page.next;
+  } while (after !== undefined && keyCountOf(found) < REPORTED_KEYS);
+  if (found.length > 0) throw violation(name, found, after === undefined);
 }
 
-function duplicate(name: string, key: Key): GrammeError {
-  const problem = `two keys have the same values in index ${name}, so it was added without unique`;
-  const hint = "Change or delete one of them, and repeat the call. The error's key is one of them";
-  return new GrammeError("UNIQUE_VIOLATION", problem, { key, hint });
+function keyCountOf(found: readonly Holders[]): number {
+  return found.reduce((sum, { keys }) => sum + keys.size, 0);
+}
+
+function violation(name: string, found: readonly Holders[], isComplete: boolean): GrammeError {
+  const count = `${isComplete ? "" : "at least "}${keyCountOf(found)}`;
+  const problem = `index ${name} cannot be unique, because ${count} keys have duplicate values`;
+  const hint =
+    "Change or delete the duplicates, and repeat the call. The error's field duplicates lists " +
+    "them, and so does gramme index add";
+  const duplicates = found.map(({ values, keys }) => {
+    return { values, keys: [...keys].sort().map((key) => toUserKey(key)) };
+  });
+  const [key] = found[0]!.keys;
+  return new GrammeError("UNIQUE_VIOLATION", problem, { key: key!, hint, duplicates });
 }

@@ -1,5 +1,8 @@
 /** The options and results of the queries of a secondary index, and their types. */
-import type { IndexDefinition } from "../../../core/model/ring/index-definition.ts";
+import type {
+  IndexDefinition,
+  IndexDefinitions,
+} from "../../../core/model/ring/index-definition.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { BucketMode } from "../../../core/protocol/requests.ts";
 import type { GetOptions } from "../../request/call-options.ts";
@@ -9,9 +12,15 @@ import type { RowBackend } from "../../scan/row-backend.ts";
 /** A value of an indexed field. A `Date` stands for its ISO text, and null for a missing field. */
 export type IndexValue = string | number | boolean | null | Date;
 
-/** Selects entries by their first values, in the order of the index's paths. */
+/**
+ * Selects entries by their first values, in the order of the index's paths. A single bound compares
+ * only values of its own type, so `end: [now]` selects no key that lacks the field.
+ */
 export interface IndexSelector<Values extends readonly unknown[] = readonly IndexValue[]> {
-  /** Selects the entries that start with these values. Without it, all are selected. */
+  /**
+   * Selects the entries that start with these values. The default for a single bound is that bound
+   * without its last value, so `start: ["open", 3]` selects only entries with "open".
+   */
   readonly prefix?: FirstValues<Values> | undefined;
   /** The lowest entry to include, in either direction. It must start with the prefix. */
   readonly start?: FirstValues<Values> | undefined;
@@ -44,7 +53,7 @@ export interface IndexMatch<V, K extends UserKey = UserKey> {
 }
 
 /** The definition of an index, and how far it is built. */
-export interface IndexStatus extends Required<IndexDefinition> {
+export interface IndexStatus extends Required<Pick<IndexDefinition, "paths" | "unique">> {
   /** Whether all reachable members have built the index. */
   readonly isReady: boolean;
   /** The share of the rows that are in the index, from 0 to 1. */
@@ -118,6 +127,8 @@ export interface StoredValues {
 /** What the queries of an index need from its bucket. */
 export interface IndexSource<V> {
   readonly bucket: string;
+  /** The definitions that the types of the handle assume. */
+  readonly declared?: IndexDefinitions;
   readonly mode: () => BucketMode;
   /** Throws if the store is closed. */
   readonly rows: () => RowBackend;

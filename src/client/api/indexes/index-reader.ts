@@ -5,9 +5,13 @@
  *     one request per member ─▶ candidates ─▶ a get of each key ─▶ the keys whose value matches
  */
 import type { IndexDefinition } from "../../../core/model/ring/index-definition.ts";
-import { PARTITION_KEY_PATH } from "../../../core/model/ring/index-definition.ts";
-import { AFTER_ALL, encodeEntry } from "../../../core/model/ring/index-entry.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import {
+  checkSamePaths,
+  isVerified,
+  PARTITION_KEY_PATH,
+} from "../../../core/model/ring/index-definition.ts";
+import { AFTER_ALL, encodeEntry, typeBoundsOf } from "../../../core/model/ring/index-entry.ts";
+import type { Key, KeyBounds } from "../../../core/model/ring/key.ts";
 import {
   INDEX_PAGE_MAX,
   IndexPage,
@@ -28,8 +32,10 @@ import type { RowBackend } from "../../scan/row-backend.ts";
 import type {
   IndexRangeOptions,
   IndexReadyOptions,
+  IndexSelector,
   IndexSource,
   IndexStatus,
+  IndexValue,
   StoredValues,
 } from "./index-contract.ts";
 
@@ -109,13 +115,13 @@ export async function countMatches<V>(
 }
 
 export async function readStatus<V>(source: IndexSource<V>, name: string): Promise<IndexStatus> {
-  const { paths, unique = false } = definitionOf(source, name);
+  const index = definitionOf(source, name);
   const selection = { ...selectionOf(source, name, {}), to: "" };
   const page = new IndexPage(source.rows().layout(), selection, undefined, 1);
   await ask(source.rows(), page, TIMEOUT_MS, () => false);
   const { progress } = page;
   if (page.responseCount === 0) throw noQuorum(name);
-  return { paths, unique, isReady: progress === 1, progress };
+  return { paths: index.paths, unique: isVerified(index), isReady: progress === 1, progress };
 }
 
 export async function awaitReady<V>(
@@ -164,16 +170,8 @@ export function selectionOf<V>(
   const { bucket } = source;
   const { paths } = definitionOf(source, name);
   const rows = source.rows();
-  const common = prefix === undefined ? "" : entryOf("prefix", prefix, paths);
-  const from = start === undefined ? common : entryOf("start", start, paths);
-  const to = end === undefined ? common + AFTER_ALL : entryOf("end", end, paths);
-  if (!from.startsWith(common) || !to.startsWith(common)) {
-    throw invalid("start and end must start with the prefix", "Repeat its values in both");
-  }
-  if (from > to) {
-    throw invalid("start must not be above end", "Swap them. For descending order, set reverse");
-  }
-  const [first] = prefix ?? [];
+  const { from, to } = boundsOf({ prefix, start, end }, paths);
+  const [first] = prefix ?? sharedValuesOf(start, end);
   const isPart = typeof first === "number" || (typeof first === "string" && first !== "");
   const hasPartition = paths[0] === PARTITION_KEY_PATH && isPart;
   const isLinearizable = source.mode() === "linearizable";
@@ -194,9 +192,43 @@ export function selectionOf<V>(
   };
 }
 
-function definitionOf<V>({ bucket, rows }: IndexSource<V>, name: string): IndexDefinition {
+/** Returns the first values that all entries within the bounds have. */
+function sharedValuesOf(
+  start: IndexSelector["start"],
+  end: IndexSelector["end"],
+): readonly IndexValue[] {
+  if (start === undefined || end === undefined) return (start ?? end ?? []).slice(0, -1);
+  const count = start.findIndex((value, at) => value !== end[at]);
+  return count < 0 ? start : start.slice(0, count);
+}
+
+/** A side without a value ends where the type of the other side's value does. */
+function boundsOf({ prefix, start, end }: IndexSelector, paths: readonly string[]): KeyBounds {
+  const lower = start === undefined ? undefined : entryOf("start", start, paths);
+  const upper = end === undefined ? undefined : entryOf("end", end, paths);
+  const fixed = prefix === undefined ? sharedValuesOf(start, end) : prefix;
+  const common = fixed !== prefix && fixed.length === 0 ? "" : entryOf("prefix", fixed, paths);
+  const openSideOf = (bound = common): KeyBounds => {
+    if (bound === common) return { from: "", to: AFTER_ALL };
+    if (bound.startsWith(common)) return typeBoundsOf(bound.slice(common.length));
+    throw invalid("start and end must start with the prefix", "Repeat its values in both");
+  };
+  const [lowest, highest] = [common + openSideOf(upper).from, common + openSideOf(lower).to];
+  const [from, to] = [lower === undefined || lower === common ? lowest : lower, upper ?? highest];
+  if (from <= to) return { from, to };
+  throw invalid("start must not be above end", "Swap them. For descending order, set reverse");
+}
+
+function definitionOf<V>(
+  { bucket, rows, declared = {} }: IndexSource<V>,
+  name: string,
+): IndexDefinition {
   const { indexes = {} } = rows().layout().catalogue.get(bucket) ?? {};
-  if (typeof name === "string" && Object.hasOwn(indexes, name)) return indexes[name]!;
+  if (typeof name === "string" && Object.hasOwn(indexes, name)) {
+    const problem = checkSamePaths({ [name]: indexes[name]! }, declared);
+    if (problem !== undefined) throw invalid(problem, "");
+    return indexes[name]!;
+  }
   const names = Object.keys(indexes).join(", ");
   const hint = names === "" ? "Add it to the bucket's setting indexes" : `Use one of ${names}`;
   throw invalid(`bucket ${bucket} has no index ${name}`, hint);

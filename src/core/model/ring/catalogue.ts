@@ -8,11 +8,12 @@
  */
 import { assert } from "../../base/assert.ts";
 import {
+  changedIndexes,
   checkIndexes,
+  checkSamePaths,
+  type IndexChanges,
   type IndexDefinitions,
   INDEXES_MAX,
-  newUniqueIndexes,
-  normalizedIndexes,
 } from "./index-definition.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
 import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
@@ -59,7 +60,7 @@ export interface BucketSettings {
   readonly policy?: LimitPolicy;
   /** Keeps a journal of the bucket's changes, so that a change feed can resume from a cursor. */
   readonly journal?: JournalSettings;
-  /** The secondary indexes by name. A change replaces all of them, and keeps the unchanged ones. */
+  /** The secondary indexes by name. A change adds to them. */
   readonly indexes?: IndexDefinitions;
   /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. It needs `mode`. */
   readonly database?: number;
@@ -75,7 +76,10 @@ export interface JournalSettings {
 
 /** A change to a bucket's settings. `null` removes a setting, and omitted settings are kept. */
 export type BucketSettingsChange = {
-  readonly [Name in keyof BucketSettings]?: BucketSettings[Name] | null | undefined;
+  readonly [Name in keyof BucketSettings]?:
+    | (Name extends "indexes" ? IndexChanges : BucketSettings[Name])
+    | null
+    | undefined;
 };
 
 export const SETTING_NAMES = [
@@ -216,10 +220,23 @@ export class Catalogue {
     const entries = this.entries.filter(([name]) => name !== bucket);
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
-    const problem = checkKey(bucket, "any") ?? checkCatalogue(entries);
+    const problem =
+      checkKey(bucket, "any") ??
+      checkSamePaths(this.get(bucket)?.indexes ?? {}, change.indexes ?? {}) ??
+      checkCatalogue(entries);
     return problem === undefined
       ? new Catalogue(entries, this.keyspaceEvents, this.placements)
       : { problem };
+  }
+
+  /** Whether the change names settings, and the bucket has all of them already. */
+  satisfies(bucket: string, change: BucketSettingsChange): boolean {
+    const current = this.get(bucket) ?? {};
+    return (
+      Object.keys(change).length > 0 &&
+      this.placements.get(bucket)?.closedAt === undefined &&
+      JSON.stringify(changedSettings(current, change)) === JSON.stringify(current)
+    );
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -248,18 +265,6 @@ export class Catalogue {
   }
 }
 
-/** Returns a change that makes no further paths unique, and keeps those that are unique. */
-export function stagedChange(
-  current: BucketSettings | undefined,
-  change: BucketSettingsChange,
-): BucketSettingsChange {
-  const indexes = { ...change.indexes };
-  for (const name of newUniqueIndexes(current?.indexes ?? {}, indexes)) {
-    indexes[name] = { paths: indexes[name]!.paths };
-  }
-  return { ...change, indexes };
-}
-
 export function databaseBucket(database: number): string {
   return `db${database}`;
 }
@@ -285,14 +290,16 @@ export function changedSettings(
   const fields = SETTING_NAMES.map((name) => {
     const value = change[name] === undefined ? settings[name] : change[name];
     if (typeof value !== "object" || value === null) return [name, value] as const;
-    if (name === "indexes") return [name, normalizedIndexes(value as IndexDefinitions)] as const;
+    if (name === "indexes") {
+      return [name, changedIndexes(settings.indexes, value as IndexChanges)] as const;
+    }
     const { retentionMs, maxBytes } = value as JournalSettings;
     return [name, maxBytes === undefined ? { retentionMs } : { retentionMs, maxBytes }] as const;
   });
   return Object.fromEntries(fields.filter(([, value]) => value !== undefined && value !== null));
 }
 
-/** Returns the change that replaces any settings with these. */
+/** Returns the change that replaces any settings with these. Their indexes are only added. */
 export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }

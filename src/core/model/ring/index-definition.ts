@@ -13,10 +13,15 @@ export interface IndexDefinition {
    * first path must be `"@partitionKey"`. Entries with a null or missing field are exempt.
    */
   readonly unique?: boolean;
+  /** Gramme sets this while `unique` applies to writes, but older values may have duplicates. */
+  readonly isUnverified?: boolean;
 }
 
 /** The secondary indexes of a bucket, by name. */
 export type IndexDefinitions = Readonly<Record<string, IndexDefinition>>;
+
+/** The indexes to add to a bucket, by name. `null` removes one, and omitted ones are kept. */
+export type IndexChanges = Readonly<Record<string, IndexDefinition | null>>;
 
 export const PARTITION_KEY_PATH = "@partitionKey";
 const INDEX_PATHS_MAX = 4;
@@ -28,28 +33,52 @@ export const INDEXES_MAX = 256;
 const NAME = /^[A-Za-z][A-Za-z0-9_-]{0,63}$/;
 const PATH = /^[^\p{C}.@,[\]][^\p{C}.,[\]]*(?:\.[^\p{C}.,[\]]+)*$/u;
 
-/** Returns the definitions sorted by name, with one form for equal ones, or undefined for none. */
-export function normalizedIndexes(indexes: IndexDefinitions): IndexDefinitions | undefined {
-  const entries = Object.keys(indexes)
-    .sort()
-    .map((name) => {
-      const { paths, unique } = indexes[name]!;
-      return [name, unique === true ? { paths, unique } : { paths }] as const;
-    });
+/** The stages of a unique index, in order. The position in this list is the stored encoding. */
+export const UNIQUE_STAGES: readonly Omit<IndexDefinition, "paths">[] = [
+  {},
+  { unique: true, isUnverified: true },
+  { unique: true },
+];
+
+/** Returns a position in `UNIQUE_STAGES`. */
+export function stageOf(index: IndexDefinition | undefined): number {
+  return Number(index?.unique === true) + Number(isVerified(index));
+}
+
+export function isVerified(index: IndexDefinition | undefined): boolean {
+  return index?.unique === true && index.isUnverified !== true;
+}
+
+/**
+ * Returns the definitions after a change, sorted by name, or undefined for none. An index never
+ * returns to an earlier stage, so the declaration of an old process cannot weaken it.
+ */
+export function changedIndexes(
+  current: IndexDefinitions = {},
+  changes: IndexChanges = {},
+): IndexDefinitions | undefined {
+  const entries = Object.entries({ ...current, ...changes }).flatMap(([name, index]) => {
+    if (index === null) return [];
+    const stage = Math.max(stageOf(index), stageOf(current[name]));
+    return [[name, { paths: index.paths, ...UNIQUE_STAGES[stage] }] as const];
+  });
+  entries.sort(([one], [other]) => (one < other ? -1 : 1));
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
-/** Returns the names of the unique indexes whose paths were not unique before. */
-export function newUniqueIndexes(
-  before: IndexDefinitions,
-  after: IndexDefinitions,
-): readonly string[] {
-  const uniqueOf = (indexes: IndexDefinitions): (readonly [name: string, paths: string])[] =>
-    Object.entries(indexes).flatMap(([name, { paths, unique }]) => {
-      return unique === true ? [[name, paths.join()] as const] : [];
-    });
-  const known = new Set(uniqueOf(before).map(([, paths]) => paths));
-  return uniqueOf(after).flatMap(([name, paths]) => (known.has(paths) ? [] : name));
+/** Returns an error message if a declaration has other paths than the index of that name. */
+export function checkSamePaths(
+  current: IndexDefinitions,
+  changes: IndexChanges,
+): string | undefined {
+  for (const [name, { paths }] of Object.entries(current)) {
+    if ((changes[name]?.paths ?? paths).join() === paths.join()) continue;
+    return (
+      `index ${name} exists with other paths (${paths.join(", ")}): declare yours under another ` +
+      "name, and remove the old index once no process uses it"
+    );
+  }
+  return undefined;
 }
 
 /** Returns an error message, or undefined if the definitions are valid. */
@@ -68,7 +97,8 @@ export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): str
     return (
       `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
       `bucket: set sharded to false, or start its paths with ${PARTITION_KEY_PATH} to make it ` +
-      "unique among the keys with the same first part"
+      "unique among the keys with the same first part. If the bucket has data, first copy it to " +
+      "a new unsharded bucket with gramme export -b OLD - | gramme import -b NEW -"
     );
   }
   return undefined;

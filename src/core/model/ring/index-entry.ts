@@ -13,7 +13,7 @@ import { type CausalRecord, EXPIRING, REGISTER } from "../causality/record.ts";
 import { registerValue } from "../causality/register.ts";
 import { PARTITION_KEY_PATH } from "./index-definition.ts";
 import { bucketOf, type Key, type KeyBounds, kindOf, userKeyOf } from "./key.ts";
-import { encodePart, tupleOf, type TuplePart } from "./tuple.ts";
+import { encodePart, partTypeBoundsOf, tupleOf, type TuplePart } from "./tuple.ts";
 
 export type EntryValue = TuplePart | boolean | null;
 
@@ -31,6 +31,12 @@ const LENGTH_BYTES = 2;
 
 export function encodeEntry(values: readonly EntryValue[]): string {
   return values.map(encodeValue).join("");
+}
+
+/** Returns the bounds of the values that have the type of the one at the start of `rest`. */
+export function typeBoundsOf(rest: string): KeyBounds {
+  if (rest.startsWith(NULL)) return { from: NULL, to: FALSE };
+  return rest < TRUE + AFTER_ALL ? { from: FALSE, to: TRUE + AFTER_ALL } : partTypeBoundsOf(rest);
 }
 
 /** Returns the siblings that are JSON objects, including those that have expired. */
@@ -53,6 +59,22 @@ export function choicesOf(
     const values = valuesAt(object, path);
     if (values.length <= 1) return [encodeValue(values[0])];
     return [...new Set(values.map(encodeValue))];
+  });
+}
+
+/** Returns the values that form one of the entries of an object. */
+export function valuesOfEntry(
+  key: Key,
+  object: JsonObject,
+  paths: readonly string[],
+  entry: string,
+): readonly unknown[] {
+  let at = 0;
+  return paths.map((path) => {
+    const values = path === PARTITION_KEY_PATH ? [firstPartOf(key)] : valuesAt(object, path);
+    const value = values.find((each) => entry.startsWith(encodeValue(each), at));
+    at += encodeValue(value).length;
+    return value;
   });
 }
 

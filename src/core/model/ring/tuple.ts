@@ -15,7 +15,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../base/utf8.ts";
-import type { Key } from "./key.ts";
+import type { Key, KeyBounds } from "./key.ts";
 import {
   bucketOf,
   checkKey,
@@ -158,6 +158,11 @@ function encode(bucket: string, tuple: Tuple): Key {
 /** Encodes a part other than the first, as its type byte and its value. */
 export function encodePart(part: TuplePart): string {
   return typeOf(part) + (typeof part === "number" ? encodeNumber(part) : encodeText(part));
+}
+
+/** Returns the bounds of the parts that have the type of the one at the start of `rest`. */
+export function partTypeBoundsOf(rest: string): KeyBounds {
+  return { from: rest[0]!, to: String.fromCharCode(rest.charCodeAt(0) + 1) };
 }
 
 function typeOf(part: TuplePart): string {

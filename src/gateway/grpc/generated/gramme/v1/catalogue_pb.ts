@@ -477,7 +477,7 @@ export const Catalogue: GenService<{
     output: typeof GetBucketSettingsResponseSchema;
   },
   /**
-   * Replaces all settings of a bucket. Empty settings remove the declaration and keep the keys.
+   * Replaces the settings of a bucket, but only adds to its indexes. See Indexes.RemoveIndex.
    *
    * @generated from rpc gramme.v1.Catalogue.SetBucketSettings
    */

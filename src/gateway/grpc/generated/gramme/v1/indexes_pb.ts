@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/indexes.proto.
  */
 export const file_gramme_v1_indexes: GenFile = /*@__PURE__*/
-  fileDesc("ChdncmFtbWUvdjEvaW5kZXhlcy5wcm90bxIJZ3JhbW1lLnYxIkkKCkluZGV4VmFsdWUSDgoEdGV4dBgBIAEoCUgAEhAKBm51bWJlchgCIAEoAUgAEhEKB2Jvb2xlYW4YAyABKAhIAEIGCgRraW5kIoABCg1JbmRleFNlbGVjdG9yEiUKBnByZWZpeBgBIAMoCzIVLmdyYW1tZS52MS5JbmRleFZhbHVlEiQKBXN0YXJ0GAIgAygLMhUuZ3JhbW1lLnYxLkluZGV4VmFsdWUSIgoDZW5kGAMgAygLMhUuZ3JhbW1lLnYxLkluZGV4VmFsdWUiNgoVR2V0SW5kZXhTdGF0dXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRINCgVpbmRleBgCIAEoCSJbChZHZXRJbmRleFN0YXR1c1Jlc3BvbnNlEg0KBXBhdGhzGAEgAygJEg4KBnVuaXF1ZRgCIAEoCBIQCghpc19yZWFkeRgDIAEoCBIQCghwcm9ncmVzcxgEIAEoASK+AQoRSW5kZXhSYW5nZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg0KBWluZGV4GAIgASgJEioKCHNlbGVjdG9yGAMgASgLMhguZ3JhbW1lLnYxLkluZGV4U2VsZWN0b3ISDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEioKB29wdGlvbnMYByABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiUAoSSW5kZXhSYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIooBChFJbmRleENvdW50UmVxdWVzdBIOCgZidWNrZXQYASABKAkSDQoFaW5kZXgYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5ncmFtbWUudjEuSW5kZXhTZWxlY3RvchIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIiMKEkluZGV4Q291bnRSZXNwb25zZRINCgVjb3VudBgBIAEoBDKCAgoHSW5kZXhlcxJaCg5HZXRJbmRleFN0YXR1cxIgLmdyYW1tZS52MS5HZXRJbmRleFN0YXR1c1JlcXVlc3QaIS5ncmFtbWUudjEuR2V0SW5kZXhTdGF0dXNSZXNwb25zZSIDkAIBEksKCkluZGV4UmFuZ2USHC5ncmFtbWUudjEuSW5kZXhSYW5nZVJlcXVlc3QaHS5ncmFtbWUudjEuSW5kZXhSYW5nZVJlc3BvbnNlMAESTgoKSW5kZXhDb3VudBIcLmdyYW1tZS52MS5JbmRleENvdW50UmVxdWVzdBodLmdyYW1tZS52MS5JbmRleENvdW50UmVzcG9uc2UiA5ACAWIGcHJvdG8z", [file_gramme_v1_call, file_gramme_v1_kv]);
+  fileDesc("ChdncmFtbWUvdjEvaW5kZXhlcy5wcm90bxIJZ3JhbW1lLnYxIkkKCkluZGV4VmFsdWUSDgoEdGV4dBgBIAEoCUgAEhAKBm51bWJlchgCIAEoAUgAEhEKB2Jvb2xlYW4YAyABKAhIAEIGCgRraW5kIoABCg1JbmRleFNlbGVjdG9yEiUKBnByZWZpeBgBIAMoCzIVLmdyYW1tZS52MS5JbmRleFZhbHVlEiQKBXN0YXJ0GAIgAygLMhUuZ3JhbW1lLnYxLkluZGV4VmFsdWUSIgoDZW5kGAMgAygLMhUuZ3JhbW1lLnYxLkluZGV4VmFsdWUiNgoVR2V0SW5kZXhTdGF0dXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRINCgVpbmRleBgCIAEoCSJbChZHZXRJbmRleFN0YXR1c1Jlc3BvbnNlEg0KBXBhdGhzGAEgAygJEg4KBnVuaXF1ZRgCIAEoCBIQCghpc19yZWFkeRgDIAEoCBIQCghwcm9ncmVzcxgEIAEoASK+AQoRSW5kZXhSYW5nZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg0KBWluZGV4GAIgASgJEioKCHNlbGVjdG9yGAMgASgLMhguZ3JhbW1lLnYxLkluZGV4U2VsZWN0b3ISDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEioKB29wdGlvbnMYByABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiUAoSSW5kZXhSYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIooBChFJbmRleENvdW50UmVxdWVzdBIOCgZidWNrZXQYASABKAkSDQoFaW5kZXgYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5ncmFtbWUudjEuSW5kZXhTZWxlY3RvchIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIiMKEkluZGV4Q291bnRSZXNwb25zZRINCgVjb3VudBgBIAEoBCIzChJSZW1vdmVJbmRleFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg0KBWluZGV4GAIgASgJIhUKE1JlbW92ZUluZGV4UmVzcG9uc2Uy1QIKB0luZGV4ZXMSWgoOR2V0SW5kZXhTdGF0dXMSIC5ncmFtbWUudjEuR2V0SW5kZXhTdGF0dXNSZXF1ZXN0GiEuZ3JhbW1lLnYxLkdldEluZGV4U3RhdHVzUmVzcG9uc2UiA5ACARJLCgpJbmRleFJhbmdlEhwuZ3JhbW1lLnYxLkluZGV4UmFuZ2VSZXF1ZXN0Gh0uZ3JhbW1lLnYxLkluZGV4UmFuZ2VSZXNwb25zZTABEk4KCkluZGV4Q291bnQSHC5ncmFtbWUudjEuSW5kZXhDb3VudFJlcXVlc3QaHS5ncmFtbWUudjEuSW5kZXhDb3VudFJlc3BvbnNlIgOQAgESUQoLUmVtb3ZlSW5kZXgSHS5ncmFtbWUudjEuUmVtb3ZlSW5kZXhSZXF1ZXN0Gh4uZ3JhbW1lLnYxLlJlbW92ZUluZGV4UmVzcG9uc2UiA5ACAmIGcHJvdG8z", [file_gramme_v1_call, file_gramme_v1_kv]);
 
 /**
  * The value of an indexed field. With no kind set, it is null, which also matches a missing field.
@@ -57,13 +57,14 @@ export const IndexValueSchema: GenMessage<IndexValue> = /*@__PURE__*/
   messageDesc(file_gramme_v1_indexes, 0);
 
 /**
- * Selects entries by their first values, in the order of the index's paths.
+ * Selects entries by their first values, in the order of the index's paths. A single bound compares
+ * only values of its own type, and its default prefix is that bound without its last value.
  *
  * @generated from message gramme.v1.IndexSelector
  */
 export type IndexSelector = Message<"gramme.v1.IndexSelector"> & {
   /**
-   * Selects the entries that start with these values. If it is empty, all are selected.
+   * Selects the entries that start with these values.
    *
    * @generated from field: repeated gramme.v1.IndexValue prefix = 1;
    */
@@ -278,6 +279,41 @@ export const IndexCountResponseSchema: GenMessage<IndexCountResponse> = /*@__PUR
   messageDesc(file_gramme_v1_indexes, 7);
 
 /**
+ * @generated from message gramme.v1.RemoveIndexRequest
+ */
+export type RemoveIndexRequest = Message<"gramme.v1.RemoveIndexRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: string index = 2;
+   */
+  index: string;
+};
+
+/**
+ * Describes the message gramme.v1.RemoveIndexRequest.
+ * Use `create(RemoveIndexRequestSchema)` to create a new message.
+ */
+export const RemoveIndexRequestSchema: GenMessage<RemoveIndexRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_indexes, 8);
+
+/**
+ * @generated from message gramme.v1.RemoveIndexResponse
+ */
+export type RemoveIndexResponse = Message<"gramme.v1.RemoveIndexResponse"> & {
+};
+
+/**
+ * Describes the message gramme.v1.RemoveIndexResponse.
+ * Use `create(RemoveIndexResponseSchema)` to create a new message.
+ */
+export const RemoveIndexResponseSchema: GenMessage<RemoveIndexResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_indexes, 9);
+
+/**
  * A query fails with UNAVAILABLE and the code INDEX_NOT_READY while its index is being built.
  *
  * @generated from service gramme.v1.Indexes
@@ -312,6 +348,16 @@ export const Indexes: GenService<{
     methodKind: "unary";
     input: typeof IndexCountRequestSchema;
     output: typeof IndexCountResponseSchema;
+  },
+  /**
+   * Removes an index, if it exists. It requires the admin grant.
+   *
+   * @generated from rpc gramme.v1.Indexes.RemoveIndex
+   */
+  removeIndex: {
+    methodKind: "unary";
+    input: typeof RemoveIndexRequestSchema;
+    output: typeof RemoveIndexResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_gramme_v1_indexes, 0);
