@@ -88,10 +88,6 @@ for (const engine of ["log", "lmdb"] as const) {
       await db.put("gone", 1);
       await db.delete("gone");
       ({ context } = await db.getSiblings("greeting"));
-      await assert.rejects(
-        open({ dataDir: dir, engine }),
-        /OPEN_FAILED: .*is in use by this process/,
-      );
     }
     await using db = await open({ dataDir: dir, engine });
     assert.equal(await db.get("greeting"), "hello");
@@ -116,5 +112,7 @@ test("open: the error names a dataDir that is not a directory", async (t) => {
 test("open: the message of OPEN_FAILED has its hint once", async (t) => {
   const dataDir = temporaryDirectory(t);
   await using _db = await open({ dataDir });
-  await assert.rejects(open({ dataDir }), { message: /in use by [^;]*\. Stop that node[^.]*\.$/ });
+  await assert.rejects(open({ dataDir, sync: "never" }), {
+    message: /has it open [^;]*\. Pass the same[^.]*\.$/,
+  });
 });

@@ -25,10 +25,7 @@ import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
 import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
-import {
-  type StandaloneSettings,
-  startStandaloneNode,
-} from "./server/lifecycle/standalone-node.ts";
+import { startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import {
   type RunningNode,
   type StartOptions,
@@ -36,6 +33,7 @@ import {
   StartupAbortedError,
 } from "./server/lifecycle/start-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
+import { openShared } from "./shared-store.ts";
 
 /** The option that every store with an embedded node accepts. */
 export interface FatalErrorOptions {
@@ -60,16 +58,19 @@ export interface MemoryOptions
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
-/** Options for a single durable node in this process, without sockets. */
+/** Options for a single durable node without a network port. */
 export interface DataDirOptions
   extends
     FatalErrorOptions,
     StorageOptions,
     Omit<ReplicationOptions, "gossip" | "antiEntropy">,
     Pick<NodeSettings, "maxMemory"> {
-  /** The directory that holds the data. Only one store can use it at a time. */
+  /** The directory that holds the data. All opens of it share one store, also across processes. */
   readonly dataDir: string;
-  /** Receives every event of the node. It should only record them and must not call the store. */
+  /**
+   * Receives every event of the node while this process runs it. It should only record them and
+   * must not call the store.
+   */
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
@@ -171,7 +172,7 @@ async function openWithFatalHandler<Opened extends { close(): Promise<void> }>(
   throw new GrammeError("OPEN_FAILED", problem, { cause: failure });
 }
 
-function openDir(options: DataDirOptions, onFatal: FatalListener): Promise<Store> {
+async function openDir(options: DataDirOptions, onFatal: FatalListener): Promise<Store> {
   const {
     dataDir,
     request = {},
@@ -182,17 +183,19 @@ function openDir(options: DataDirOptions, onFatal: FatalListener): Promise<Store
     onEvent,
     ...storage
   } = options;
-  return openStandalone({
-    dataDir,
-    onFatal,
+  const settings = {
     storage,
     request,
     hints,
     tombstones,
     background,
     ...(maxMemory !== undefined && { maxMemory }),
-    ...(onEvent && { onEvent }),
-  });
+  };
+  try {
+    return await openShared(dataDir, settings, { onFatal, ...(onEvent && { onEvent }) });
+  } catch (error) {
+    throw toOpenError(error);
+  }
 }
 
 async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promise<Store> {
@@ -202,12 +205,8 @@ async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promi
     const hint = "Pass { memory: true }";
     throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { hint });
   }
-  return openStandalone({ ...settings, onFatal });
-}
-
-async function openStandalone(settings: StandaloneSettings): Promise<Store> {
   try {
-    const node = await startStandaloneNode(settings);
+    const node = await startStandaloneNode({ ...settings, onFatal });
     const rows = new MemberRows(node);
     return new Store({ backend: node.host, rows, status: async () => [node.status()] });
   } catch (error) {

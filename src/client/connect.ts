@@ -78,7 +78,7 @@ export function connectFailure(cause: ConnectError): GrammeError {
 }
 
 /** Returns the status of each member that responds. The others appear in their peers' status. */
-async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
+export async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
   const replies = await queryStatuses(client.layout(), (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;

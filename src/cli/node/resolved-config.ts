@@ -11,6 +11,7 @@ import {
   type NodeSettings,
   type ResolvedSettings,
   resolveSettings,
+  SINGLE_NODE_ID,
 } from "../../server/config/node-settings.ts";
 import {
   checkGateways,
@@ -65,7 +66,6 @@ const NODE_SECTIONS = "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORA
 const SECTION_VARIABLE = new RegExp(`^GRAMME_(${NODE_SECTIONS})_`);
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
-const SINGLE_NODE_ID = "n0";
 const MEMBERSHIP_SETTINGS = ["peers", "seeds", "join", "bootstrapExpect"];
 
 /** Adds the flags of `gramme start`. */

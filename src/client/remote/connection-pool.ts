@@ -20,11 +20,14 @@ import { formatAttempt } from "./connect-error.ts";
 import type { ConnectionDelegate } from "./connection.ts";
 import { Connection } from "./connection.ts";
 import type { LayoutCache } from "./layout-cache.ts";
+import { LocalConnection, type OpenSocket } from "./local-connection.ts";
 import { RelayedConnection } from "./relayed-connection.ts";
 import type { RemoteOptions } from "./remote-options.ts";
 
 export interface PoolDelegate extends ConnectionDelegate {
   readonly limits: RemoteOptions;
+  /** Set if the client uses a local socket instead of TCP. */
+  readonly openSocket?: OpenSocket | undefined;
   /** Called when the layout has no usable address for a node. */
   onAddressUnknown(): void;
 }
@@ -316,7 +319,7 @@ export class ConnectionPool {
     const { node, stage, settle } = waiter;
     const ready = this.#readyTo(node);
     if (ready !== undefined) return settle(ready);
-    if (node === undefined) {
+    if (node === undefined || this.#delegate.openSocket !== undefined) {
       if (![...this.values()].some(({ isDialing }) => isDialing)) settle(undefined);
       return;
     }
@@ -364,7 +367,10 @@ export class ConnectionPool {
     const name = formatAddress(address);
     let connection = this.#byAddress.get(name);
     if (connection === undefined) {
-      connection = new Connection(address, this.#delegate);
+      const { openSocket } = this.#delegate;
+      connection = openSocket
+        ? new LocalConnection(openSocket, this.#delegate)
+        : new Connection(address, this.#delegate);
       this.#byAddress.set(name, connection);
     }
     return connection;

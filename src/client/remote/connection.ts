@@ -174,6 +174,16 @@ export class Connection implements FrameHandler, DialDelegate {
     return this.#frames?.receivedBytes ?? 0;
   }
 
+  /** The number of the socket write that will carry the next message. */
+  get nextWrite(): number {
+    return this.#frames?.writeCount ?? 0;
+  }
+
+  /** Whether the node may have received a write of the connection that was just lost. */
+  mayHaveSent(_write: number): boolean {
+    return true;
+  }
+
   /** Dials, unless the connection is open, being dialed, or backing off. */
   connect(): void {
     if (this.#frames !== undefined || performance.now() < this.#dialer.retryAt) return;

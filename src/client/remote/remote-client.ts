@@ -30,7 +30,7 @@ import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-co
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
-import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
+import { formatAddress, type Address, LOCAL_ADDRESS, parseAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { TransportSecurity } from "../../net/tcp/security.ts";
 import { Tick } from "../../net/tcp/tick.ts";
@@ -43,6 +43,7 @@ import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
 import { LayoutCache } from "./layout-cache.ts";
+import type { OpenSocket } from "./local-connection.ts";
 import { RelayedConnection } from "./relayed-connection.ts";
 import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
 import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
@@ -69,6 +70,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
   readonly lookup: LookupFunction | undefined;
+  readonly openSocket: OpenSocket | undefined;
   readonly #requests: RequestTable;
   readonly #throttle: Throttle = new Throttle();
   readonly #cache: LayoutCache = new LayoutCache();
@@ -92,14 +94,30 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   ): Promise<RemoteClient> {
     const seeds = addresses.map(parseSeed);
     const socketEnv = await clientSocketEnv(options, node);
-    const client = new RemoteClient(
-      seeds,
-      { ...DEFAULT_REMOTE_OPTIONS, ...options },
-      socketEnv,
-      node?.lookup,
-    );
+    const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, socketEnv, {
+      lookup: node?.lookup,
+    });
     await client.#start();
     if (options.region !== undefined) await client.#enterRegion(options.region);
+    return client;
+  }
+
+  /** Like `connect`, for an embedded node behind a local socket. */
+  static async connectLocally(
+    open: OpenSocket,
+    options: Partial<RemoteOptions>,
+  ): Promise<RemoteClient> {
+    const openSocket: OpenSocket = () =>
+      open().catch((error: Error) => {
+        for (const pending of client.#requests.takeWaiting()) {
+          client.#requests.fail(pending, { ...unavailable(error.message), isFinal: true });
+        }
+        throw error;
+      });
+    const limits = { ...DEFAULT_REMOTE_OPTIONS, ...options };
+    const socketEnv = await clientSocketEnv(options);
+    const client = new RemoteClient([LOCAL_ADDRESS], limits, socketEnv, { openSocket });
+    await client.#start();
     return client;
   }
 
@@ -107,8 +125,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     seeds: readonly Address[],
     options: RemoteOptions,
     socketEnv: SocketEnv,
-    lookup: LookupFunction | undefined,
+    { lookup, openSocket }: Pick<PoolDelegate, "lookup" | "openSocket">,
   ) {
+    this.openSocket = openSocket;
     this.lookup = lookup;
     this.limits = options;
     this.socketEnv = socketEnv;
@@ -126,6 +145,14 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
 
   wallMs(): number {
     return Date.now() + this.#clockOffsetMs;
+  }
+
+  get isIdle(): boolean {
+    return this.#requests.isEmpty;
+  }
+
+  get isConnected(): boolean {
+    return this.#pool.anyReady() !== undefined;
   }
 
   get callLimits(): RemoteOptions {

@@ -66,6 +66,8 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
    */
   connection: Connection | undefined = undefined;
   sendCount = 0;
+  /** The `nextWrite` of the connection at the latest send. */
+  sentInWrite = 0;
   firstSentAt = 0;
   /** The time of the latest send. */
   sentAt = 0;
@@ -207,6 +209,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     }
     pending.connection = connection;
     pending.sendCount++;
+    pending.sentInWrite = connection.nextWrite;
     return true;
   }
 
@@ -289,7 +292,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const resendable: PendingRequest<Route>[] = [];
     for (const pending of this.values()) {
       if (pending.connection !== connection) continue;
-      if (connection.hasClosed) {
+      if (connection.hasClosed || !connection.mayHaveSent(pending.sentInWrite)) {
         pending.connection = undefined;
         resendable.push(pending);
       } else if (canResend(pending.request) && pending.hasSendsLeft) {

@@ -27,6 +27,8 @@ export class GatewayConnections {
       const address = addressOf(socket);
       const connection = new GatewayConnection(this, socket, timeoutMs);
       this.#byAddress.set(address, connection);
+      // The connections of a local socket have no addresses.
+      this.#byWrapper.set(socket, connection);
       socket.once("close", () => {
         if (this.#byAddress.get(address) === connection) this.#byAddress.delete(address);
       });

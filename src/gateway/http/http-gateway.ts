@@ -11,7 +11,7 @@
 import { type IncomingMessage, createServer, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
-import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import { formatAddress, LOCAL_ADDRESS, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import { validate } from "../../server/config/setting.ts";
@@ -27,6 +27,7 @@ import type { MetricRegistry } from "../../server/telemetry/registry.ts";
 import { type Authenticator, withClient } from "../auth/authenticator.ts";
 import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
 import {
+  extraBodyBytes,
   resolveGatewayConfig,
   type GatewayOptions,
   type GatewayConfig,
@@ -117,22 +118,23 @@ export class HttpGateway {
 
   /** Rejects with a SettingsError, or with the system error if it cannot listen. */
   static async listen(settings: HttpSettings, options: HttpOptions = {}): Promise<HttpGateway> {
-    const { corsOrigins = [], ...shared } = settings;
-    const cors = new Cors(validate(ORIGINS, corsOrigins, "http.corsOrigins"), ROUTES);
-    const config = resolveGatewayConfig("http", shared, options);
-    const limits = { ...HTTP_LIMITS, ...options.limits };
-    const server = createServer({
-      maxHeaderSize: limits.headerBytesMax,
-      headersTimeout: limits.headerTimeoutMs,
-      requestTimeout: limits.requestTimeoutMs,
-      keepAliveTimeout: limits.idleMs,
-      connectionsCheckingInterval: CHECK_EVERY_MS,
-    });
-    server.setTimeout(limits.idleMs);
-    const { onBug = () => {}, groupMetrics } = options;
-    const found = { ...config, address: await listenAt(server, config.address) };
-    const metrics = new NodeMetrics();
-    return new HttpGateway({ server, config: found, cors, limits, metrics, onBug, groupMetrics });
+    const deps = createDeps(settings, options);
+    const config = { ...deps.config, address: await listenAt(deps.server, deps.config.address) };
+    return new HttpGateway({ ...deps, config, metrics: new NodeMetrics() });
+  }
+
+  /** Returns a gateway that serves only the connections that are passed to `accept`. */
+  static withoutPort(node: ServedNode, valueBytesMax: number): HttpGateway {
+    const limits = { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) };
+    const deps = createDeps({ listen: formatAddress(LOCAL_ADDRESS) }, { limits });
+    const gateway = new HttpGateway({ ...deps, metrics: new NodeMetrics() });
+    node.host.onEveryEvent((event) => gateway.onEvent(event));
+    gateway.serve(node);
+    return gateway;
+  }
+
+  accept(socket: Socket): void {
+    this.#server.emit("connection", socket);
   }
 
   /**
@@ -293,6 +295,26 @@ export class HttpGateway {
       `Send the request to ${this.address}, or make your proxy set Host to localhost`,
     );
   }
+}
+
+function createDeps(
+  settings: HttpSettings,
+  options: HttpOptions,
+): Omit<HttpGatewayDeps, "metrics"> {
+  const { corsOrigins = [], ...shared } = settings;
+  const cors = new Cors(validate(ORIGINS, corsOrigins, "http.corsOrigins"), ROUTES);
+  const config = resolveGatewayConfig("http", shared, options);
+  const limits = { ...HTTP_LIMITS, ...options.limits };
+  const server = createServer({
+    maxHeaderSize: limits.headerBytesMax,
+    headersTimeout: limits.headerTimeoutMs,
+    requestTimeout: limits.requestTimeoutMs,
+    keepAliveTimeout: limits.idleMs,
+    connectionsCheckingInterval: CHECK_EVERY_MS,
+  });
+  server.setTimeout(limits.idleMs);
+  const { onBug = () => {}, groupMetrics } = options;
+  return { server, config, cors, limits, onBug, groupMetrics };
 }
 
 /**

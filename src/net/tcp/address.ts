@@ -10,6 +10,9 @@ export interface Address {
   readonly port: number;
 }
 
+/** A layout requires an address for every node. A standalone node has this one, and no port. */
+export const LOCAL_ADDRESS: Address = { host: "127.0.0.1", port: 0 };
+
 const HOST_LENGTH_MAX = 253;
 const NAME = /^[A-Za-z0-9_](?:[A-Za-z0-9._-]*[A-Za-z0-9_.])?$/;
 const IPV6 = /^[0-9A-Fa-f:.]+(?:%[A-Za-z0-9._-]+)?$/;

@@ -45,6 +45,8 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
    * The number of writes started. While it is unchanged, bytes added to `writer` are still unsent.
    */
   writeCount = 0;
+  /** Like `writeCount`, without the writes that the socket has refused at once. */
+  acceptedWriteCount = 0;
   receivedBytes = 0;
   /** The remote address, for events and logs. It is "unknown:0" for an outbound connection. */
   readonly remote: string;
@@ -182,6 +184,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
       }
       const rest = writer.bytes.subarray(attachment?.at ?? 0, writer.length);
       this.#socket.write(rest, this.#onWritten);
+      if (this.#socket.writable) this.acceptedWriteCount++;
     } else if (this.#isEnding) {
       this.#socket.end();
     }

@@ -165,6 +165,8 @@ export interface ResolvedSettings {
 }
 
 export const CLUSTER_ID_DEFAULT = "gramme";
+/** The default ID of a node that starts a cluster by itself. */
+export const SINGLE_NODE_ID = "n0";
 export const SEEDS_MAX = 64;
 /** A joining node takes these from the cluster. */
 export const CLUSTER_DEFINED_FIELDS: readonly (keyof NodeSettings)[] = [

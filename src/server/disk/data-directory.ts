@@ -9,7 +9,8 @@
  * recovery.
  */
 import * as fs from "node:fs";
-import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
+import { join } from "node:path";
+import { IDENTITY_FILES, IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { lockDirectory } from "./directory-lock.ts";
@@ -82,6 +83,11 @@ export async function awaitDiskWrite(
   // The disk reports its first failure, which may be that of another file.
   const hint = "check the disk, the file system and the permissions of the directory";
   throw new DirectoryError(path, result.problem, hint);
+}
+
+/** Whether a node has ever started in the directory. */
+export function hasIdentityFile(path: string): boolean {
+  return IDENTITY_FILES.some((file) => fs.existsSync(join(path, file)));
 }
 
 /** Longer than the timestamp granularity of the file system. */

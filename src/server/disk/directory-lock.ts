@@ -45,7 +45,7 @@ const OPEN_LOCK_FLAGS: Partial<Record<NodeJS.Platform, number>> = {
 const SOCKET_NAME = /^\.lock-[0-9a-z]+-(\d+)-[0-9a-f]{8}(\.new)?$/;
 const UNPUBLISHED = ".new";
 /** The kernel limits the path of a socket, and Node.js may silently truncate a longer one. */
-const SOCKET_PATH_BYTES_MAX = 100;
+export const SOCKET_PATH_BYTES_MAX = 100;
 /** The results of `bind` on a file system that cannot hold a socket. */
 const NO_SOCKETS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "ENOSYS", "EINVAL"]);
 const WAIT_MS = 10;
@@ -193,7 +193,7 @@ function isListening(directory: string, name: string): Promise<boolean> {
 }
 
 /** Calls `use` with a path that is short enough for a socket, however long the directory's is. */
-async function withSocketPath<T>(
+export async function withSocketPath<T>(
   directory: string,
   name: string,
   use: (path: string) => Promise<T>,

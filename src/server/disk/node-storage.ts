@@ -21,7 +21,6 @@
  * A directory written by another engine is rejected, because an empty store next to the full one
  * would look like data loss.
  */
-import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
@@ -67,8 +66,7 @@ import type { DiskSpace } from "../../core/node/status.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 
 export interface StorageOwner {
-  /** If undefined, the stored cluster ID is used, or a random one for a new directory. */
-  readonly clusterId: string | undefined;
+  readonly clusterId: string;
   /** The node's name. The directory stores the member id, which may have a suffix. */
   readonly nodeId: string;
   /** The parameters that determine key placement, as one line. See `layout-file.ts`. */
@@ -442,9 +440,8 @@ function decideBootOrThrow(
   { clusterId, nodeId, layout }: StorageOwner,
   found: RecoveryResult | undefined,
 ): BootDecision {
-  const storedCluster = stored.kind === "found" ? stored.identity.clusterId : undefined;
   const decision = decideBoot(stored, {
-    clusterId: clusterId ?? storedCluster ?? `solo-${randomUUID()}`,
+    clusterId,
     nodeId,
     freshActor: randomActorId(),
     wallMs: Date.now(),

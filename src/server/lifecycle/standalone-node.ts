@@ -1,34 +1,42 @@
 /**
- * A single-node cluster inside the current process, with no listening socket. It stores its rows in
+ * A single-node cluster inside the current process, with no network port. It stores its rows in
  * memory (for tests, caches and prototypes) or in a data directory.
  *
  * It uses the same node and host as a networked cluster. Its contexts are authenticated with the
  * cluster id alone. An in-memory node gets a random cluster id on every start, so it rejects
- * contexts from earlier runs. With a data directory, the id is stored there.
+ * contexts from earlier runs. With a data directory, the node and the cluster have the default ids
+ * of `gramme start`, so that the store can become a server.
  */
 import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Message } from "../../core/node/messages.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
+import { formatAddress, LOCAL_ADDRESS } from "../../net/tcp/address.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
-import { createAdminHandlers } from "../admin/admin-handlers.ts";
-import { BULK_SENDER_ID, BulkDataService, type BulkRequester } from "../admin/bulk-data-service.ts";
-import { type NodeSettings, resolveSettings } from "../config/node-settings.ts";
+import type { BulkRequester } from "../admin/bulk-data-service.ts";
+import {
+  type NodeSettings,
+  type ResolvedSettings,
+  resolveSettings,
+  SINGLE_NODE_ID,
+} from "../config/node-settings.ts";
 import type { ReplicationOptions } from "../config/replication-settings.ts";
-import { NodeStorage } from "../disk/node-storage.ts";
+import { DirectoryError } from "../disk/directory-error.ts";
+import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
-import type { Host, Transport } from "../runtime/host.ts";
+import type { Host } from "../runtime/host.ts";
 import { NodeLog } from "../runtime/node-log.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
+import { StandaloneTransport } from "../transport/standalone-transport.ts";
 import { closeAtExit } from "./close-at-exit.ts";
-import { describeLayout, createHost, emitStorageOpened } from "./create-node.ts";
+import { createHost, emitStorageOpened, openStorage } from "./create-node.ts";
 
 export interface StandaloneNode {
   readonly host: Host;
+  readonly transport: StandaloneTransport;
+  readonly valueBytesMax: number;
   layout(): Layout;
   /** Serves scans and other bulk requests. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
@@ -43,25 +51,30 @@ export interface StandaloneSettings
   readonly onFatal?: (error: unknown) => void;
 }
 
-/** A layout requires an address for every node. This one cannot be dialed. */
-const ADDRESS = "127.0.0.1:0";
-const ID = "solo";
+const ADDRESS = formatAddress(LOCAL_ADDRESS);
+
+/** Throws a SettingsError for the first invalid setting. */
+export function resolveStandaloneSettings(options: StandaloneSettings): ResolvedSettings {
+  const ids =
+    options.dataDir === undefined
+      ? { id: "solo", clusterId: `solo-${randomUUID()}` }
+      : { id: SINGLE_NODE_ID };
+  return resolveSettings({ ...options, ...ids, listen: ADDRESS });
+}
 
 export async function startStandaloneNode({
   onEvent,
   onFatal,
   ...options
 }: StandaloneSettings = {}): Promise<StandaloneNode> {
-  const input = { ...options, id: ID, listen: ADDRESS };
-  const settings = resolveSettings({ ...input, clusterId: `solo-${randomUUID()}` });
+  const settings = resolveStandaloneSettings(options);
   await loadTelemetry();
-  const owner = { clusterId: undefined, nodeId: ID, layout: describeLayout(settings) };
-  const opened =
-    settings.storage === undefined ? undefined : await NodeStorage.open(settings.storage, owner);
-  const clusterId = opened?.identity.clusterId ?? settings.clusterId;
-  const env = { tick: new Tick(), log: new NodeLog(ID) };
-  const { host } = createHost({ ...settings, clusterId }, env, 0, opened);
-  const transport = new StandaloneTransport(host);
+  const opened = await openStorage(settings);
+  if (opened !== undefined) await rejectClusterMember(opened);
+  const env = { tick: new Tick(), log: new NodeLog(settings.id) };
+  const { host } = createHost(settings, env, 0, opened);
+  const status = (): NodeStatus => buildNodeStatus(host, ADDRESS, [], opened);
+  const transport = new StandaloneTransport(host, env.tick, settings, status);
   host.attach(transport);
   if (onFatal !== undefined) host.onFatal(onFatal);
   // No restore check is needed, because no other member could have collected tombstones.
@@ -70,42 +83,25 @@ export async function startStandaloneNode({
   if (opened !== undefined) closeAtExit(host);
   if (onEvent !== undefined) host.onEveryEvent(onEvent);
   if (opened !== undefined) emitStorageOpened(host, opened);
-  const status = (): NodeStatus => buildNodeStatus(host, ADDRESS, [], opened);
   return {
     host,
+    transport,
+    valueBytesMax: settings.config.valueBytesMax,
     layout: () => host.layout(),
-    handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
-    admin: createAdminHandlers(host),
+    handleBulkRequest: (request, requester) => transport.handleBulkRequest(request, requester),
+    admin: transport.admin,
     status,
   };
 }
 
-/** A transport without peers. It only routes the node's replies to the bulk data service. */
-
-class StandaloneTransport implements Transport {
-  readonly bulkData: BulkDataService;
-
-  constructor(host: Host) {
-    this.bulkData = new BulkDataService(host);
-  }
-
-  send(to: NodeId, message: Message): void {
-    if (to === BULK_SENDER_ID) this.bulkData.onReply(message);
-  }
-
-  contact(): void {}
-
-  updateLayout(): void {}
-
-  announceFormat(): void {}
-
-  formatMaxOf(): undefined {
-    return undefined;
-  }
-
-  stopAccepting(): void {}
-
-  async close(): Promise<void> {}
-
-  abort(): void {}
+/** One member by itself would serve stale data, and its writes would never reach the others. */
+async function rejectClusterMember(storage: NodeStorage): Promise<void> {
+  const members = storage.persistedLayout?.nodes ?? [];
+  if (members.every(({ id }) => id === SINGLE_NODE_ID)) return;
+  await storage.close(true);
+  throw new DirectoryError(
+    storage.settings.dir,
+    `it belongs to a cluster with the members ${members.map(({ id }) => id).join(", ")}`,
+    "run it with gramme start, and connect with open({ cluster }) or --node",
+  );
 }

@@ -1,8 +1,5 @@
 /** The startup sequence of a cluster node. `startNode` lists the steps in order. */
-import { existsSync } from "node:fs";
 import type { LookupFunction } from "node:net";
-import { join } from "node:path";
-import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -30,6 +27,7 @@ import {
   initialLayout,
 } from "../config/node-settings.ts";
 import { settingsOfWorker } from "../config/worker-settings.ts";
+import { hasIdentityFile } from "../disk/data-directory.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
@@ -40,6 +38,7 @@ import type { TrafficStats } from "../runtime/traffic-stats.ts";
 import { createAuth, createSecurity } from "../transport/create-security.ts";
 import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
+import { removeLocalSocket } from "../transport/local-socket.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { watchHandover } from "./handover-watch.ts";
@@ -135,12 +134,14 @@ export async function startNode(
 
   // 2. Open the data directory, which fails if another process holds it. A joining node without
   // one creates it in step 4, after it has found its cluster.
-  const isNew = settings.join.length > 0 && !hasIdentityFile(settings);
+  const isNew =
+    settings.join.length > 0 && !(settings.storage && hasIdentityFile(settings.storage.dir));
   const storage = isNew ? undefined : await openStorage(settings);
   let driver: StartupDriver | undefined;
   const resolver: NameResolver = options.resolver ?? new DnsResolver();
   const { signal, abort, dispose } = startupSignal(options.signal);
   try {
+    if (storage !== undefined) removeLocalSocket(storage.settings.dir);
     const persisted = storage?.persistedLayout;
     const id = (storage?.identity.nodeId ?? settings.id) as NodeId;
     if (persisted !== undefined) checkStoredLayout(persisted, id, settings);
@@ -213,11 +214,6 @@ function withCallbacks(node: CreatedNode, { runProgram, onFatal }: StartOptions)
 function createSocketEnv(settings: ResolvedSettings, emit: (event: NodeEvent) => void): SocketEnv {
   const [security, auth] = [createSecurity(settings, emit), createAuth(settings, emit)];
   return { tick: new Tick(), pool: new WriterPool(), security, auth };
-}
-
-function hasIdentityFile({ storage }: ResolvedSettings): boolean {
-  if (storage === undefined) return false;
-  return IDENTITY_FILES.some((file) => existsSync(join(storage.dir, file)));
 }
 
 /** Returns a signal that follows the caller's signal, with a StartupAbortedError as its reason. */

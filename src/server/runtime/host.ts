@@ -795,7 +795,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
     this.#keepAlive.set(this.#open.size > 0);
-    if (this.#closing !== undefined && this.#isIdle) this.#drain.finish();
+    if (this.#closing !== undefined && this.isIdle) this.#drain.finish();
   }
 
   /**
@@ -840,7 +840,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
   }
 
-  get #isIdle(): boolean {
+  /** Whether every request so far has its outcome. */
+  get isIdle(): boolean {
     return (
       this.#node.openRequests === 0 &&
       this.#gate.isEmpty &&
@@ -1122,7 +1123,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.health.stop();
     this.#startBatch();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
-    if (this.#stopped === undefined && !this.#isIdle) {
+    if (this.#stopped === undefined && !this.isIdle) {
       await this.#drain.wait(this.#drainMs);
     }
     const isPoisoned = this.#stopped !== undefined;

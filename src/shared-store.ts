@@ -1,0 +1,202 @@
+/**
+ * Lets any number of opens share the store of one data directory. Each open gets its own `Store`,
+ * and the last one to close releases the directory. Calls go directly to a node in this process,
+ * and through the local socket to any other.
+ */
+import { realpathSync } from "node:fs";
+import { Store, type StoreRows } from "./client/api/store.ts";
+import { statuses } from "./client/connect.ts";
+import { MemberRows } from "./client/remote/member-rows.ts";
+import type { RemoteClient } from "./client/remote/remote-client.ts";
+import { DEFAULT_REMOTE_OPTIONS } from "./client/remote/remote-options.ts";
+import type { Backend, OutcomeCallback } from "./client/request/backend.ts";
+import type { Key } from "./core/model/ring/key.ts";
+import type { Layout } from "./core/model/ring/layout.ts";
+import type { NodeStatus } from "./core/node/status.ts";
+import type { LocalValue } from "./core/protocol/outcomes.ts";
+import type { BucketMode, ClientRequest } from "./core/protocol/requests.ts";
+import { unavailable } from "./core/retry/call-outcome.ts";
+import { Drain } from "./net/tcp/drain.ts";
+import { loadTelemetry } from "./net/telemetry.ts";
+import {
+  rejectConflicts,
+  type StoreSettings,
+  toSharedOptions,
+} from "./server/config/shared-options.ts";
+import { hasIdentityFile } from "./server/disk/data-directory.ts";
+import { DirectoryError } from "./server/disk/directory-error.ts";
+import { ensureDirectory } from "./server/disk/ensure-directory.ts";
+import { resolveStandaloneSettings } from "./server/lifecycle/standalone-node.ts";
+import type { NodeEvent } from "./server/runtime/events.ts";
+import type { Host } from "./server/runtime/host.ts";
+import { LOCAL_TIMEOUT_MS } from "./server/transport/local-socket.ts";
+import { type DirectoryDelegate, SharedDirectory } from "./shared-directory.ts";
+
+/** The stores that are open or opening, by real path. */
+const stores = new Map<string, SharedStore>();
+/** Each attempt can meet another process that is just ending. */
+const ATTEMPTS_MAX = 8;
+
+export async function openShared(
+  dataDir: string,
+  settings: StoreSettings,
+  delegate: DirectoryDelegate,
+): Promise<Store> {
+  resolveStandaloneSettings({ ...settings, dataDir });
+  await loadTelemetry();
+  const path = realpathSync.native(ensureDirectory(dataDir));
+  let shared = stores.get(path);
+  if (shared?.isUsable !== true) stores.set(path, (shared = new SharedStore(path, settings)));
+  const handle = new Handle(shared, delegate);
+  try {
+    await shared.opened;
+    rejectConflicts(path, toSharedOptions(settings), shared.directory.holder!);
+  } catch (error) {
+    await handle.close();
+    throw DirectoryError.of(path, "open it", error);
+  }
+  return new Store({ backend: handle, rows: handle, status: () => handle.status() });
+}
+
+class SharedStore implements DirectoryDelegate {
+  readonly directory: SharedDirectory;
+  readonly opened: Promise<void>;
+  readonly delegates = new Set<DirectoryDelegate>();
+  /** Undefined if the node has been in this process from the start. */
+  client: RemoteClient | undefined = undefined;
+  #localRows: MemberRows | undefined = undefined;
+
+  constructor(path: string, settings: StoreSettings) {
+    this.directory = new SharedDirectory(path, settings, this);
+    this.opened = this.directory.open().then((client) => void (this.client = client));
+  }
+
+  /** False if the node has stopped, or if the directory was deleted while the store was open. */
+  get isUsable(): boolean {
+    const { node, holder, path } = this.directory;
+    if (holder === undefined) return true;
+    return (node?.host.state ?? "running") === "running" && hasIdentityFile(path);
+  }
+
+  /** After a takeover, requests must not overtake those that are still on the socket. */
+  get directHost(): Host | undefined {
+    return this.client?.isIdle === false ? undefined : this.directory.node?.host;
+  }
+
+  get rows(): StoreRows {
+    const { node } = this.directory;
+    return node === undefined ? this.client! : (this.#localRows ??= new MemberRows(node));
+  }
+
+  onEvent(event: NodeEvent): void {
+    for (const delegate of this.delegates) delegate.onEvent?.(event);
+  }
+
+  onFatal(error: unknown): void {
+    for (const delegate of this.delegates) delegate.onFatal(error);
+  }
+
+  async close(): Promise<void> {
+    const { directory } = this;
+    if (stores.get(directory.path) === this) stores.delete(directory.path);
+    await this.client?.close();
+    await directory.close();
+  }
+}
+
+/** The backend of one `Store`. The IDs of its requests on the socket are negative. */
+class Handle implements Backend, StoreRows {
+  readonly #shared: SharedStore;
+  readonly #delegate: DirectoryDelegate;
+  readonly #pending = new Set<number>();
+  readonly #drain = new Drain();
+  #closing: Promise<void> | undefined = undefined;
+
+  constructor(shared: SharedStore, delegate: DirectoryDelegate) {
+    this.#shared = shared;
+    this.#delegate = delegate;
+    shared.delegates.add(delegate);
+  }
+
+  layout(): Layout {
+    return this.#shared.rows.layout();
+  }
+
+  wallMs(): number {
+    const { directory, client } = this.#shared;
+    return (directory.node?.host ?? client!).wallMs();
+  }
+
+  submit(request: ClientRequest, settle: OutcomeCallback): number {
+    const { directHost: host, client } = this.#shared;
+    const onOutcome: OutcomeCallback = (outcome) => {
+      this.#finish(id);
+      settle(outcome);
+    };
+    const id = host ? host.submit(request, onOutcome) : ~client!.submit(request, onOutcome);
+    this.#pending.add(id);
+    return id;
+  }
+
+  readLocal(key: Key, mode: BucketMode): LocalValue {
+    return this.#shared.directHost?.readLocal(key, mode);
+  }
+
+  cancel(id: number): void {
+    if (!this.#pending.has(id)) return;
+    if (id < 0) this.#shared.client!.cancel(~id);
+    else this.#shared.directory.node!.host.cancel(id);
+    this.#finish(id);
+  }
+
+  readonly copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
+    if (this.#closing !== undefined) return unavailable("the store is closed");
+    return this.#shared.rows.copy(node, request, this.#timeoutMs(timeoutMs));
+  };
+
+  /** A store calls only admin methods that are safe to repeat at the next node. */
+  readonly admin: StoreRows["admin"] = async (node, method, params, timeoutMs) => {
+    for (let attempt = 1; ; attempt++) {
+      const { rows, client } = this.#shared;
+      const result = await rows.admin(node, method, params, this.#timeoutMs(timeoutMs));
+      const isLost = rows === client && !client.isConnected;
+      if (!isLost || attempt === ATTEMPTS_MAX) return result;
+    }
+  };
+
+  async status(): Promise<readonly NodeStatus[]> {
+    for (let attempt = 1; ; attempt++) {
+      const { directory, client } = this.#shared;
+      try {
+        return directory.node ? [directory.node.status()] : await statuses(client!);
+      } catch (error) {
+        if (client?.isConnected !== false || attempt === ATTEMPTS_MAX) throw error;
+      }
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { delegates } = this.#shared;
+    if (delegates.size > 1 && this.#pending.size > 0) {
+      await this.#drain.wait(DEFAULT_REMOTE_OPTIONS.drainMs);
+    }
+    // The last store still receives the events of the shutdown.
+    if (delegates.size === 1) await this.#shared.close();
+    else delegates.delete(this.#delegate);
+  }
+
+  /** A short timeout lets a client try another node, but there is no other node here. */
+  #timeoutMs(wantedMs: number): number {
+    return this.#shared.directory.node ? wantedMs : Math.max(wantedMs, LOCAL_TIMEOUT_MS);
+  }
+
+  #finish(id: number): void {
+    this.#pending.delete(id);
+    if (this.#pending.size === 0) this.#drain.finish();
+  }
+}

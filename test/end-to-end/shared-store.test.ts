@@ -1,0 +1,191 @@
+/** Opens of one data directory share one store, within a process and between processes. */
+import assert from "node:assert/strict";
+import { type ChildProcessByStdio, spawn } from "node:child_process";
+import { once } from "node:events";
+import * as fs from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import type { Readable, Writable } from "node:stream";
+import { test, type TestContext } from "node:test";
+import { Worker } from "node:worker_threads";
+import { open } from "#src/index.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+
+const BUNDLE = new URL("../../bundle/index.js", import.meta.url).href;
+/** The bundle is a second copy of the modules that the tests import. */
+const { open: openCopy } = (await import(BUNDLE)) as { readonly open: typeof open };
+
+type Program = ChildProcessByStdio<Writable, Readable, null>;
+
+function source(options: object, body: string): string {
+  return `import { open } from ${JSON.stringify(BUNDLE)};
+    const db = await open(${JSON.stringify(options)});
+    ${body}`;
+}
+
+function run(t: TestContext, options: object, body: string): Program {
+  const args = ["--input-type=module", "-e", source(options, body)];
+  const child = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
+  t.after(() => child.kill("SIGKILL"));
+  return child;
+}
+
+/** Starts a program that holds the directory, and runs `last` when its input ends. */
+async function hold(t: TestContext, options: object, last = ""): Promise<Program> {
+  const body = `await db.put("first", 1);
+    process.stdin.resume().on("end", async () => { ${last} });
+    console.log("open");`;
+  const child = run(t, options, body);
+  await once(child.stdout, "data");
+  return child;
+}
+
+function socketsIn(dataDir: string): readonly string[] {
+  return fs.readdirSync(dataDir).filter((name) => name.startsWith(".socket-"));
+}
+
+test("opens of one real path share a store, and each closes on its own", async (t) => {
+  const root = temporaryDirectory(t);
+  const [dataDir, link] = [join(root, "data"), join(root, "link")];
+  fs.mkdirSync(dataDir);
+  fs.symlinkSync(dataDir, link);
+  const [first, second] = await Promise.all([open({ dataDir }), open({ dataDir: link })]);
+  let isStored = false;
+  void first.put("k", 1).then(() => (isStored = true));
+  await first.close();
+  assert.ok(isStored);
+  await assert.rejects(first.get("k"), { code: "CLOSED" });
+  assert.equal(await second.get("k"), 1);
+  const closing = second.close();
+  await using third = await open({ dataDir });
+  await closing;
+  assert.equal(await third.get("k"), 1);
+  assert.equal((await third.status())[0]!.storage!.boot, "clean");
+});
+
+test("a second copy of the package shares the store, and its feed survives a takeover", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "long-".repeat(30));
+  assert.notEqual(open, openCopy);
+  const first = await open({ dataDir });
+  await using second = await openCopy({ dataDir });
+  const orders = second.bucket<number>("orders");
+  await orders.configure({ mode: "linearizable", journal: { retentionMs: 60_000 } });
+  assert.equal(first.declaredBuckets().get("orders")?.mode, "linearizable");
+  const feed = orders.changes();
+  await feed.start();
+  await first.bucket("orders").put("a", 1);
+  await first.close();
+  await orders.update("b", () => 2);
+  const keys = new Set<unknown>();
+  for await (const change of feed) {
+    assert.ok(change.type === "put");
+    if (keys.add(change.key).size === 2) break;
+  }
+  await second.close();
+  assert.deepEqual(socketsIn(dataDir), []);
+});
+
+test("conflicting options are refused, and omitted ones survive a takeover", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({
+    dataDir,
+    sync: "interval",
+    request: { valueBytesMax: 2_048, timeoutMsMax: 30_000 },
+  });
+  for (const opens of [open, openCopy]) {
+    await assert.rejects(opens({ dataDir }), {
+      code: "OPEN_FAILED",
+      message: /this process has it open with sync "interval", but this open asks for "always"/,
+    });
+    await assert.rejects(opens({ dataDir, sync: "interval", request: { valueBytesMax: 4_096 } }), {
+      message: /with request.valueBytesMax 2048, but this open asks for 4096/,
+    });
+  }
+  await using second = await openCopy({ dataDir, sync: "interval", syncIntervalMs: 1_000 });
+  await second.put("k", 1);
+  await first.close();
+  await assert.rejects(second.put("k", "x".repeat(3_000)), { code: "VALUE_TOO_LARGE" });
+});
+
+test("only the user of the store can use its socket, and only with the key", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  await using _db = await open({ dataDir });
+  const path = join(dataDir, socketsIn(dataDir)[0]!);
+  for (const file of [path, join(dataDir, ".access")]) {
+    assert.equal(fs.statSync(file).mode & 0o777, 0o600);
+  }
+  const socket = connect({ path }).resume();
+  socket.write(`${"0".repeat(32)}\0`);
+  await once(socket, "close");
+  assert.equal(socket.bytesRead, 0);
+});
+
+test("no write fails or acts twice while the holder closes its store", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const holder = await hold(t, { dataDir }, "await db.close();");
+  await using db = await open({ dataDir });
+  let count = 0;
+  const writers = Array.from({ length: 8 }, async () => {
+    while (holder.exitCode === null) {
+      await db.counter("n").add();
+      if (++count === 50) holder.stdin.end();
+    }
+  });
+  await Promise.all(writers);
+  assert.equal(await db.counter("n").add(), count + 1);
+});
+
+test("a write that the holder has not read before process.exit is sent again", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const block = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200)";
+  const holder = await hold(t, { dataDir }, `console.log("busy"); ${block}; process.exit();`);
+  await using db = await open({ dataDir });
+  holder.stdin.end();
+  await once(holder.stdout, "data");
+  const configured = db.bucket("seats").configure({ mode: "linearizable" });
+  assert.equal(await db.counter("n").add(), 1);
+  await configured;
+  assert.equal(await db.get("first"), 1);
+});
+
+test("calls go on after the holder was killed, even before the process has noticed", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const holder = await hold(t, { dataDir });
+  await using db = await open({ dataDir });
+  await db.counter("n").add();
+  holder.kill("SIGKILL");
+  await once(holder, "exit");
+  assert.deepEqual(await Promise.all([db.counter("n").add(), db.get("first")]), [2, 1]);
+  assert.equal((await db.status())[0]!.storage!.boot, "unclean");
+  assert.equal(socketsIn(dataDir).length, 1);
+});
+
+test("processes and a thread open a new directory at once, and end in any order", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "new");
+  const body = (count: number): string => `const seats = db.bucket("seats");
+    await seats.configure({ mode: "linearizable", sharded: false });
+    for (let i = 0; i < ${count}; i++) {
+      await db.counter("n").add();
+      await seats.counter("n").add();
+    }
+    if (${count} === 10) await db.close();`;
+  const thread = `data:text/javascript,${encodeURIComponent(source({ dataDir }, body(20)))}`;
+  const programs = [1, 10, 40].map((count) => run(t, { dataDir }, body(count)));
+  const exits = [...programs, new Worker(new URL(thread))].map((each) => once(each, "exit"));
+  for (const [code] of await Promise.all(exits)) assert.equal(code, 0);
+  await using db = await open({ dataDir });
+  assert.equal(await db.counter("n").add(), 72);
+  assert.equal(await db.bucket("seats").counter("n").add(), 72);
+});
+
+test("a call names the server that has taken the directory, and works after it", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({ dataDir });
+  await using second = await openCopy({ dataDir });
+  await first.close();
+  const server = await open({ node: { id: "n0", listen: "127.0.0.1:0", dataDir } });
+  await server.put("k", 1);
+  await assert.rejects(second.get("k"), /not as an embedded store; connect to the address/);
+  await server.close();
+  assert.equal(await second.get("k"), 1);
+});
