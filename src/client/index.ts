@@ -71,7 +71,11 @@ export type {
   IndexValue,
   IndexValues,
 } from "./api/indexes/index-contract.ts";
-export type { IndexRange, SecondaryIndex } from "./api/indexes/secondary-index.ts";
+export type {
+  IndexRange,
+  SecondaryIndex,
+  TransactionIndex,
+} from "./api/indexes/secondary-index.ts";
 export type {
   IndexChanges,
   IndexDefinition,

@@ -38,7 +38,7 @@ import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { checkPartitionCount, PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
-import type { EmptyBucketProof } from "../core/model/ring/unsharded.ts";
+import type { EmptyBucketProof, PlacementSettings } from "../core/model/ring/unsharded.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import { EVENT_LEVELS, type EventFilter, type EventList } from "../core/node/cluster-view.ts";
 import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/history.ts";
@@ -69,9 +69,8 @@ interface UpgradeFinalized {
 }
 
 /** The state of a bucket on one member. */
-export interface BucketProbe {
+export interface BucketProbe extends PlacementSettings {
   readonly kind: "probed";
-  readonly isSharded: boolean;
   /** The layout epoch at which the bucket was closed, or 0 if it is open. */
   readonly closedAt: number;
   /** Tombstones and hints count as rows. */
@@ -180,14 +179,11 @@ interface AdminApi {
   "bucket.change": (params: {
     readonly bucket: string;
     readonly change: BucketSettingsChange;
-    /** It is required if `sharded` changes. */
+    /** It is required if the change moves the keys of the bucket. */
     readonly proof?: EmptyBucketProof | undefined;
   }) => LayoutCommandResult | { readonly kind: "unchanged"; readonly epoch: number };
-  /** Makes a bucket refuse writes, unless `sharded` has this value already. */
-  "bucket.close": (params: {
-    readonly bucket: string;
-    readonly sharded: boolean;
-  }) => LayoutCommandResult;
+  /** Makes a bucket refuse writes, unless it is where these settings place it. */
+  "bucket.close": (params: PlacementSettings & { readonly bucket: string }) => LayoutCommandResult;
   /** Waits a bounded time for the node to adopt this epoch, and then examines the bucket. */
   "bucket.probe": (params: {
     readonly bucket: string;
@@ -286,12 +282,14 @@ const LAYOUT_CHANGE = v.strictObject({
   lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
 });
 
+const PLACEMENT_SETTINGS = { sharded: v.boolean(), group: v.optional(v.string()) };
 const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 
 /** The catalogue checks the ranges and the combinations. */
 export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObject({
   mode: v.nullish(v.picklist(DECLARED_MODES)),
   sharded: v.nullish(v.boolean()),
+  group: v.nullish(v.string()),
   r: LEVEL,
   w: LEVEL,
   quorums: v.nullish(v.picklist(QUORUM_KINDS)),
@@ -589,7 +587,7 @@ const METHODS: {
   },
   "bucket.close": {
     permission: "admin",
-    params: v.strictObject({ bucket: v.string(), sharded: v.boolean() }),
+    params: v.strictObject({ bucket: v.string(), ...PLACEMENT_SETTINGS }),
     result: LAYOUT_RESULT,
   },
   "bucket.probe": {
@@ -598,7 +596,7 @@ const METHODS: {
     result: v.variant("kind", [
       v.object({
         kind: v.literal("probed"),
-        isSharded: v.boolean(),
+        ...PLACEMENT_SETTINGS,
         closedAt: COUNT,
         hasRows: v.boolean(),
       }),

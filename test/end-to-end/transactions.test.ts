@@ -131,7 +131,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       let runs = 0;
       await one.transaction(async (tx) => {
         await tx.range({ prefix: ["q"], limit: 2, reverse }).toArray();
-        if (++runs === 1) await other.put(["q", id], id);
+        if (++runs === 1) await tx.outside(() => other.put(["q", id], id));
       });
       await other.delete(["q", id]);
       return runs;
@@ -149,10 +149,12 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       const total = await one.transaction(async (tx) => {
         const first = (await tx.get("{bank}a"))!;
         if (seen.length === 0) {
-          await other.transaction((move) => {
-            move.put("{bank}a", 7);
-            move.put("{bank}b", 3);
-          });
+          await tx.outside(() =>
+            other.transaction((move) => {
+              move.put("{bank}a", 7);
+              move.put("{bank}b", 3);
+            }),
+          );
         }
         seen.push(first + (await tx.get("{bank}b"))!);
         if (throws && seen.at(-1) !== 10) throw new Error("money has appeared");
@@ -209,7 +211,10 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       tx.sortedSet("{c}scores").add("ada", 2);
       tx.sortedSet("{c}scores").set("bob", 1);
       assert.equal(await tx.sortedSet("{c}scores").rank("ada"), 1);
-      assert.deepEqual([await tx.has("{c}map"), await other.has("{c}map")], [true, false]);
+      assert.deepEqual(
+        [await tx.has("{c}map"), await tx.outside(() => other.has("{c}map"))],
+        [true, false],
+      );
     });
     assert.deepEqual(await other.valueList("{c}list").values(), ["c"]);
     assert.equal(await other.memberSet("{c}large").size(), 598);
@@ -242,7 +247,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     let runs = 0;
     const body = async (tx: Transaction<number>): Promise<void> => {
       await tx.get("k");
-      await other.put("k", ++runs);
+      await tx.outside(() => other.put("k", ++runs));
       tx.put("k", 0);
     };
     await assert.rejects(one.transaction(body, { retries: 3 }), {
@@ -282,7 +287,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     let runs = 0;
     await one.transaction(async (tx) => {
       const count = (await tx.get("k")) ?? 0;
-      if (++runs <= 2) await one.update("k", (inner = 0) => inner + 1);
+      if (++runs <= 2) await tx.outside(() => one.update("k", (inner = 0) => inner + 1));
       tx.put("k", count + 10);
     });
     assert.deepEqual([runs, await one.get("k")], [3, 12]);

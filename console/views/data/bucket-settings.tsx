@@ -52,10 +52,17 @@ interface SettingsProps {
 }
 
 /** Returns short labels for the settings that matter to someone who browses the bucket. */
-export function summaryOf({ mode, sharded, ttlMs, journal }: BucketSettings): readonly string[] {
+export function summaryOf({
+  mode,
+  sharded,
+  group,
+  ttlMs,
+  journal,
+}: BucketSettings): readonly string[] {
   const labels = [
     mode,
     sharded === false && "unsharded",
+    group && `group ${group}`,
     ttlMs && `TTL ${formatDuration(ttlMs)}`,
     journal && `journal ${formatDuration(journal.retentionMs)}`,
   ];

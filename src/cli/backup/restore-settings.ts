@@ -1,7 +1,7 @@
 /**
  * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
- * TTL or a size limit does not alter them on their way in. Only `sharded` comes first, because it
- * cannot change once the bucket has keys.
+ * TTL or a size limit does not alter them on their way in. Only `sharded` and `group` come first,
+ * because they cannot change once the bucket has keys.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -30,9 +30,9 @@ export async function restorePlacements(
   entries: readonly CatalogueEntry[],
   options: SettingsOptions,
 ): Promise<void> {
-  for (const [bucket, { sharded }] of entries) {
+  for (const [bucket, { sharded, group }] of entries) {
     if (sharded !== false || client.layout().catalogue.declared(bucket) !== undefined) continue;
-    await restoreBucket(client, [bucket, { sharded }], options);
+    await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], options);
   }
 }
 
@@ -59,7 +59,8 @@ async function restoreBucket(
     return { bucket, result: "present" };
   }
   const hasOthers =
-    current !== undefined && JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded });
+    current !== undefined &&
+    JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded, group: saved.group });
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
     if (dryRun) return { bucket, result: "restored" };

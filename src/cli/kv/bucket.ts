@@ -48,6 +48,7 @@ interface ListedBucket extends BucketCount {
 const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   mode: "mode",
   sharded: "sharded",
+  group: "group",
   r: "r",
   w: "w",
   quorums: "quorums",
@@ -112,6 +113,7 @@ function defineSet(command: Command): void {
       "false keeps an empty bucket on one set of replicas",
       parseBoolean,
     )
+    .option("--group <name>", "unsharded buckets of one group share transactions")
     .option(
       "-r, --r <level>",
       "default read quorum: a number, or a level such as quorum",
@@ -165,6 +167,7 @@ function defineSet(command: Command): void {
     const change = {
       mode,
       sharded,
+      group: flags.group,
       r,
       w,
       quorums,

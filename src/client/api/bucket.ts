@@ -102,6 +102,8 @@ import type { TransactionOptions } from "../request/call-options.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
 import { runAudited } from "./audited-operation.ts";
 import { runTransaction } from "./run-transaction.ts";
+import { isInCallback, refuseInCallback } from "../request/running-callback.ts";
+import type { TransactionAttempt } from "./transaction-attempt.ts";
 import { Transaction } from "./transaction.ts";
 
 /**
@@ -353,6 +355,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const decode = (siblings: readonly Uint8Array[], key: Key): V => this.#resolve(siblings, key);
     return {
       bucket: this.name,
+      scope: this.#scope,
       mode: () => this.mode,
       rows: () => this.#journals().rows,
       read: (key, options) => {
@@ -517,6 +520,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    *
    * All keys must be in one partition: tuple keys with the same first part, plain keys with the
    * same hash tag, or any keys of an unsharded bucket. Otherwise it fails with `CROSS_PARTITION`.
+   * {@link Transaction.in} adds other buckets and indexes. A call that bypasses `tx` is refused.
    *
    * Transactions are serializable while all nodes agree on the partition's preferred coordinator.
    * During a network partition, transactions on both sides can commit, and are merged key by key.
@@ -544,20 +548,34 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
     }
     const bucket = { scope: this.#scope, mode: this.mode };
-    const rules = {
-      name: this.name,
-      mode: this.mode,
-      codec: this.#codec,
-      resolver: this.#merge,
-      merge,
-    };
+    refuseInCallback(this.name);
     const budget = new TimeBudget(timeoutMs, clockOf(this.#scope));
     return runTransaction({
       bucket,
       options: levels,
       budget,
       queue: this.#scope.updates,
-      run: (attempt) => body(new Transaction(attempt, rules)),
+      run: (attempt) => attempt.run(() => body(this.#viewOf(attempt, merge))),
+    });
+  }
+
+  /** Used by {@link Transaction.in}. Call that method instead. */
+  "~join"(attempt: TransactionAttempt): Transaction<V, K, Input> {
+    attempt.checkStore(this.#scope, this.name);
+    return this.#viewOf(attempt, undefined);
+  }
+
+  #viewOf(
+    attempt: TransactionAttempt,
+    merge: TransactionOptions<V>["merge"],
+  ): Transaction<V, K, Input> {
+    const { name, mode } = this;
+    return new Transaction(attempt, {
+      name,
+      mode,
+      codec: this.#codec,
+      resolver: this.#merge,
+      merge,
     });
   }
 
@@ -1026,6 +1044,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     checkScanOptions(options);
     if (pages === undefined) throw scanUnsupported();
     const assertOpen = (): void => {
+      refuseInCallback(this.name);
       if (this.#scope.isClosed) throw closed();
     };
     return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen }, options);
@@ -1033,7 +1052,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   #getLocal(key: UserKey): Promise<V | undefined> | undefined {
     const { backend, isClosed } = this.#scope;
-    if (backend.readLocal === undefined || isClosed) return undefined;
+    if (backend.readLocal === undefined || isClosed || isInCallback()) return undefined;
     if (activeTraceparent() !== undefined) return undefined;
     let at: Key;
     try {

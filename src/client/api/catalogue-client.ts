@@ -9,7 +9,12 @@ import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts"
 import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { EmptyBucketProof } from "../../core/model/ring/unsharded.ts";
+import {
+  type EmptyBucketProof,
+  movesKeys,
+  type PlacementSettings,
+  placementSettingsOf,
+} from "../../core/model/ring/unsharded.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
@@ -54,10 +59,10 @@ export class CatalogueClient {
     const planned = catalogue.with(bucket, checked.params.change);
     if ("problem" in planned) throw invalid(planned.problem);
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
-    const epoch =
-      planned.isSharded(bucket) === catalogue.isSharded(bucket)
-        ? await this.#agree("bucket.change", checked.params, client)
-        : await this.#switch(checked.params, planned.isSharded(bucket), before, client);
+    const wanted = placementSettingsOf(planned, bucket);
+    const epoch = movesKeys(catalogue, bucket, wanted)
+      ? await this.#switch(checked.params, wanted, before, client)
+      : await this.#agree("bucket.change", checked.params, client);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
   }
@@ -68,21 +73,21 @@ export class CatalogueClient {
   }
 
   /**
-   * Applies a change of `sharded`, with the steps that `core/model/ring/unsharded.ts` describes.
+   * Applies a change that moves keys, with the steps that `core/model/ring/unsharded.ts` describes.
    * The first check keeps a bucket that has data from being closed at all.
    */
   async #switch(
     params: AdminParams<"bucket.change">,
-    sharded: boolean,
+    wanted: PlacementSettings,
     before: BucketSettings,
     client: RequestClient | undefined,
   ): Promise<number> {
     const { bucket } = params;
-    const wasEmpty = await this.#proveEmpty(bucket, sharded, 0);
+    const wasEmpty = await this.#proveEmpty(bucket, wanted, 0);
     if (wasEmpty === undefined) return this.#agree("bucket.change", params, client);
-    const epoch = await this.#agree("bucket.close", { bucket, sharded }, client);
+    const epoch = await this.#agree("bucket.close", { bucket, ...wanted }, client);
     try {
-      const proof = await this.#proveEmpty(bucket, sharded, epoch);
+      const proof = await this.#proveEmpty(bucket, wanted, epoch);
       return await this.#agree("bucket.change", { ...params, proof }, client);
     } catch (error) {
       // If this fails too, the error of each refused write says how to open the bucket.
@@ -95,7 +100,7 @@ export class CatalogueClient {
   /** Returns undefined if another client has made the same change meanwhile. */
   async #proveEmpty(
     bucket: string,
-    sharded: boolean,
+    wanted: PlacementSettings,
     epoch: number,
   ): Promise<EmptyBucketProof | undefined> {
     const backend = this.#backend;
@@ -104,11 +109,12 @@ export class CatalogueClient {
       members.map((id) => backend.admin(id, "bucket.probe", { bucket, epoch }, PROBE_TIMEOUT_MS)),
     );
     const answers = probes.filter((probe) => probe.kind === "probed");
-    if (answers.some(({ isSharded }) => isSharded === sharded)) return undefined;
+    const alike = answers.filter(({ sharded }) => sharded === wanted.sharded);
+    if (alike.some(({ group }) => group === (wanted.group ?? group))) return undefined;
     if (answers.some(({ hasRows }) => hasRows)) {
       throw new GrammeError(
         "INVALID_ARGUMENT",
-        `bucket ${bucket} has data, so sharded cannot change`,
+        `bucket ${bucket} has data, so ${alike.length > 0 ? "group" : "sharded"} cannot change`,
         {
           hint:
             "Declare a new bucket, and copy the keys with " +

@@ -59,8 +59,8 @@ async function runAttempt<Result>(
   retries: ConflictRetries,
   attempt: TransactionAttempt,
 ): Promise<{ readonly result: Result } | { readonly conflict: Conflict }> {
-  const { run, onlyKey, bucket } = job;
-  const clock = clockOf(bucket.scope);
+  const { run, onlyKey } = job;
+  const clock = clockOf(job.bucket.scope);
   const startedAt = clock.now();
   let ended: { readonly result: Result } | { readonly error: unknown };
   try {
@@ -73,14 +73,15 @@ async function runAttempt<Result>(
   const isValidated =
     onlyKey === undefined && (failure === undefined || dependsOnData(failure.error));
   const turn = retries.afterRun(clock.now() - startedAt);
-  const { batch } = attempt;
+  const { batch, bucket } = attempt;
+  const sender = { ...job, bucket };
   const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
-  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(job, batch, turn);
-  else if (isValidated) conflict = await sendInTurn(job, onlyChecks, turn);
+  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(sender, batch, turn);
+  else if (isValidated) conflict = await sendInTurn(sender, onlyChecks, turn);
   else if (turn.isRerun && failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
-    await sendInTurn(job, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
+    await sendInTurn(sender, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
   }
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;

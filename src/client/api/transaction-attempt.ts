@@ -4,27 +4,39 @@
  *
  *     a value        a get, unless the attempt has read or replaced the key before
  *     a collection   a batch with a preview, which applies the attempt's writes of the key first
+ *     an index       one check for each page
  *     a range        one check for each page
  */
 import { assert } from "../../core/base/assert.ts";
 import { ByteReader, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { type Answer, valuesOf } from "../../core/model/crdt/answer.ts";
-import { ABSENT_VERSION, addVersions, type KeyVersion } from "../../core/model/crdt/key-version.ts";
+import {
+  ABSENT_VERSION,
+  addVersions,
+  formatVersion,
+  type KeyVersion,
+} from "../../core/model/crdt/key-version.ts";
 import { encodeMutation, type MutationStep, readDataType } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
-import { boundAfter, type Key } from "../../core/model/ring/key.ts";
+import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
+import { boundAfter, bucketOf, type Key, keyOf } from "../../core/model/ring/key.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
   type AtomicCheck,
   decodePreviewResult,
+  needsLinearizable,
 } from "../../core/protocol/atomic-batch.ts";
+import type { IndexSelection } from "../../core/protocol/index-page.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
-import { readsNewest } from "../../core/protocol/requests.ts";
+import { type BucketMode, readsNewest } from "../../core/protocol/requests.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { parseVersion } from "../request/key-version.ts";
+import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
+import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
 
@@ -50,7 +62,9 @@ interface KeyWrites {
 const TEXT_QUERY = encodeQuery({ dataType: "text", paths: [""] });
 
 export class TransactionAttempt {
-  readonly bucket: BucketRef;
+  /** It has the mode of the buckets that the attempt uses. */
+  bucket: BucketRef;
+  #firstBucket: string | undefined = undefined;
   readonly #options: ReadWriteOptions;
   readonly #budget: TimeBudget;
   readonly #known: Conflict | undefined;
@@ -77,6 +91,29 @@ export class TransactionAttempt {
 
   get hasWrites(): boolean {
     return this.#writes.size > 0;
+  }
+
+  /** Runs the application's callback, and refuses the calls that it makes without the attempt. */
+  run<Result>(callback: () => Result | PromiseLike<Result>): Promise<Result> {
+    return runCallback(callback, (error) => (this.#failure ??= { error }));
+  }
+
+  /** Throws unless a bucket belongs to the store of the attempt. */
+  checkStore({ backend }: BucketRef["scope"], bucket: string): void {
+    if (backend === this.bucket.scope.backend) return;
+    const hint = "Open all buckets of a transaction from the result of one open() or connect()";
+    throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { hint });
+  }
+
+  /** Must precede each read or write of a bucket. Throws if the attempt cannot cover it. */
+  use(name: string, mode: BucketMode): void {
+    if (this.#firstBucket === undefined) {
+      this.#firstBucket = name;
+      this.bucket = { scope: this.bucket.scope, mode };
+    }
+    if (name === this.#firstBucket) return;
+    if (this.bucket.mode !== "linearizable") this.#refuseMode(this.#firstBucket);
+    if (mode !== "linearizable") this.#refuseMode(name);
   }
 
   /** Returns the siblings of a key, after the writes of this attempt. */
@@ -137,6 +174,37 @@ export class TransactionAttempt {
       }
       const ascending = [...bySuffix.keys()].sort().map((suffix) => bySuffix.get(suffix)!);
       return { entries: query.reverse ? ascending.reverse() : ascending, next };
+    });
+  }
+
+  /** Returns the needed matches of an index page, after the writes of this attempt. */
+  indexPage(request: IndexPageRequest): Promise<MatchPage> {
+    const { name, selection, needed } = request;
+    const { bucket, isLinearizable, partitionOf } = selection;
+    return this.#request(request.options, async (options) => {
+      if (!isLinearizable) this.#refuseMode(bucket);
+      this.use(bucket, "linearizable");
+      const isSharded = this.bucket.scope.backend.layout!()!.catalogue.isSharded(bucket);
+      if (isSharded && partitionOf === undefined) throw indexOutOfScope(name, selection);
+      const written = new Map([...this.#writes].filter(([key]) => bucketOf(key) === bucket));
+      const { page, matches: stored, next } = await request.read(options);
+      const matches = stored.filter(({ key }) => !written.has(key));
+      for (const [key, { last }] of written) {
+        // Only a put can leave a key with a JSON object.
+        if (last?.kind !== "replace") continue;
+        const position = page.positionOf(key, last.value, next);
+        const own = { siblings: [last.value], version: formatVersion(ABSENT_VERSION) };
+        if (position !== undefined) matches.push({ key, position, stored: own });
+      }
+      matches.sort((one, other) => page.compare(one.position, other.position));
+      const end = matches.length >= needed ? matches[needed - 1]!.position : next;
+      const version = stored
+        .filter(({ position }) => end === undefined || page.compare(position, end) <= 0)
+        .map((match) => parseVersion(match.stored.version))
+        .reduce(addVersions, ABSENT_VERSION);
+      const key = partitionOf ?? keyOf(bucket, name);
+      this.#addCheck({ key, index: page.spanUpTo(end), version });
+      return { page, matches: matches.slice(0, needed), next: end };
     });
   }
 
@@ -209,11 +277,18 @@ export class TransactionAttempt {
   async #request<T>(own: GetOptions, send: (options: ReadWriteOptions) => Promise<T>): Promise<T> {
     this.#assertRunning();
     try {
-      return await send({ ...this.#budget.withRemaining(this.#options), ...own });
+      const options = { ...this.#budget.withRemaining(this.#options), ...own };
+      return await outsideCallback(() => send(options));
     } catch (error) {
       this.#failure ??= { error };
       throw error;
     }
+  }
+
+  #refuseMode(bucket: string): never {
+    const error = new GrammeError("INVALID_ARGUMENT", needsLinearizable(bucket));
+    this.#failure ??= { error };
+    throw error;
   }
 
   #addCheck(check: AtomicCheck): void {
@@ -225,6 +300,15 @@ export class TransactionAttempt {
     const hint = "Await every read in the callback, and do not keep tx after it returns";
     throw new GrammeError("INVALID_ARGUMENT", "the transaction has already ended", { hint });
   }
+}
+
+function indexOutOfScope(name: string, { bucket, paths }: IndexSelection): GrammeError {
+  const problem = `the query of index ${name} covers all partitions of bucket ${bucket}`;
+  const scoped = JSON.stringify([...new Set([PARTITION_KEY_PATH, ...paths])]);
+  const hint =
+    `Use an index with { paths: ${scoped} } and a prefix that starts with the first part of the ` +
+    "keys, or declare the bucket with configure({ sharded: false })";
+  return new GrammeError("CROSS_PARTITION", problem, { hint });
 }
 
 function changesCollection({ value }: AtomicItem): boolean {

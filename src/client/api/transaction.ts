@@ -12,6 +12,7 @@ import { type Codec, decodeWith, encodeWith, isDiscardedPromise } from "../reque
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
+import { outsideCallback } from "../request/running-callback.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { CollectionHandle } from "./collections/collection-handle.ts";
 import {
@@ -78,6 +79,37 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /**
+   * Returns this transaction for another bucket, with that bucket's types, or the queries of an
+   * index. The buckets must be linearizable. They must also be in one group, or else all keys must
+   * have the same first part.
+   *
+   * @example
+   * ```ts
+   * if ((await tx.in(byUser).count({ prefix: [show, user] })) >= 2) throw new Error("limit");
+   * tx.in(tickets).put([show, ticketId], { seat, user });
+   * ```
+   */
+  in<View>(bucketOrIndex: { "~join"(attempt: TransactionAttempt): View }): View {
+    if (typeof bucketOrIndex?.["~join"] === "function")
+      return bucketOrIndex["~join"](this.#attempt);
+    throw invalidOption("the argument of tx.in", "a bucket or an index", bucketOrIndex);
+  }
+
+  /**
+   * Runs calls that are not part of the transaction, which are otherwise refused in its callback.
+   * Their reads are not checked, and their writes take effect in every run of the callback.
+   *
+   * @example
+   * ```ts
+   * const product = await tx.outside(() => products.get(sku));
+   * ```
+   */
+  outside<Result>(run: () => Result): Result {
+    if (typeof run === "function") return outsideCallback(run);
+    throw invalidOption("the argument of tx.outside", "a function", run);
+  }
+
+  /**
    * Returns the value of a key, or undefined if it has none. Siblings are merged by the `merge`
    * option or the bucket's rule. Without either, an `overwrite` bucket returns the newest, like
    * {@link Bucket.get}, and a `siblings` bucket fails with `UNMERGED_SIBLINGS`.
@@ -111,6 +143,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     options: Omit<RangeOptions<K, Prefix>, "versions">,
   ): TupleRange<V, SelectedKey<K, Prefix>> {
     const attempt = this.#attempt;
+    attempt.use(this.#rules.name, this.#rules.mode);
     if ((options as RangeOptions | undefined)?.versions !== undefined) {
       throw invalidOption(
         "versions",
@@ -184,6 +217,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   #key(key: UserKey): Key {
+    this.#attempt.use(this.#rules.name, this.#rules.mode);
     return toFullKey(this.#rules.name, key);
   }
 

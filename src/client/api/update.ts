@@ -6,6 +6,7 @@ import { type UpdateOptions, checkOptions } from "../request/call-options.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import { decodeWith, encodeWith } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { refuseInCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { KeyRef } from "./key-request.ts";
 import type { KeyQueue } from "./key-queue.ts";
@@ -46,6 +47,7 @@ export async function runUpdate<V>(
   if (signal?.aborted === true) throw aborted(signal);
   const { scope, key, mode } = ref;
   const name = bucketOf(key);
+  refuseInCallback(name);
   // A write without an expiry would get the bucket's default TTL.
   const hasDefaultTtl = declaredSettings(scope.backend, name)?.ttlMs !== undefined;
   const ttlMs = requestedTtlMs === Infinity && hasDefaultTtl ? TTL_MS_MAX : requestedTtlMs;

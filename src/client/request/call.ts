@@ -29,6 +29,7 @@ import type { CallQueue, QueuedCall, QueuePlace } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
 import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
+import { isInCallback, refuseInCallback } from "./running-callback.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 
 /** Any outcome other than a failure. */
@@ -89,6 +90,7 @@ export class Call<T> implements QueuedCall {
     caller: ResultHandler<T>,
     client: RequestClient | undefined = scope.client,
   ) {
+    if (isInCallback() && scope.queue !== undefined) refuseInCallback(bucketOf(request.key));
     this.#client = client;
     this.#scope = scope;
     const traceparent = options.traceparent ?? activeTraceparent();

@@ -15,7 +15,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import { bucketOf, type Key } from "../model/ring/key.ts";
+import { type Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
@@ -214,7 +214,7 @@ export class ReplicaHandler {
     const { id, key } = message;
     const partition = this.#partitionOf(key);
     if (!this.#admitRead(from, partition, message)) return;
-    const keys = this.#deps.indexes.holdersOf(partition, bucketOf(key), message);
+    const keys = this.#deps.indexes.holdersOf(partition, message);
     if (keys === undefined) return this.#reject(from, id, "damaged");
     this.#deps.effects.send(from, readResponse(id, encodeKeys(keys)));
   }

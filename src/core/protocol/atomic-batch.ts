@@ -3,7 +3,8 @@
  * all checks hold. Transactions, `update` and conditional writes are sent as such batches.
  *
  *     request value   count × check │ count × item │ optional preview or turn
- *       check           isRange u8 · key · version u64, and for a range from · to
+ *       check           kind u8 · key · version u64, and for a range (1) from · to, and for an
+ *                       index (2) count u8 · paths · reverse u8 · entries · positions (from · to)
  *       item            operation u8 · key · context blob · ttlMs · value blob
  *       preview         0 u8 · key · query blob
  *       turn            1 u8 · id · isRerun u8 · waitedMs · turnMs
@@ -15,6 +16,7 @@
  * It is empty if the batch is still waiting for its turn.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { toBinary, utf8Decode } from "../base/utf8.ts";
 import { type Answer, readAnswer, writeAnswer } from "../model/crdt/answer.ts";
 import {
   type KeyVersion,
@@ -23,6 +25,7 @@ import {
   writeOptionalVersion,
   writeVersion,
 } from "../model/crdt/key-version.ts";
+import type { IndexSpan } from "../model/ring/index-entry.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import { readBytes } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
@@ -35,6 +38,7 @@ export const TURN_MS_MAX = 1_000;
 
 /** The index is the wire code. */
 const OPERATIONS = ["put", "delete", "mutate"] as const;
+const CHECK = { key: 0, range: 1, index: 2 } as const;
 
 export interface AtomicBatch {
   readonly checks: readonly AtomicCheck[];
@@ -57,12 +61,13 @@ export interface TurnRequest {
   readonly turnMs: number;
 }
 
-/** Requires a key, or a range of tuple keys, to have a version. */
+/** Requires a key, a range of tuple keys, or the matches of an index to have a version. */
 export interface AtomicCheck {
-  /** The key, or the prefix of the range. */
+  /** The key, the prefix of the range, or any key of the index's bucket and partition. */
   readonly key: Key;
   /** The bounds of a range, as suffixes of `key`. */
   readonly bounds?: KeyBounds | undefined;
+  readonly index?: IndexSpan | undefined;
   readonly version: KeyVersion;
 }
 
@@ -111,16 +116,23 @@ export function writtenItemsOf(batch: AtomicBatch | undefined): readonly AtomicI
   return batch === undefined || batch.preview !== undefined ? [] : batch.items;
 }
 
+/** Returns the error message for a bucket whose mode does not allow a transaction's scope. */
+export function needsLinearizable(bucket: string): string {
+  return (
+    "a transaction can use several buckets, or an index, only if they are linearizable: declare " +
+    `bucket ${bucket} with configure({ mode: "linearizable" })`
+  );
+}
+
 export function encodeAtomicBatch({ checks, items, preview, turn }: AtomicBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.varint(checks.length);
-  for (const { key, bounds, version } of checks) {
-    writer.u8(bounds === undefined ? 0 : 1);
+  for (const { key, bounds, index, version } of checks) {
+    writer.u8(index ? CHECK.index : bounds ? CHECK.range : CHECK.key);
     writeKey(writer, key);
     writeVersion(writer, version);
-    if (bounds === undefined) continue;
-    writer.binary(bounds.from);
-    writer.binary(bounds.to);
+    if (index !== undefined) writeIndexSpan(writer, index);
+    else if (bounds !== undefined) writeBounds(writer, bounds);
   }
   writer.varint(items.length);
   for (const { operation, key, context, ttlMs, value } of items) {
@@ -148,9 +160,11 @@ export function encodeAtomicBatch({ checks, items, preview, turn }: AtomicBatch)
 export function decodeAtomicBatch(bytes: Uint8Array): AtomicBatch | undefined {
   const reader = new ByteReader(bytes);
   const checks = readList(reader, (): AtomicCheck => {
-    const [isRange, key, version] = [readFlag(reader), readKey(reader), readVersion(reader)];
-    if (!isRange) return { key, version };
-    return { key, version, bounds: { from: reader.binary(), to: reader.binary() } };
+    const [kind, key, version] = [reader.u8(), readKey(reader), readVersion(reader)];
+    if (kind === CHECK.range) return { key, version, bounds: readBounds(reader) };
+    if (kind === CHECK.index) return { key, version, index: readIndexSpan(reader) };
+    if (kind !== CHECK.key) reader.fail();
+    return { key, version };
   });
   const items = readList(reader, (): AtomicItem => {
     const operation = OPERATIONS[reader.u8()];
@@ -230,6 +244,29 @@ export function decodeConflict(bytes: Uint8Array): readonly FailedCheck[] | unde
     failedChecks.push({ index, version, values: count < 0 ? undefined : values });
   }
   return reader.finished ? failedChecks : undefined;
+}
+
+function writeIndexSpan(writer: ByteWriter, span: IndexSpan): void {
+  writer.u8(span.paths.length);
+  for (const path of span.paths) writer.binary(toBinary(path));
+  writer.u8(span.reverse ? 1 : 0);
+  writeBounds(writer, span.entries);
+  writeBounds(writer, span.positions);
+}
+
+function readIndexSpan(reader: ByteReader): IndexSpan {
+  const paths = Array.from({ length: reader.u8() }, () => utf8Decode(reader.blob()) ?? "");
+  const reverse = readFlag(reader);
+  return { paths, reverse, entries: readBounds(reader), positions: readBounds(reader) };
+}
+
+function writeBounds(writer: ByteWriter, { from, to }: KeyBounds): void {
+  writer.binary(from);
+  writer.binary(to);
+}
+
+function readBounds(reader: ByteReader): KeyBounds {
+  return { from: reader.binary(), to: reader.binary() };
 }
 
 function readList<Entry>(reader: ByteReader, readEntry: () => Entry): Entry[] {

@@ -5,7 +5,7 @@
  *
  *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
- *                 · the database plus 1 (u8)
+ *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · closedAt (varint)
@@ -58,6 +58,7 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
     writeIndexes(writer, settings.indexes ?? {});
     writer.u8((settings.database ?? -1) + 1);
+    if (sharded === false) writer.binary(settings.group ?? "");
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -87,7 +88,8 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       indexes: readIndexes(reader),
       database: readDatabase(reader),
     };
-    entries.push([bucket, changedSettings({}, fields)]);
+    const group = (fields.sharded === false && reader.binary()) || undefined;
+    entries.push([bucket, changedSettings({}, { ...fields, group })]);
   }
   const flags = reader.binary();
   const placements: [string, BucketPlacement][] = [];

@@ -7,14 +7,7 @@
  * on one of its replicas, so the candidates of a read quorum of every partition miss nothing.
  */
 import type { DeclaredLevel } from "../model/ring/catalogue.ts";
-import { objectOf } from "../base/json-fields.ts";
-import {
-  choicesOf,
-  firstEntryOf,
-  keyAt,
-  positionBounds,
-  positionOf,
-} from "../model/ring/index-entry.ts";
+import { type IndexSpan, keyAt, positionBounds, positionIn } from "../model/ring/index-entry.ts";
 import { boundAfter, type Key, type KeyBounds } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel } from "../model/ring/level.ts";
@@ -160,17 +153,18 @@ export class IndexPage {
     return { positions, keys: [...keys], next: hasMore ? positions.at(-1) : undefined };
   }
 
-  /**
-   * Returns the position of a key that has this value, if it belongs to the page. A value with
-   * several matching entries has the position of the first, so that it is returned only once.
-   */
+  /** Returns the part of the page up to and including a position, or else all of the rest. */
+  spanUpTo(last: string | undefined): IndexSpan {
+    const { paths, reverse } = this.query;
+    const from = last !== undefined && reverse ? last : this.query.from;
+    const to = last !== undefined && !reverse ? boundAfter(last) : this.query.to;
+    const entries = { from: this.#selection.from, to: this.#selection.to };
+    return { paths, reverse, entries, positions: { from, to } };
+  }
+
+  /** Returns the position of a key that has this value, if it belongs to the page. */
   positionOf(key: Key, value: Uint8Array, next: string | undefined): string | undefined {
-    const { paths, from, to, reverse } = this.query;
-    const object = objectOf(value);
-    const entry = object && firstEntryOf(choicesOf(key, object, paths), this.#selection, reverse);
-    const position = entry === undefined ? undefined : positionOf(entry, key);
-    if (position === undefined || position < from || position >= to) return undefined;
-    return next !== undefined && this.compare(position, next) > 0 ? undefined : position;
+    return positionIn(this.spanUpTo(next), key, value);
   }
 
   /** Orders positions in the direction of the query. */

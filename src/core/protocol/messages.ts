@@ -40,7 +40,7 @@
  * last changed. A digest is a 64-bit hash of a record's versions.
  */
 import { copyTransient } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key, KeyBounds } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { CallId } from "./call-id.ts";
 import type { Outcome } from "./outcomes.ts";
@@ -200,15 +200,18 @@ export interface RangeReadMessage extends Omit<ReadMessage, "kind"> {
   readonly query: RangeQuery;
 }
 
-/** An entry of the secondary index with these paths. */
-export interface IndexEntry {
+/** Selects candidates from the secondary index with these paths. */
+export interface IndexLookup {
+  /** Any key of the bucket and the partition. */
+  readonly key: Key;
   readonly paths: readonly string[];
-  readonly entry: string;
+  /** An entry of a unique index, or the bounds of the positions that a transaction has read. */
+  readonly entry: string | KeyBounds;
 }
 
-/** Asks for the keys in the partition of `key` that may hold an entry of a unique index. */
+/** Asks for the keys that may match a lookup. */
 export interface IndexReadMessage
-  extends IndexEntry, Omit<ReadMessage, "kind" | "digestHigh" | "digestLow"> {
+  extends IndexLookup, Omit<ReadMessage, "kind" | "digestHigh" | "digestLow"> {
   readonly kind: "index-read";
 }
 

@@ -49,6 +49,19 @@ const level: WireField<IndexResult["r"]> = {
   write: (writer, value) => writer.u8(levelCodeOf(value)),
   read: (reader) => readLevel(reader) ?? (reader.fail(), "quorum"),
 };
+const entry = binary(UNIQUE_ENTRY_BYTES_MAX);
+/** This must be the last field of its message. */
+const entryOrBounds: WireField<IndexReadMessage["entry"]> = {
+  write: (writer, value) => {
+    for (const text of typeof value === "string" ? [value] : [value.from, value.to]) {
+      writer.binary(text);
+    }
+  },
+  read: (reader) => {
+    const from = entry.read(reader);
+    return reader.remaining > 0 ? { from, to: entry.read(reader) } : from;
+  },
+};
 
 export const INDEX_READ: WireField<Omit<IndexReadMessage, "kind">> = struct({
   id: u64,
@@ -56,7 +69,7 @@ export const INDEX_READ: WireField<Omit<IndexReadMessage, "kind">> = struct({
   remainingMs: varint,
   key,
   paths,
-  entry: binary(UNIQUE_ENTRY_BYTES_MAX),
+  entry: entryOrBounds,
 });
 
 export const INDEX_REQUEST: MessageSchema<IndexRequest, FrameKind> = {

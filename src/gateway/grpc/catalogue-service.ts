@@ -79,6 +79,7 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
   return {
     mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
     ...(sharded !== undefined && { sharded }),
+    group: settings.group ?? "",
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
     quorums: settings.quorums === undefined ? QuorumKind.UNSPECIFIED : QUORUMS[settings.quorums],
@@ -111,6 +112,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
   return {
     mode: toMode(message) ?? null,
     sharded: message.sharded ?? null,
+    group: message.group || null,
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
     quorums: toQuorums(message.quorums) ?? null,

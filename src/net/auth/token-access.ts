@@ -3,6 +3,7 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { decodeAtomicBatch, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -133,6 +134,10 @@ export class TokenAccess {
 function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "operation" | "key">[] {
   const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
   if (batch === undefined) return [request];
-  const reads = [...batch.checks, ...(batch.preview ? [batch.preview] : [])];
+  // The result of an index check can depend on any key of the bucket.
+  const checks = batch.checks.map(({ key, index }) => {
+    return { key: index === undefined ? key : (`${bucketOf(key)}/` as Key) };
+  });
+  const reads = [...checks, ...(batch.preview ? [batch.preview] : [])];
   return [...batch.items, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];
 }

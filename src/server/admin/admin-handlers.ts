@@ -25,7 +25,11 @@ import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
-import { checkSwitch, withBucketClosed } from "../../core/model/ring/unsharded.ts";
+import {
+  checkSwitch,
+  placementSettingsOf,
+  withBucketClosed,
+} from "../../core/model/ring/unsharded.ts";
 import type { MemberTopReport } from "../../core/node/top-report.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
@@ -124,8 +128,8 @@ function createHandlers(host: Host): AdminHandlers {
         const problem = checkSwitch(layout, bucket, change, proof);
         return problem === undefined ? withBucketSettings(layout, bucket, change) : { problem };
       }),
-    "bucket.close": ({ bucket, sharded }) =>
-      queueChange((layout) => withBucketClosed(layout, bucket, sharded)),
+    "bucket.close": ({ bucket, ...wanted }) =>
+      queueChange((layout) => withBucketClosed(layout, bucket, wanted)),
     "bucket.probe": ({ bucket, epoch }) => probeBucket(host, bucket, epoch),
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
@@ -322,7 +326,7 @@ async function probeBucket(
   });
   const hasRows = isStored || host.node.logs.holdsBucket(bucket);
   const closedAt = catalogue.placements.get(bucket)?.closedAt ?? 0;
-  return { kind: "probed", isSharded: catalogue.isSharded(bucket), closedAt, hasRows };
+  return { kind: "probed", ...placementSettingsOf(catalogue, bucket), closedAt, hasRows };
 }
 
 type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string };

@@ -4,8 +4,10 @@ import type {
   IndexDefinitions,
 } from "../../../core/model/ring/index-definition.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
+import type { IndexPage, IndexSelection } from "../../../core/protocol/index-page.ts";
 import type { BucketMode } from "../../../core/protocol/requests.ts";
 import type { GetOptions } from "../../request/call-options.ts";
+import type { CallScope } from "../../request/call.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import type { RowBackend } from "../../scan/row-backend.ts";
 
@@ -124,11 +126,32 @@ export interface StoredValues {
   readonly version: string;
 }
 
+/** The keys of a page whose values match, in the order of the query. */
+export interface MatchPage {
+  readonly page: IndexPage;
+  readonly matches: readonly { position: string; key: Key; stored: StoredValues }[];
+  /** The position after which the next page starts, or undefined if this is the last one. */
+  readonly next: string | undefined;
+}
+
+export interface IndexPageRequest {
+  /** The name of the index. */
+  readonly name: string;
+  readonly selection: IndexSelection;
+  /** The number of matches that the query can still return. */
+  readonly needed: number;
+  readonly options: GetOptions;
+  readonly read: (options: GetOptions) => Promise<MatchPage>;
+}
+
 /** What the queries of an index need from its bucket. */
 export interface IndexSource<V> {
   readonly bucket: string;
   /** The definitions that the types of the handle assume. */
   readonly declared?: IndexDefinitions;
+  readonly scope: CallScope;
+  /** Set if the queries belong to a transaction, which checks each page when it commits. */
+  readonly attempt?: { indexPage(request: IndexPageRequest): Promise<MatchPage> };
   readonly mode: () => BucketMode;
   /** Throws if the store is closed. */
   readonly rows: () => RowBackend;

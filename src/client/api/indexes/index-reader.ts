@@ -27,6 +27,7 @@ import { aborted } from "../../request/call.ts";
 import { sleep } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
+import { refuseInCallback } from "../../request/running-callback.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { RowBackend } from "../../scan/row-backend.ts";
 import type {
@@ -36,6 +37,7 @@ import type {
   IndexSource,
   IndexStatus,
   IndexValue,
+  MatchPage,
   StoredValues,
 } from "./index-contract.ts";
 
@@ -84,14 +86,13 @@ export async function* readMatches<V>(
   // A replica that is behind may list many keys that no longer match.
   for (let atLeast = 1; left > 0; atLeast *= 4) {
     const wanted = Math.min(Math.max(Math.min(left, PAGE_KEYS), atLeast), INDEX_PAGE_MAX);
-    const page = await readPage(source, name, { selection, after, limit: wanted }, getOptions);
-    const { keys, next } = page.candidates();
-    const read = await mapConcurrent(keys, async (key) => {
-      const stored = await source.read(key, getOptions);
-      const position = stored && page.positionOf(key, source.encoded(stored.siblings, key), next);
-      return position === undefined ? [] : [{ position, key, stored: stored! }];
-    });
-    const matches = read.flat().sort((one, other) => page.compare(one.position, other.position));
+    const read = async (given: GetOptions): Promise<MatchPage> => {
+      const page = await readPage(source, name, { selection, after, limit: wanted }, given);
+      return readCandidates(source, page, given);
+    };
+    if (source.attempt === undefined) refuseInCallback(source.bucket);
+    const request = { name, selection, needed: left, options: getOptions, read };
+    const { page, matches, next } = await (source.attempt?.indexPage(request) ?? read(getOptions));
     for (const [at, { position, key, stored }] of matches.entries()) {
       const isLast = next === undefined && at === matches.length - 1;
       yield { cursor: isLast ? END : formatCursor(position), key, stored };
@@ -99,8 +100,23 @@ export async function* readMatches<V>(
     }
     yield { cursor: next === undefined ? END : formatCursor(next) };
     if ((after = next) === undefined) return;
-    if (matches.length === keys.length) atLeast /= 4;
+    if (matches.length >= page.candidates().keys.length) atLeast /= 4;
   }
+}
+
+async function readCandidates<V>(
+  source: IndexSource<V>,
+  page: IndexPage,
+  options: GetOptions,
+): Promise<MatchPage> {
+  const { keys, next } = page.candidates();
+  const read = await mapConcurrent(keys, async (key) => {
+    const stored = await source.read(key, options);
+    const position = stored && page.positionOf(key, source.encoded(stored.siblings, key), next);
+    return position === undefined ? [] : [{ position, key, stored: stored! }];
+  });
+  const matches = read.flat().sort((one, other) => page.compare(one.position, other.position));
+  return { page, matches, next };
 }
 
 export async function countMatches<V>(

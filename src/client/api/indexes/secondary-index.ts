@@ -1,6 +1,7 @@
 /** The handle of a secondary index. The code of its queries loads on first use. */
 import { toUserKey, type UserKey } from "../../request/user-key.ts";
 import { withValue } from "../listed-entry.ts";
+import type { TransactionAttempt } from "../transaction-attempt.ts";
 import type {
   IndexMatch,
   IndexRangeOptions,
@@ -34,6 +35,12 @@ export class SecondaryIndex<
   constructor(source: IndexSource<V>, name: string) {
     this.name = name;
     this.#source = source;
+  }
+
+  /** Used by {@link Transaction.in}. Call that method instead. */
+  "~join"(attempt: TransactionAttempt): TransactionIndex<V, K, Values> {
+    attempt.checkStore(this.#source.scope, this.#source.bucket);
+    return new SecondaryIndex<V, K, Values>({ ...this.#source, attempt }, this.name);
   }
 
   /**
@@ -82,6 +89,16 @@ export class SecondaryIndex<
     return (await reader()).awaitReady(this.#source, this.name, options);
   }
 }
+
+/**
+ * The queries of an index in a transaction. They see its earlier writes, and it conflicts with any
+ * change to the matches that it has read.
+ */
+export type TransactionIndex<
+  V,
+  K extends UserKey = UserKey,
+  Values extends readonly unknown[] = readonly IndexValue[],
+> = Pick<SecondaryIndex<V, K, Values>, "range" | "find" | "count">;
 
 /** A lazy, resumable iterator over the matches of a query. See {@link SecondaryIndex.range}. */
 export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable<IndexMatch<V, K>> {

@@ -41,6 +41,11 @@ export interface BucketSettings {
    * cover any of them. It can change only while the bucket is empty.
    */
   readonly sharded?: boolean;
+  /**
+   * Unsharded buckets with the same group share their replicas and coordinator, so that a
+   * transaction can cover all of them. Only the first one may have data when it joins.
+   */
+  readonly group?: string;
   /** The read quorum of requests that specify none. */
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
@@ -85,6 +90,7 @@ export type BucketSettingsChange = {
 export const SETTING_NAMES = [
   "mode",
   "sharded",
+  "group",
   "r",
   "w",
   "quorums",
@@ -336,6 +342,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     const problem =
       checkKey(bucket, "any") ??
       checkSettings(withDefaultMode(bucket, settings)) ??
+      checkGroup(bucket, settings) ??
       checkDatabase(bucket, withDefaultMode(bucket, settings), entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
@@ -346,6 +353,19 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     previous = bucket;
   }
   return undefined;
+}
+
+function checkGroup(bucket: string, { group, sharded }: BucketSettings): string | undefined {
+  if (group === undefined) return undefined;
+  if (checkKey(group, "any") !== undefined) {
+    return "group must have 1 to 64 letters, digits, dots, dashes or underscores";
+  }
+  if (databaseOf(bucket) !== undefined) {
+    return `bucket ${bucket} cannot be in a group: give another bucket the setting database`;
+  }
+  return sharded === false
+    ? undefined
+    : "only an unsharded bucket has a group: set sharded to false";
 }
 
 function checkDatabase(

@@ -18,7 +18,7 @@ import type { LayoutData, LayoutNode } from "./layout.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import { replicasOfMembers } from "./regions.ts";
-import { withBucketSwitched } from "./unsharded.ts";
+import { movesKeys, placementSettingsOf, withBucketSwitched } from "./unsharded.ts";
 import type { LayoutVoters } from "./voters.ts";
 
 /** Starts a change from a stable layout to the planned layout `to`. */
@@ -150,7 +150,7 @@ export function withLostRegions(
 
 /**
  * Changes the settings of a bucket, or returns `layout` itself if they stay the same. Unless
- * `sharded` changes, no partition gets a new epoch, so requests and transfers in flight continue.
+ * its keys move, no partition gets a new epoch, so requests and transfers in flight continue.
  * The caller must first apply `checkSwitch`. A change that names `sharded` opens a closed bucket.
  */
 export function withBucketSettings(
@@ -165,7 +165,7 @@ export function withBucketSettings(
   if (catalogue.equals(layout.catalogue)) return layout;
   const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
   if (problem !== undefined) return { problem };
-  if (catalogue.isSharded(bucket) !== layout.catalogue.isSharded(bucket)) {
+  if (movesKeys(layout.catalogue, bucket, placementSettingsOf(catalogue, bucket))) {
     return withBucketSwitched(layout, bucket, catalogue);
   }
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });

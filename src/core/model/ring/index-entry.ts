@@ -17,6 +17,15 @@ import { encodePart, partTypeBoundsOf, tupleOf, type TuplePart } from "./tuple.t
 
 export type EntryValue = TuplePart | boolean | null;
 
+/** The part of a query's result that lies between two positions. */
+export interface IndexSpan {
+  readonly paths: readonly string[];
+  readonly reverse: boolean;
+  /** The entries that the whole query selects. */
+  readonly entries: KeyBounds;
+  readonly positions: KeyBounds;
+}
+
 /** Arrays give a value one entry for each combination of their elements, up to this many. */
 export const VALUE_ENTRIES_MAX = 1_000;
 export const ENTRY_BYTES_MAX = 512;
@@ -122,6 +131,19 @@ export function positionOf(entry: string, key: Key): string {
   const suffix = key.slice(bucketOf(key).length);
   const length = String.fromCharCode(suffix.length >>> 8, suffix.length & 0xff);
   return entry.slice(0, ENTRY_BYTES_MAX) + suffix + length;
+}
+
+/**
+ * Returns the position of a key that has this value, if it belongs to the span. A value with
+ * several matching entries has the position of the first, so that a query returns it only once.
+ */
+export function positionIn(span: IndexSpan, key: Key, value: Uint8Array): string | undefined {
+  const { paths, reverse, entries, positions } = span;
+  const object = objectOf(value);
+  const entry = object && firstEntryOf(choicesOf(key, object, paths), entries, reverse);
+  if (entry === undefined) return undefined;
+  const position = positionOf(entry, key);
+  return position >= positions.from && position < positions.to ? position : undefined;
 }
 
 export function keyAt(bucket: string, position: string): Key {

@@ -61,7 +61,7 @@ test("unsharded: keys of every kind have one partition, and other buckets are un
 test("unsharded: a switch needs the word of every member about the current closing", () => {
   const open = plan(3);
   const members = open.nodes.map(({ id }) => id);
-  const closed = valid(withBucketClosed(open, "b", false));
+  const closed = valid(withBucketClosed(open, "b", { sharded: false }));
   const proof = { closedAt: closed.epoch, members };
   assert.equal(checkSwitch(closed, "b", UNSHARDED, proof), undefined);
   const reopened = valid(withBucketSettings(closed, "b", { sharded: null }));
@@ -70,14 +70,16 @@ test("unsharded: a switch needs the word of every member about the current closi
     checkSwitch(open, "b", UNSHARDED, undefined),
     checkSwitch(closed, "b", UNSHARDED, { ...proof, members: members.slice(1) }),
     checkSwitch(reopened, "b", UNSHARDED, proof),
-    checkSwitch(valid(withBucketClosed(reopened, "b", false)), "b", UNSHARDED, proof),
+    checkSwitch(valid(withBucketClosed(reopened, "b", { sharded: false })), "b", UNSHARDED, proof),
   ]) {
     assert.match(problem ?? "", /not every member/);
   }
   const switched = valid(withBucketSettings(closed, "b", UNSHARDED));
   assert.ok(!switched.catalogue.isClosed(keyOf("b", "k")));
   for (const { epochs, epoch } of [closed, switched]) assert.ok(epochs.every((at) => at === epoch));
-  assert.ok("problem" in withBucketClosed(startChange(open, plan(4, open)), "b", false));
+  assert.ok(
+    "problem" in withBucketClosed(startChange(open, plan(4, open)), "b", { sharded: false }),
+  );
 });
 
 test("unsharded: buckets are spread when they are declared, and when nodes join or leave", () => {

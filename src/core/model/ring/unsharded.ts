@@ -1,8 +1,9 @@
 /**
- * The placement of unsharded buckets, whose keys all have one partition.
+ * The placement of unsharded buckets, whose keys all have one partition. The buckets of a group
+ * have the same one.
  *
  * The partition of a key must not change while a row of that key exists anywhere. The setting
- * `sharded` therefore changes in three steps:
+ * `sharded` therefore changes in three steps, and so does `group` if the bucket must move:
  *
  *     close the bucket ──▶ every member confirms that it has no row of it ──▶ switch and open
  *
@@ -33,6 +34,12 @@ export interface EmptyBucketProof {
   readonly members: readonly NodeId[];
 }
 
+/** The settings that decide the partitions of a bucket's keys. */
+export interface PlacementSettings {
+  readonly sharded: boolean;
+  readonly group?: string | undefined;
+}
+
 type Planned = Layout | { readonly problem: string };
 
 const IS_CHANGING = {
@@ -56,13 +63,32 @@ export function allUnsharded({ catalogue, partitioner }: Layout): UnshardedBucke
   });
 }
 
-/** Closes a bucket, unless it is closed or has the wanted setting already. */
-export function withBucketClosed(layout: Layout, bucket: string, sharded: boolean): Planned {
+/** Whether the keys of a bucket would be in other partitions with these settings. */
+export function movesKeys(
+  catalogue: Catalogue,
+  bucket: string,
+  wanted: PlacementSettings,
+): boolean {
+  if (catalogue.isSharded(bucket) !== wanted.sharded) return true;
+  const partition = partitionOfGroup(catalogue, wanted.group);
+  return partition !== undefined && partition !== catalogue.placements.get(bucket)?.partition;
+}
+
+export function placementSettingsOf(catalogue: Catalogue, bucket: string): PlacementSettings {
+  return { sharded: catalogue.isSharded(bucket), group: catalogue.get(bucket)?.group };
+}
+
+/** Closes a bucket, unless it is closed or is where the wanted settings place it. */
+export function withBucketClosed(
+  layout: Layout,
+  bucket: string,
+  wanted: PlacementSettings,
+): Planned {
   const { catalogue, epoch } = layout;
   const { partition, closedAt } = catalogue.placements.get(bucket) ?? {};
   const problem = checkKey(bucket, "any");
   if (problem !== undefined) return { problem };
-  if (catalogue.isSharded(bucket) === sharded || closedAt !== undefined) return layout;
+  if (!movesKeys(catalogue, bucket, wanted) || closedAt !== undefined) return layout;
   if (layout.change !== undefined) return IS_CHANGING;
   return withNewEpochs(layout, catalogue.withPlacement(bucket, { partition, closedAt: epoch + 1 }));
 }
@@ -75,7 +101,9 @@ export function checkSwitch(
   proof: EmptyBucketProof | undefined,
 ): string | undefined {
   const next = catalogue.with(bucket, change);
-  if ("problem" in next || next.isSharded(bucket) === catalogue.isSharded(bucket)) return undefined;
+  if ("problem" in next || !movesKeys(catalogue, bucket, placementSettingsOf(next, bucket))) {
+    return undefined;
+  }
   const isProven =
     proof !== undefined &&
     proof.closedAt === catalogue.placements.get(bucket)?.closedAt &&
@@ -84,11 +112,20 @@ export function checkSwitch(
   return `not every member has confirmed that bucket ${bucket} is empty: repeat the change`;
 }
 
-/** Returns the next layout, with settings in which `sharded` has changed for one bucket. */
+/** Returns the next layout, with settings that move the keys of one bucket. */
 export function withBucketSwitched(layout: Layout, bucket: string, settings: Catalogue): Planned {
   if (layout.change !== undefined) return IS_CHANGING;
-  const partition = settings.isSharded(bucket) ? undefined : choosePartition(layout, bucket);
+  const { sharded, group } = placementSettingsOf(settings, bucket);
+  const partition = sharded
+    ? undefined
+    : (partitionOfGroup(layout.catalogue, group) ?? choosePartition(layout, bucket));
   return withNewEpochs(layout, settings.withPlacement(bucket, { partition, closedAt: undefined }));
+}
+
+function partitionOfGroup(catalogue: Catalogue, group: string | undefined): number | undefined {
+  if (group === undefined) return undefined;
+  const member = catalogue.entries.find(([, settings]) => settings.group === group);
+  return member && catalogue.placements.get(member[0])!.partition;
 }
 
 function withNewEpochs(layout: Layout, catalogue: Catalogue): Planned {

@@ -44,6 +44,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { naming, openBatch, type OpenedBatch, type OpenedItem } from "./batch-rules.ts";
 import { COMMIT_ROWS_MAX, commitTooLarge, Draft, type DraftKey } from "./draft.ts";
 import type { CoordinatorEnv } from "./env.ts";
+import { IndexChecks } from "./index-checks.ts";
 import { damagedRow } from "./local-rows.ts";
 import { expiredMeanwhile } from "./mutation-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
@@ -68,6 +69,7 @@ export class BatchPlan implements Plan {
   readonly #batch: OpenedBatch;
   readonly #invalid: Failed | undefined;
   readonly #ranges: readonly DeclaredRange[];
+  readonly #indexChecks: IndexChecks | undefined;
   readonly #checkedKeys: ReadonlySet<Key>;
   /** All keys that the batch reads or writes, without the prefixes of its ranges. */
   readonly #keys: readonly Key[];
@@ -81,7 +83,9 @@ export class BatchPlan implements Plan {
     const itemKeys = new Set(items.map(({ key }) => key));
     this.isIsolated = checks.length > 0;
     this.#ranges = checks.filter(isRangeCheck);
-    this.#checkedKeys = new Set(checks.flatMap((check) => (isRangeCheck(check) ? [] : check.key)));
+    const ofIndexes = checks.filter(({ index }) => index !== undefined);
+    this.#indexChecks = ofIndexes.length > 0 ? new IndexChecks(ofIndexes) : undefined;
+    this.#checkedKeys = new Set(checks.filter(isKeyCheck).map(({ key }) => key));
     this.#keys = [
       ...new Set([...itemKeys, ...this.#checkedKeys, ...(preview ? [preview.key] : [])]),
     ];
@@ -91,9 +95,11 @@ export class BatchPlan implements Plan {
 
   reads(_now: Instant, write: PlannedWrite): Reads {
     const { checks, items, preview } = this.#batch;
-    if (this.#checkRowBytes(write) !== undefined) return NO_READS;
+    const used = this.#usedKeys(write);
+    if ("kind" in used) return NO_READS;
     if (checks.length > 0 || preview !== undefined) {
-      return { keys: this.#keys, ranges: this.#ranges, needsQuorum: true };
+      const entries = this.#indexChecks?.lookups ?? [];
+      return { keys: used, ranges: this.#ranges, entries, needsQuorum: true };
     }
     const keys = new Set<Key>();
     let needsQuorum = false;
@@ -116,8 +122,8 @@ export class BatchPlan implements Plan {
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     const { env, admitted } = write;
-    const problem = this.#invalid ?? this.#checkRowBytes(write);
-    if (problem !== undefined) return problem;
+    const used = this.#invalid ?? this.#usedKeys(write);
+    if ("kind" in used) return used;
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the keys have moved");
     const { items, preview } = this.#batch;
     const onViews = items.filter((item) => preview !== undefined || this.#runsOnView(write, item));
@@ -164,12 +170,12 @@ export class BatchPlan implements Plan {
     const failedChecks: FailedCheck[] = [];
     let bytesLeft = write.env.config.valueBytesMax;
     for (const [index, check] of checks.entries()) {
+      const view = isKeyCheck(check) ? views.get(check.key)!.view : undefined;
       const version = isRangeCheck(check)
         ? rangeVersionOf(write, check)
-        : views.get(check.key)!.view.storedVersion;
+        : (view?.storedVersion ?? this.#indexChecks!.versionOf(write, check));
       if ("kind" in version) return version;
       if (isSameVersion(version, check.version)) continue;
-      const view = isRangeCheck(check) ? undefined : views.get(check.key)!.view;
       const values = view && bytesLeft >= 0 ? plainValuesOf(write, view) : undefined;
       for (const value of values ?? []) bytesLeft -= value.length + 1;
       failedChecks.push({ index, version, values: bytesLeft >= 0 ? values : undefined });
@@ -177,9 +183,9 @@ export class BatchPlan implements Plan {
     if (failedChecks.length === 0) return undefined;
     const { index } = failedChecks[0]!;
     const check = checks[index]!;
-    const subject = isRangeCheck(check) ? "range" : "key";
+    const subject = isKeyCheck(check) ? "key" : "range";
     const which = checks.length === 1 ? "" : ` of check ${index}`;
-    const mustBeAbsent = !isRangeCheck(check) && isSameVersion(check.version, ABSENT_VERSION);
+    const mustBeAbsent = isKeyCheck(check) && isSameVersion(check.version, ABSENT_VERSION);
     const problem = mustBeAbsent ? "already exists" : "does not have the expected version";
     const detail = `the ${subject}${which} ${problem}; nothing was written`;
     return failed("CONFLICT", detail, { context: encodeConflict(failedChecks) });
@@ -245,12 +251,20 @@ export class BatchPlan implements Plan {
     return time;
   }
 
+  /** Returns the keys of the batch, and the candidates of its index checks. */
+  #usedKeys(write: PlannedWrite): readonly Key[] | Failed {
+    const candidates = this.#indexChecks?.findCandidates(write);
+    if (candidates !== undefined && "kind" in candidates) return candidates;
+    const used = candidates ? [...new Set([...this.#keys, ...candidates])] : this.#keys;
+    return this.#checkRowBytes(write, used) ?? used;
+  }
+
   /** The coordinator and every replica load the rows of a batch in one step. */
-  #checkRowBytes({ env, keys }: PlannedWrite): Failed | undefined {
-    if (this.#keys.length < 2) return undefined;
+  #checkRowBytes({ env, keys }: PlannedWrite, used: readonly Key[]): Failed | undefined {
+    if (used.length < 2) return undefined;
     const { recordBytesMax } = env.config;
     let bytes = 0;
-    for (const key of this.#keys) {
+    for (const key of used) {
       const row = keys.row(key);
       if (row === DAMAGED || (bytes += recordBytes(row.record)) <= recordBytesMax) continue;
       const detail =
@@ -264,6 +278,10 @@ export class BatchPlan implements Plan {
   #naming(key: Key, failure: Failed): Failed {
     return this.#keys.length > 1 ? naming(key, failure) : failure;
   }
+}
+
+function isKeyCheck({ bounds, index }: AtomicCheck): boolean {
+  return bounds === undefined && index === undefined;
 }
 
 function isRangeCheck(check: AtomicCheck): check is AtomicCheck & DeclaredRange {

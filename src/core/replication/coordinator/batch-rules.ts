@@ -3,7 +3,9 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
 import { type CrdtMutation, NAMED_PARTS_MAX, isPartStep } from "../../model/crdt/mutation.ts";
 import { TTL_MS_MAX } from "../../model/ring/catalogue.ts";
-import { bucketOf, type Key, kindOf } from "../../model/ring/key.ts";
+import { ENTRY_BYTES_MAX } from "../../model/ring/index-entry.ts";
+import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
 import { formatUserKey, TUPLE_BYTES_MAX } from "../../model/ring/tuple.ts";
 import {
   type AtomicBatch,
@@ -11,15 +13,23 @@ import {
   ATOMIC_ITEMS_MAX,
   batchKeysOf,
   decodeAtomicBatch,
+  needsLinearizable,
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
+import type { BucketMode } from "../../protocol/requests.ts";
+import { CONSUMERS_BUCKET } from "../journal/reads.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
 import type { AdmittedRequest } from "./operation.ts";
+import { closedBucket } from "./replica-set.ts";
 import type { ValueItem } from "./value-plan.ts";
 
 /** A node runs all steps of a batch without yielding. An item needs up to two such steps. */
 const COSTLY_STEPS_MAX = 2 * ATOMIC_ITEMS_MAX;
+
+const DIFFERENT_KEYS =
+  "its keys have different first parts or hash tags, so they do not belong to one partition; " +
+  "nothing was written";
 
 export interface OpenedItem extends ValueItem {
   /** The steps of the item, for the case that it runs on a view of its key. */
@@ -38,7 +48,7 @@ export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): Opene
       `the atomic batch cannot be decoded, or has more than ${ATOMIC_ITEMS_MAX} items or checks`,
     );
   }
-  const problem = checkKeys(env, admitted, batch) ?? checkRanges(batch);
+  const problem = checkKeys(env, admitted, batch) ?? checkRanges(batch, request.mode);
   if (problem !== undefined) return problem;
   const operations = new Map<Key, AtomicItem["operation"]>();
   const items: OpenedItem[] = [];
@@ -77,23 +87,55 @@ function checkKeys(
   { request, rowId: { partition } }: AdmittedRequest,
   batch: AtomicBatch,
 ): Failed | undefined {
-  const { partitioner } = env.layout();
-  for (const key of new Set(batchKeysOf(batch))) {
-    if (kindOf(key) === "chunk" || bucketOf(key) !== bucketOf(request.key)) {
-      return invalid("an atomic batch can use only plain keys and tuple keys of one bucket");
+  const layout = env.layout();
+  const { partitioner, catalogue } = layout;
+  const keys = [...new Set(batchKeysOf(batch))];
+  // A consumer chooses the key of its position so that it is in the partition of the other keys.
+  const [first, ...others] = keys.filter((key) => bucketOf(key) !== CONSUMERS_BUCKET);
+  const problem = others.map((key) => checkTogether(layout, first!, key)).find(Boolean);
+  if (problem !== undefined) return failed("CROSS_PARTITION", problem);
+  for (const key of keys) {
+    if (kindOf(key) === "chunk") {
+      return invalid("an atomic batch can use only plain keys and tuple keys");
     }
-    if (partitioner.of(key) !== partition) {
-      const detail =
-        `its keys are in partitions ${partition} and ${partitioner.of(key)}, but they must all ` +
-        "be in one; nothing was written";
-      return failed("CROSS_PARTITION", detail);
-    }
+    if (partitioner.of(key) !== partition) return failed("CROSS_PARTITION", DIFFERENT_KEYS);
+    if (bucketOf(key) === bucketOf(request.key)) continue;
+    if (request.mode !== "linearizable") return invalid(needsLinearizable(bucketOf(request.key)));
+    const { mode = request.mode } = catalogue.of(key) ?? {};
+    if (mode !== "linearizable") return invalid(needsLinearizable(bucketOf(key)));
+    if (catalogue.isClosed(key)) return closedBucket(key);
   }
   return undefined;
 }
 
-function checkRanges({ checks }: AtomicBatch): Failed | undefined {
-  for (const { key, bounds } of checks) {
+/** Keys that share a partition only by chance are refused too, so that a test finds the mistake. */
+function checkTogether(
+  { partitioner, catalogue }: Layout,
+  one: Key,
+  other: Key,
+): string | undefined {
+  if (partitioner.areTogether(one, other)) return undefined;
+  const group = catalogue.of(one)?.group;
+  if (group !== undefined && group === catalogue.of(other)?.group) return undefined;
+  const buckets = [bucketOf(one), bucketOf(other)];
+  if (buckets[0] === buckets[1]) return DIFFERENT_KEYS;
+  const name = group ?? catalogue.of(other)?.group ?? "main";
+  const cause = buckets.every((bucket) => catalogue.isSharded(bucket))
+    ? `its keys in buckets ${buckets.join(" and ")} have different first parts or hash tags`
+    : `buckets ${buckets.join(" and ")} are not in one bucket group`;
+  return (
+    `${cause}; nothing was written. To use any of their keys together, declare both with ` +
+    `configure({ mode: "linearizable", sharded: false, group: "${name}" })`
+  );
+}
+
+function checkRanges({ checks }: AtomicBatch, mode: BucketMode): Failed | undefined {
+  for (const { key, bounds, index } of checks) {
+    if (index && mode !== "linearizable") return invalid(needsLinearizable(bucketOf(key)));
+    const { from = "", to = "" } = index?.positions ?? {};
+    if (from > to || Math.max(from.length, to.length) > KEY_BYTES_MAX + ENTRY_BYTES_MAX) {
+      return invalid("the bounds of an index check are not positions in ascending order");
+    }
     if (bounds === undefined) continue;
     if (kindOf(key) !== "tuple") return invalid("a range needs a tuple as its prefix");
     if (Math.max(bounds.from.length, bounds.to.length) <= TUPLE_BYTES_MAX + 1) continue;

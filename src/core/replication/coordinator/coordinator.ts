@@ -382,7 +382,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     delayMs: number,
   ): Failed | StalledWrite | undefined {
     const { request, rowId, bytes } = admitted;
-    const limit = this.sizeLimits.of(request.key);
+    const limit = this.sizeLimits.ofWrite(request);
     // A resent write may have filled the bucket itself. Its commit is checked in any case.
     const excess = request.call?.isResent ? undefined : limit?.check(request, rowId.partition);
     if (excess !== undefined) return excess;
@@ -783,9 +783,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (refusal !== undefined) {
       return { reads: () => NO_READS, writes: () => [], run: () => refusal };
     }
-    const plan = this.#writePlanFor(admitted);
-    const unique = this.layout().catalogue.uniqueIndexesOf(request.key);
-    return unique === undefined ? plan : new UniquePlan(plan, request, unique);
+    return UniquePlan.around(this.#writePlanFor(admitted), request, this.layout().catalogue);
   }
 
   /** Returns the failure that a resent write would have had on admission, if it were a new one. */

@@ -22,7 +22,7 @@ import type { RowChange } from "../../protocol/row-change.ts";
 import type { LocalPage } from "../../protocol/range-page.ts";
 import type { RangeQuery } from "../../protocol/range.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
-import type { IndexEntry } from "../../protocol/messages.ts";
+import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { OpenKeys } from "./open-keys.ts";
@@ -124,12 +124,14 @@ export interface LocalJournals {
 }
 
 export interface LocalUniqueIndexes {
-  /** Returns the keys that may hold the entry, or undefined if this node cannot tell. */
-  holdersOf(partition: number, bucket: string, entry: IndexEntry): readonly Key[] | undefined;
+  /** Returns the keys that may match the lookup, or undefined if this node cannot tell. */
+  holdersOf(partition: number, lookup: IndexLookup): readonly Key[] | undefined;
 }
 
 export interface LocalSizeLimits {
   of(key: Key): BucketLimit | undefined;
+  /** Like `of`, for all buckets that a request writes. */
+  ofWrite(request: ClientRequest): BucketLimit | undefined;
   /** Records that a client has read the key. */
   onUse(now: Instant, key: Key): void;
 }

@@ -1,8 +1,8 @@
-/** The quorum read that asks replicas for the keys that may hold an entry of a unique index. */
+/** The quorum read that asks replicas for the keys that may match the lookup of an index. */
 import type { Instant } from "../../base/instant.ts";
-import { bucketOf, type Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { decodeKeys } from "../../protocol/key-codec.ts";
-import type { IndexEntry, ReplicationMessage } from "../../protocol/messages.ts";
+import type { IndexLookup, ReplicationMessage } from "../../protocol/messages.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -16,22 +16,22 @@ class Holders {
   readonly keys: readonly Key[];
 
   constructor(keys: readonly Key[]) {
-    this.keys = keys;
+    this.keys = [...new Set(keys)];
   }
 
   join(other: Holders): Holders {
-    return this.absorbs(other) ? this : new Holders([...new Set([...this.keys, ...other.keys])]);
+    return this.absorbs(other) ? this : new Holders([...this.keys, ...other.keys]);
   }
 
   absorbs(other: Holders): boolean {
-    return other.keys.every((key) => this.keys.includes(key));
+    return new Set([...this.keys, ...other.keys]).size === this.keys.length;
   }
 }
 
 export class HoldersRead extends ReadOperation<Holders> {
   readonly #onRead: OnRead;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, entry: IndexEntry, onRead: OnRead) {
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, entry: IndexLookup, onRead: OnRead) {
     super(env, admitted, new EntryRead(env, admitted, entry));
     this.#onRead = onRead;
   }
@@ -55,7 +55,7 @@ export class HoldersRead extends ReadOperation<Holders> {
 
   protected override fail(now: Instant, detail: string): void {
     const { tracker, damagedReplicas } = this.quorumRead;
-    const cause = damagedReplicas.map((node) => `; the unique index on ${node} is incomplete`);
+    const cause = damagedReplicas.map((node) => `; the index on ${node} is incomplete`);
     this.retire(now);
     const problem = `${detail}${cause.join("")}; nothing was written`;
     this.#onRead(now, failed("QUORUM_NOT_MET", problem, tracker.readFailureCounts));
@@ -64,16 +64,15 @@ export class HoldersRead extends ReadOperation<Holders> {
 
 class EntryRead extends QuorumRead<Holders> {
   protected override fallbackReadsLeft = 0;
-  readonly #entry: IndexEntry;
+  readonly #entry: IndexLookup;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, entry: IndexEntry) {
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, entry: IndexLookup) {
     super(env, admitted, new Holders([]));
     this.#entry = entry;
   }
 
   protected readLocal(): Holders | typeof DAMAGED {
-    const { partition, key } = this.admitted.rowId;
-    const keys = this.env.indexes.holdersOf(partition, bucketOf(key), this.#entry);
+    const keys = this.env.indexes.holdersOf(this.admitted.rowId.partition, this.#entry);
     return keys === undefined ? DAMAGED : new Holders(keys);
   }
 

@@ -320,7 +320,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       checkSize(env, bytes) ??
       (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
     if (problem !== undefined) return this.#refuse(now, problem);
-    const room = commit && env.sizeLimits.of(request.key)?.reserve(request, rowId.partition);
+    const room = commit && env.sizeLimits.ofWrite(request)?.reserve(request, rowId.partition);
     if (typeof room === "object") return this.#refuse(now, room);
     this.#freeRoom = room;
     this.#freeEntries = this.keys.keepEntries();

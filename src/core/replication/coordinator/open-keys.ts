@@ -7,7 +7,7 @@
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
 import { bucketOf, kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
-import type { IndexEntry } from "../../protocol/messages.ts";
+import type { IndexLookup } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 
 export class OpenKey {
@@ -53,9 +53,10 @@ export class OpenEntry {
   readonly holders: Set<Key> = new Set();
 }
 
-/** Identifies an entry among those of all indexes. `key` is any key of the bucket. */
-export function entryId(key: Key, { paths, entry }: IndexEntry): string {
-  return `${bucketOf(key)}/${paths.join()}\x00${entry}`;
+/** Identifies a lookup among those of all indexes. */
+export function entryId({ key, paths, entry }: IndexLookup): string {
+  const selected = typeof entry === "string" ? entry : JSON.stringify(entry);
+  return `${bucketOf(key)}/${paths.join()}\x00${selected}`;
 }
 
 export class OpenKeys {

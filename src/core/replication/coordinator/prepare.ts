@@ -5,7 +5,7 @@
  *     a key in one row     a quorum read, whose result is merged into the local row
  *     a large collection   a sync of all its rows with R replicas, once its index is loaded
  *     a range              a quorum read of each of its pages (`prepared-range.ts`)
- *     a unique entry       a quorum read of the keys that may hold it (`holders-read.ts`)
+ *     an index lookup      a quorum read of the keys that may match it (`holders-read.ts`)
  *
  * Each key is read by an operation of its own, so the reads use digests, hedges and fallbacks like
  * any other. These operations are parts of the write, and do not count as requests.
@@ -19,7 +19,7 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import { bucketOf, type Key, kindOf } from "../../model/ring/key.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import {
   type Outcome,
@@ -27,7 +27,7 @@ import {
   COLLECTION_BUSY_DETAIL,
   failed,
 } from "../../protocol/outcomes.ts";
-import type { IndexEntry } from "../../protocol/messages.ts";
+import type { IndexLookup } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { CollectionRead } from "./collection-read.ts";
@@ -61,8 +61,8 @@ export interface Reads {
   readonly keys: readonly Key[];
   /** They need `needsQuorum`. A plan must return the same object for a range in every call. */
   readonly ranges?: readonly DeclaredRange[];
-  /** The entries of unique indexes. They need `needsQuorum` too. */
-  readonly entries?: readonly IndexEntry[];
+  /** The lookups of indexes. They need `needsQuorum` too. */
+  readonly entries?: readonly IndexLookup[];
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
   readonly needsQuorum: boolean;
 }
@@ -95,11 +95,11 @@ class PreparedKey {
 }
 
 class PreparedEntry {
-  readonly entry: IndexEntry;
+  readonly entry: IndexLookup;
   readonly open: OpenEntry;
   isRead = false;
 
-  constructor(entry: IndexEntry, open: OpenEntry) {
+  constructor(entry: IndexLookup, open: OpenEntry) {
     this.entry = entry;
     this.open = open;
   }
@@ -245,15 +245,17 @@ export class PreparedKeys {
     return this.#repairedRange(range).firstPage(this.#admitted.rowId.partition);
   }
 
-  /** Returns the keys that may hold an entry of a unique index. Each needs a read of its own. */
-  holders(entry: IndexEntry): ReadonlySet<Key> {
-    const { partition, key } = this.#admitted.rowId;
-    const local = this.#env.indexes.holdersOf(partition, bucketOf(key), entry) ?? [];
+  /** Returns the keys that may match a lookup on any replica. Each needs a read of its own. */
+  holders(
+    entry: IndexLookup,
+    local: readonly Key[] = this.#env.indexes.holdersOf(this.#admitted.rowId.partition, entry) ??
+      [],
+  ): ReadonlySet<Key> {
     return new Set([...this.#entry(entry).open.holders, ...local]);
   }
 
   /** Tells the other open writes that this one commits the entry to a key. */
-  addHolder(entry: IndexEntry, key: Key): void {
+  addHolder(entry: IndexLookup, key: Key): void {
     this.#entry(entry).open.holders.add(key);
   }
 
@@ -363,8 +365,9 @@ export class PreparedKeys {
     return false;
   }
 
-  #entry(entry: IndexEntry): PreparedEntry {
-    const id = entryId(this.#admitted.rowId.key, entry);
+  #entry(entry: IndexLookup): PreparedEntry {
+    // The holders of a span are not shared, because those of a busy one would grow without bound.
+    const id = entryId(entry) + (typeof entry.entry === "string" ? "" : this.#admitted.id);
     let prepared = this.#entries?.get(id);
     if (prepared === undefined) {
       prepared = new PreparedEntry(entry, this.#env.openKeys.acquireEntry(id));
@@ -507,7 +510,7 @@ export class PreparedKeys {
   }
 
   #startHoldersRead(now: Instant, prepared: PreparedEntry): void {
-    const part = this.#partOf(now, this.#admitted.rowId.key, false);
+    const part = this.#partOf(now, prepared.entry.key, false);
     const read = new HoldersRead(this.#env, part, prepared.entry, (at, keys) => {
       this.#reads.delete(read);
       if ("kind" in keys) return this.#onReady(at, keys);

@@ -136,7 +136,7 @@ export function needsCoordinator(
   return layout.partitioner.unshardedPartitionOf(key) !== undefined;
 }
 
-function closedBucket(key: Key): Failed {
+export function closedBucket(key: Key): Failed {
   const detail =
     `bucket ${bucketOf(key)} refuses writes while its setting sharded changes; if this persists, ` +
     "the change was interrupted, so set sharded again";

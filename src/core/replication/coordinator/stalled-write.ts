@@ -36,7 +36,7 @@ export class StalledWrite extends CoordinatorOperation {
   onDeadline(now: Instant): void {
     const { env, admitted } = this;
     if (now >= admitted.deadlineAt || this.#cancelWait !== undefined) return this.expire(now);
-    const limit = env.sizeLimits.of(admitted.request.key);
+    const limit = env.sizeLimits.ofWrite(admitted.request);
     if (limit?.mustWait(admitted.request) !== true) return env.restart(now, admitted.id, RUN);
     const { startedAt, deadlineAt } = admitted;
     const giveUpAt = startedAt + (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;

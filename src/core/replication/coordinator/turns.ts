@@ -10,7 +10,7 @@
  */
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { bucketOf, type Key, keyspace, kindOf } from "../../model/ring/key.ts";
 import { type AtomicCheck, TURN_MS_MAX, type TurnRequest } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { PlanQueues, QueuedPlan } from "./plan-queues.ts";
@@ -96,9 +96,10 @@ export class TurnWait implements DeadlineTarget {
     this.#previous?.expireAt(now);
     const place = (this.#place ??= new QueuedPlan(now - waitedMs, (at) => write.proceed(at)));
     for (const key of [...affected, ...writes]) turns.queues.join(place, key);
-    for (const { key, bounds } of conflicted) {
-      turns.queues.join(place, key);
-      if (bounds !== undefined) turns.prefixes.add(key);
+    for (const check of conflicted) {
+      const prefixes = prefixesOf(check);
+      for (const key of prefixes ?? [check.key]) turns.queues.join(place, key);
+      for (const prefix of prefixes ?? []) turns.prefixes.add(prefix);
     }
     if (place.blockers > 0) {
       const waitMs = Math.min(WAIT_MS_MAX, Math.max(0, write.keys.deadlineAt - now) / 2);
@@ -163,4 +164,11 @@ class GrantedTurn implements DeadlineTarget {
     if (turns.granted.get(this.#id) === this) turns.granted.delete(this.#id);
     turns.leave(now, this.#place);
   }
+}
+
+/** Returns the prefixes of the keys whose writes can fail a check, unless it checks one key. */
+function prefixesOf({ key, bounds, index }: AtomicCheck): readonly Key[] | undefined {
+  if (bounds === undefined && index === undefined) return undefined;
+  if (kindOf(key) === "tuple") return [key];
+  return [keyspace(bucketOf(key), "plain"), keyspace(bucketOf(key), "tuple")] as Key[];
 }

@@ -1,5 +1,5 @@
 /**
- * Enforces the unique indexes of a bucket around another plan.
+ * Enforces the unique indexes of the written buckets around another plan.
  *
  *     prepare the entries of the new values ──▶ prepare the keys that may hold them ──▶ plan
  *                               UNIQUE_VIOLATION ◀── another key holds one ──┘
@@ -11,7 +11,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
-import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
+import type { Catalogue } from "../../model/ring/catalogue.ts";
 import { type JsonObject, objectOf } from "../../base/json-fields.ts";
 import {
   choicesOf,
@@ -23,7 +23,7 @@ import {
 } from "../../model/ring/index-entry.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import { decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
-import type { IndexEntry } from "../../protocol/messages.ts";
+import type { IndexLookup } from "../../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
@@ -32,9 +32,12 @@ import { entryId } from "./open-keys.ts";
 import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
 import type { Reads } from "./prepare.ts";
 
-interface NamedEntry extends IndexEntry {
+interface NamedEntry extends IndexLookup {
   readonly index: string;
+  readonly entry: string;
 }
+
+type WrittenItem = Pick<ClientRequest, "operation" | "key" | "value">;
 
 /** Each entry needs a quorum read. This allows a full batch in a bucket with four indexes. */
 const ENTRIES_MAX = 4_000;
@@ -47,23 +50,30 @@ const TOO_MANY: Failed = failed(
 export class UniquePlan implements Plan {
   readonly plan: Plan;
   readonly isIsolated = true;
-  readonly #indexes: IndexDefinitions;
+  readonly #catalogue: Catalogue;
   /** The entries of the values in the request, by ID. Undefined if there are too many. */
   readonly #entries: ReadonlyMap<string, NamedEntry> | undefined;
 
-  constructor(plan: Plan, request: ClientRequest, indexes: IndexDefinitions) {
+  /** Returns the plan itself if the request writes no bucket with a unique index. */
+  static around(plan: Plan, request: ClientRequest, catalogue: Catalogue): Plan {
+    if (!catalogue.hasIndexes) return plan;
+    const items: readonly WrittenItem[] =
+      request.operation === "batch" ? (decodeAtomicBatch(request.value)?.items ?? []) : [request];
+    const indexed = items.filter(({ key }) => catalogue.uniqueIndexesOf(key) !== undefined);
+    return indexed.length === 0 ? plan : new UniquePlan(plan, indexed, catalogue);
+  }
+
+  constructor(plan: Plan, items: readonly WrittenItem[], catalogue: Catalogue) {
     this.plan = plan;
-    this.#indexes = indexes;
+    this.#catalogue = catalogue;
     const entries = new Map<string, NamedEntry>();
-    const items =
-      request.operation === "batch" ? decodeAtomicBatch(request.value)?.items : [request];
-    const fits = (items ?? []).every(({ operation, key, value }) => {
+    const fits = items.every(({ operation, key, value }) => {
       const objects = plainValuesOf(operation, value).map(objectOf);
       const some = this.#entriesOf(
         key,
         objects.filter((one) => one !== undefined),
       );
-      for (const entry of some ?? []) entries.set(entryId(key, entry), entry);
+      for (const entry of some ?? []) entries.set(entryId(entry), entry);
       return some !== undefined && entries.size <= ENTRIES_MAX;
     });
     this.#entries = fits ? entries : undefined;
@@ -75,7 +85,8 @@ export class UniquePlan implements Plan {
     if (entries.length === 0) return reads;
     const keys = new Set([...reads.keys, ...this.plan.writes(write)]);
     for (const entry of entries) for (const key of write.keys.holders(entry)) keys.add(key);
-    return { ...reads, keys: [...keys], entries, needsQuorum: true };
+    const lookups = [...(reads.entries ?? []), ...entries];
+    return { ...reads, keys: [...keys], entries: lookups, needsQuorum: true };
   }
 
   writes(write: PlannedWrite): readonly Key[] {
@@ -96,7 +107,7 @@ export class UniquePlan implements Plan {
       const entries = kindOf(key) === "chunk" ? [] : this.#entriesOf(key, objectsOf(delta));
       if (entries === undefined) return TOO_MANY;
       for (const entry of entries) {
-        const id = entryId(key, entry);
+        const id = entryId(entry);
         if (this.#entries!.has(id)) {
           if ((claims.get(id)?.[0] ?? key) !== key) return violation(entry);
           claims.set(id, [key, entry]);
@@ -124,11 +135,11 @@ export class UniquePlan implements Plan {
 
   #entriesOf(key: Key, objects: readonly JsonObject[]): readonly NamedEntry[] | undefined {
     const named: NamedEntry[] = [];
-    for (const [index, { paths }] of Object.entries(this.#indexes)) {
+    for (const [index, { paths }] of Object.entries(this.#catalogue.uniqueIndexesOf(key) ?? {})) {
       for (const object of objects) {
         const entries = uniqueEntriesOf(choicesOf(key, object, paths));
         if (!entries?.every(({ length }) => length <= UNIQUE_ENTRY_BYTES_MAX)) return undefined;
-        for (const entry of entries) named.push({ index, paths, entry });
+        for (const entry of entries) named.push({ key, index, paths, entry });
       }
     }
     return named;
@@ -147,7 +158,7 @@ function holds(
   { env, admitted, keys }: PlannedWrite,
   key: Key,
   delta: CausalRecord | undefined,
-  { paths, entry }: IndexEntry,
+  { paths, entry }: NamedEntry,
 ): boolean | typeof DAMAGED {
   const row = keys.row(key);
   if (row === DAMAGED) return DAMAGED;

@@ -31,7 +31,7 @@ import type { NodeConfig } from "../../protocol/config.ts";
 import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { COMPLETE, type IndexQuery, type IndexResult } from "../../protocol/index-page.ts";
-import type { IndexEntry, RowDelta } from "../../protocol/messages.ts";
+import type { IndexLookup, RowDelta } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import {
   DAMAGED,
@@ -76,6 +76,8 @@ type Work = number | "full" | "idle";
 const UNINDEXED_KEYS_MAX = 256;
 /** The coordinator reads each possible holder of a unique entry. */
 const HOLDERS_MAX = 256;
+/** A transaction checks each page by itself, so this allows for much growth since its read. */
+const CHECKED_POSITIONS_MAX = 8_192;
 const RETRY_MS = 1_000;
 const NO_OBJECTS: RowObjects = [];
 
@@ -177,19 +179,26 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     return lacking;
   }
 
-  /** Returns the keys that may have a unique entry, or undefined if this member cannot tell. */
-  holdersOf(partition: number, bucket: string, { paths, entry }: IndexEntry): Key[] | undefined {
+  /** Returns the keys that may match a lookup, or undefined if this member cannot tell. */
+  holdersOf(partition: number, lookup: IndexLookup): Key[] | undefined {
+    const { paths, entry } = lookup;
+    const bucket = bucketOf(lookup.key);
     const { rows, layout, hasLostKeys } = this.#deps;
     const index = this.#find(bucket, paths);
     if (index === undefined || partition >= index.nextPartition) return undefined;
-    const bounds = positionBounds({ from: entry, to: entry + AFTER_ALL });
-    const positions = index.positions(rows, bounds, false, 2 ** 20);
+    const isUnique = typeof entry === "string";
+    const bounds = isUnique ? positionBounds({ from: entry, to: entry + AFTER_ALL }) : entry;
+    const limit = isUnique ? 2 ** 20 : CHECKED_POSITIONS_MAX;
+    const positions = index.positions(rows, bounds, false, limit);
+    if (!isUnique && positions.length >= limit) return undefined;
     const unindexed = this.#unindexedKeys(index);
     if (unindexed.length > UNINDEXED_KEYS_MAX || hasLostKeys(partition)) return undefined;
     const isLocal = (key: Key): boolean => layout().partitioner.of(key) === partition;
     const keys = positions.map((position) => keyAt(bucket, position)).filter(isLocal);
     const holders =
-      keys.length > HOLDERS_MAX ? this.#latestHolders(partition, keys, { paths, entry }) : keys;
+      isUnique && keys.length > HOLDERS_MAX
+        ? this.#latestHolders(partition, keys, paths, entry)
+        : keys;
     return holders && [...holders, ...unindexed.filter(isLocal)];
   }
 
@@ -197,7 +206,12 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
    * Chooses among keys whose entries are equal only once cut, or whose rows have expired and wait
    * for tombstone GC. If a key that is left out has not expired, then none of the chosen ones has.
    */
-  #latestHolders(partition: number, keys: Key[], { paths, entry }: IndexEntry): Key[] | undefined {
+  #latestHolders(
+    partition: number,
+    keys: Key[],
+    paths: readonly string[],
+    entry: string,
+  ): Key[] | undefined {
     const holders: { readonly key: Key; readonly untilMs: number }[] = [];
     for (const key of keys) {
       const row = this.#deps.rows.get(partition, key);

@@ -1,0 +1,51 @@
+/**
+ * Finds the calls that the callback of a transaction makes without `tx`. Such a read would not be
+ * checked, and such a write would take effect in every run of the callback.
+ */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { GrammeError } from "./gramme-error.ts";
+
+interface RunningCallback {
+  hasEnded: boolean;
+  readonly onRefused: (error: GrammeError) => void;
+}
+
+const current = new AsyncLocalStorage<RunningCallback | undefined>();
+let runningCount = 0;
+
+/** Runs a callback, and refuses the calls that it starts until it has ended. */
+export async function runCallback<Result>(
+  callback: () => Result | PromiseLike<Result>,
+  onRefused: RunningCallback["onRefused"],
+): Promise<Result> {
+  const running = { hasEnded: false, onRefused };
+  runningCount++;
+  try {
+    return await current.run(running, callback);
+  } finally {
+    running.hasEnded = true;
+    // Before Node.js 24, the tracking slows down every promise of the process.
+    if (--runningCount === 0) current.disable();
+  }
+}
+
+/** Runs code whose calls are allowed, although a callback may have started it. */
+export function outsideCallback<Result>(run: () => Result): Result {
+  return isInCallback() ? current.run(undefined, run) : run();
+}
+
+export function isInCallback(): boolean {
+  return runningCount > 0 && current.getStore()?.hasEnded === false;
+}
+
+/** Throws inside a callback. Its transaction then fails, even if the callback catches the error. */
+export function refuseInCallback(bucket: string): void {
+  if (!isInCallback()) return;
+  const problem = `the callback of a transaction used bucket ${bucket} without tx`;
+  const hint =
+    "Use tx.in(bucket) or tx.in(index). For a call that is not part of the transaction, and may " +
+    "run more than once, use tx.outside(() => …)";
+  const error = new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  current.getStore()!.onRefused(error);
+  throw error;
+}
