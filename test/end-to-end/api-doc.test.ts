@@ -95,6 +95,30 @@ test("transactions", () =>
     assert.deepEqual(await shop.valueList("{shop}:active").values(), ["resize"]);
   }));
 
+test("transactions over several buckets", () =>
+  withStore(async (db) => {
+    const places = db.bucket<{ user: string }>("places");
+    const tickets = db.bucket<{ place: number; user: string }>("tickets");
+    for (const bucket of [places, tickets]) await bucket.configure({ mode: "linearizable" });
+    const { byUser } = await tickets.configureIndexes({
+      byUser: { paths: ["@partitionKey", "user"] },
+    });
+
+    await db.transaction(async (tx) => {
+      if (await tx.in(places).has(["hamlet", 17])) throw new Error("taken");
+      if ((await tx.in(byUser).count({ prefix: ["hamlet", "ada"] })) >= 2)
+        throw new Error("too many");
+      tx.in(places).put(["hamlet", 17], { user: "ada" });
+      tx.in(tickets).put(["hamlet", "t1"], { place: 17, user: "ada" });
+    });
+    assert.equal(await byUser.count(), 1);
+
+    for (const name of ["members", "loans"]) {
+      await db.bucket(name).configure({ mode: "linearizable", sharded: false, group: "library" });
+    }
+    assert.equal(db.bucket("loans").settings().group, "library");
+  }));
+
 test("open a directory", async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-doc-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));

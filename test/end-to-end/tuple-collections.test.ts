@@ -76,8 +76,8 @@ for (const [name, settings] of Object.entries({
       tx.counter(["ada", "orders"]).add();
       const entries = await tx.range({ prefix: ["ada"] }).toArray();
       // The first run has read the cart. No run has read the set.
-      if (++runs === 1) await bucket.fieldMap(["ada", "cart"]).set("ink", 1);
-      await bucket.memberSet(["ada", "seen"]).add(`run ${runs}`);
+      if (++runs === 1) await tx.outside(() => bucket.fieldMap(["ada", "cart"]).set("ink", 1));
+      await tx.outside(() => bucket.memberSet(["ada", "seen"]).add(`run ${runs}`));
       return entries;
     });
     assert.equal(runs, 2);

@@ -110,7 +110,8 @@ test("unsharded: clients that declare a bucket at the same time all succeed", as
 
 test("unsharded: a restore declares the setting before it writes the keys", async () => {
   const backup = join(dir, "backup");
-  await dev.json(["bucket", "set", "saved", "--sharded", "false", "--max-keys", "100"]);
+  const placement = ["--sharded", "false", "--group", "main"];
+  await dev.json(["bucket", "set", "saved", ...placement, "--max-keys", "100"]);
   await using db = await connect(dev.addresses);
   await fill(db.bucket("saved"));
   await dev.json(["backup", backup, "--bucket", "saved"]);
@@ -118,7 +119,11 @@ test("unsharded: a restore declares the setting before it writes the keys", asyn
   try {
     await other.json(["restore", backup]);
     await using restored = await connect(other.addresses);
-    assert.deepEqual(restored.bucket("saved").settings(), { sharded: false, maxKeys: 100 });
+    assert.deepEqual(restored.bucket("saved").settings(), {
+      sharded: false,
+      group: "main",
+      maxKeys: 100,
+    });
     for (const key of KEYS) assert.equal(await restored.bucket("saved").get(key), key);
   } finally {
     await other.stop();

@@ -201,7 +201,7 @@ export class TransactionAttempt {
       const version = stored
         .filter(({ position }) => end === undefined || page.compare(position, end) <= 0)
         .map((match) => parseVersion(match.stored.version))
-        .reduce(addVersions, ABSENT_VERSION);
+        .reduce((sum, each) => addVersions(sum, each), ABSENT_VERSION);
       const key = partitionOf ?? keyOf(bucket, name);
       this.#addCheck({ key, index: page.spanUpTo(end), version });
       return { page, matches: matches.slice(0, needed), next: end };

@@ -69,10 +69,9 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
 
   const { host } = await startStandaloneNode();
   try {
-    const db = new Buckets(
-      new AuthorizedBackend(host, new TokenAccess(file, token, { client: LOCAL_CLIENT })),
-      () => [],
-    );
+    const access = new TokenAccess(file, token, { client: LOCAL_CLIENT });
+    const backend = new AuthorizedBackend(host, access);
+    const db = new Buckets(backend, () => []);
     const carts = db.bucket("carts");
     await carts.put("user:7", ["book"]);
     assert.deepEqual(await carts.get("user:7"), ["book"]);
@@ -85,6 +84,15 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
     await assert.rejects(carts.atomicBatch([own, { ...own, key: "other{7}" }]), isForbidden);
     assert.equal(await carts.transaction((tx) => tx.memberSet("other").size()), 0);
     const logs = db.bucket("logs");
+    const other = new Buckets(backend, () => []);
+    const [first, second] = ["logs", "locks"].map((name) => {
+      return other.bucket(name, undefined, { mode: "linearizable" });
+    });
+    const both = first!.transaction((tx) => {
+      tx.put("both", 1);
+      tx.in(second!).put("both", 1);
+    });
+    await assert.rejects(both, isForbidden);
     await logs.put("k", "secret");
     await assert.rejects(logs.put("k", "guess", { ifAbsent: true }), isForbidden);
 

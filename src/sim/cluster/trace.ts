@@ -81,7 +81,7 @@ export function messageDigest(message: Message): number {
     case "range-read":
       return mix(mix(mix(34, message.id), textDigest(message.key)), message.digestLow);
     case "index-read":
-      return mix(mix(96, message.id), textDigest(message.entry));
+      return mix(mix(96, message.id), textDigest(JSON.stringify(message.entry)));
     case "digest-match":
       return mix(6, message.id);
     case "request-batch":
