@@ -20,7 +20,7 @@
  *
  * `restored-states`, for the state that a backup restores at some moments after its scan:
  *
- *     batches   it has all puts of a batch or none
+ *     batches   it has all puts of a batch or none, also if they are in two buckets
  *     moment    it has the puts that were acknowledged before, and none that began later; a
  *               linearizable put counts once it is in the rows of a second node
  */
@@ -41,6 +41,8 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { CheckerFactory, RunView } from "../cluster/checker.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { writesOf } from "../cluster/commands.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { ArchiveRecord, FeedRecord } from "../cluster/journal-history.ts";
 import type { Observer } from "../cluster/observer.ts";
@@ -323,9 +325,12 @@ class RestoreChecker extends BaseChecker {
       }
       // A cut right after an entry is the most likely to separate it from its causes.
       const state = baseState(archive);
+      const transactions = this.#transactionsSince(archive.openedAt);
       for (const { time, rows } of entries.toSorted((left, right) => left.time - right.time)) {
         for (const row of rows) merge(state, row);
-        if (time >= first.time) this.#checkBatches(archive, state, rows, time);
+        if (time < first.time) continue;
+        this.#checkBatches(archive, state, rows, time);
+        this.#checkTransactions(transactions, state, time);
       }
     }
   }
@@ -373,7 +378,33 @@ class RestoreChecker extends BaseChecker {
     }
   }
 
-  /** Whether the state has the put's value, or one that has replaced it. */
+  /** Returns the puts of each batch that writes two buckets. */
+  #transactionsSince(since: number): readonly (readonly HistoryEntry[])[] {
+    return this.run.commandHistory.flatMap((entry) => {
+      const { call } = entry;
+      const puts = writesOf(entry).flatMap(([write]) => {
+        if (write.kind !== "put") return [];
+        return { ...call, key: keyIn(call.mode, write.key), value: write.value };
+      });
+      const buckets = new Set(puts.map(({ key }) => bucketOf(key)));
+      return buckets.size > 1 && call.invokedAt > since ? [puts] : [];
+    });
+  }
+
+  #checkTransactions(all: readonly (readonly HistoryEntry[])[], state: State, time: number): void {
+    for (const puts of all) {
+      const live = puts.find((put) => {
+        const dots = valueDots(state.get(put.key) ?? EMPTY_RECORD);
+        return dots.some((dot) => valueName(put.key, dot) === putName(put));
+      });
+      if (live === undefined) continue;
+      this.checked++;
+      const missing = puts.find((put) => !this.#has(state, put));
+      if (missing === undefined) continue;
+      this.violations.push(`the state at ${time} has ${putName(live)} without ${putName(missing)}`);
+    }
+  }
+
   /** Reads can repair the rows of a failed batch one by one, before a crash erases its entry. */
   #wasLostInCrash({ entries }: ArchiveRecord, put: HistoryEntry, other: HistoryEntry): boolean {
     if (put.status === "ok" || !this.#evidence.hasRestarts) return false;
@@ -385,6 +416,7 @@ class RestoreChecker extends BaseChecker {
     });
   }
 
+  /** Whether the state has the put's value, or one that has replaced it. */
   #has(state: State, put: HistoryEntry): boolean {
     const { context } = state.get(put.key) ?? EMPTY_RECORD;
     return (this.#evidence.dots.get(putName(put)) ?? []).some((dot) =>

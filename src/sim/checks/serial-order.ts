@@ -10,6 +10,7 @@ import {
   type Command,
   type CommandEntry,
   covers,
+  isInRange,
   type KeyCommand,
   type Period,
   QUEUE,
@@ -166,16 +167,19 @@ function mayExpireAtOnce(command: KeyCommand, { toMs }: Period): boolean {
 
 function explainsPage(
   { values }: SingleServer,
-  { key: prefix, reverse, limit }: Command & { kind: "range" },
+  range: Command & { kind: "range" },
   { parts = [], lastKey }: Reply,
   isKnown: (key: string) => boolean,
 ): boolean {
+  const { key: prefix, reverse, limit } = range;
   const keys = [...values.keys()]
     .filter((key) => covers(prefix, key) && isKnown(key))
     .filter((key) => lastKey === undefined || (reverse ? key >= lastKey : key <= lastKey))
     .toSorted();
   const expected = (reverse ? keys.toReversed() : keys).flatMap((key) => {
-    return values.get(key)!.parts.map(([, text]) => [key, text]);
+    return values
+      .get(key)!
+      .parts.flatMap(([, text]) => (isInRange(range, text) ? [[key, text]] : []));
   });
   const seen = parts.filter(([key]) => isKnown(key));
   return seen.length <= limit && JSON.stringify(seen) === JSON.stringify(expected);

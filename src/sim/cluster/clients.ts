@@ -50,6 +50,7 @@ import {
   unavailable,
 } from "../../core/retry/call-outcome.ts";
 import { type ClientState, ClientOperation, type UpdateRequest } from "./client-operation.ts";
+import { isCommandKey, SECOND_BUCKET } from "./commands.ts";
 import { type OperationStatus, RecordedEntry } from "./history.ts";
 import type { Recorder } from "./recorder.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -111,8 +112,9 @@ interface PendingRequest {
 
 /** Returns the key with this name in the bucket for this mode. A JSON array names a tuple key. */
 export function keyIn(mode: BucketMode, text: string): Key {
-  if (text.startsWith("[")) return tupleKeyOf(mode, JSON.parse(text) as Tuple);
-  return keyOf(mode, toBinary(text));
+  if (!text.startsWith("[")) return keyOf(mode, toBinary(text));
+  const isSecond = isCommandKey(text) && text.includes(SECOND_BUCKET);
+  return tupleKeyOf(isSecond ? SECOND_BUCKET : mode, JSON.parse(text) as Tuple);
 }
 
 /** A client gives up this long after the node's own timeout. */

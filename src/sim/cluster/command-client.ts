@@ -8,6 +8,8 @@ import { partPath } from "../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
+import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
+import { AFTER_ALL, encodeEntry, type IndexSpan } from "../../core/model/ring/index-entry.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   type AtomicItem,
@@ -25,6 +27,7 @@ import {
   ANY_TIME,
   type Command,
   type CommandEntry,
+  isInRange,
   type Mutation,
   type NamedValue,
   type Period,
@@ -141,12 +144,15 @@ export class CommandClient {
     return this.#sim.nodes.map((node) => this.#sim.node(node).clockMs);
   }
 
-  #remember(name: string, { kind }: Command, outcome: CallOutcome): void {
+  #remember(name: string, command: Command, outcome: CallOutcome): void {
     const key = this.keyOf(name);
-    if (outcome.kind === "result" && kind === "range") {
-      const { entries } = decodeRangeResult(outcome.result)!;
-      const version = entries.reduce((sum, each) => addVersions(sum, each.version), ABSENT_VERSION);
-      this.#checks.set(name, { key, version, bounds: { from: "", to: RANGE_END } });
+    if (outcome.kind === "result" && command.kind === "range") {
+      const version = decodeRangeResult(outcome.result)!
+        .entries.filter(({ values }) => isInRange(command, textOf(values[0] ?? EMPTY_BYTES)))
+        .reduce((sum, each) => addVersions(sum, each.version), ABSENT_VERSION);
+      const bounds = { from: "", to: RANGE_END };
+      const checked = command.byIndex ? { index: spanOf(name) } : { bounds };
+      this.#checks.set(name, { key, version, ...checked });
     } else if (outcome.kind === "result") {
       this.#checks.set(name, { key, version: decodePreviewResult(outcome.result)!.version });
     } else {
@@ -252,14 +258,16 @@ export class CommandClient {
       const outcomes = outcomesOf(outcome.result);
       return { replies: outcomes.map((each, at) => this.#replyOf(command.commands[at]!, each)) };
     }
-    return this.#pageOf(this.keyOf(command.key), outcome);
+    return this.#pageOf(command as Command & { kind: "range" }, outcome);
   }
 
-  #pageOf(prefix: Key, outcome: ResultOutcome): Reply {
+  #pageOf(range: Command & { kind: "range" }, outcome: ResultOutcome): Reply {
+    const prefix = this.keyOf(range.key);
     const { entries, next } = decodeRangeResult(outcome.result)!;
     const nameOf = (suffix: string): string => this.#names.get(prefix + suffix)!;
     const parts = entries.flatMap(({ suffix, values }) => {
-      return values.map((value): NamedValue => [nameOf(suffix), textOf(value)]);
+      const texts = values.map(textOf).filter((text) => isInRange(range, text));
+      return texts.map((text): NamedValue => [nameOf(suffix), text]);
     });
     return next === undefined ? { parts } : { parts, lastKey: nameOf(next) };
   }
@@ -269,6 +277,13 @@ export class CommandClient {
 function namedValuesOf({ parts, summary }: Answer, isOrdered: boolean): readonly NamedValue[] {
   const sorted = isOrdered ? parts : parts.toSorted(([one], [other]) => (one < other ? -1 : 1));
   return sorted.map(([name, value]) => [summary.dataType === "list" ? "" : name, textOf(value)]);
+}
+
+/** Selects the JSON objects whose keys start with a tuple of one part. */
+function spanOf(prefix: string): IndexSpan {
+  const from = encodeEntry(JSON.parse(prefix) as [string]);
+  const entries = { from, to: from + AFTER_ALL };
+  return { paths: [PARTITION_KEY_PATH, "rank"], reverse: false, entries, positions: entries };
 }
 
 function textOf(value: Uint8Array): string {

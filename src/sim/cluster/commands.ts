@@ -12,6 +12,8 @@ export type ValueType = (typeof VALUE_TYPES)[number];
 
 /** In a run, this is in the name of every key that may hold more than plain values. */
 export const COMMAND_KEY_MARK = "cmd~";
+/** A tuple with this in its name is a key of the bucket with this name. */
+export const SECOND_BUCKET = "second";
 /** The names of the two keys in a group that record its scripts end with these. */
 export const COUNTER = "counter";
 export const LOG = "log";
@@ -112,6 +114,8 @@ export type Command =
       readonly key: string;
       readonly reverse: boolean;
       readonly limit: number;
+      /** Keeps only the JSON objects. A batch checks this read as the query of an index. */
+      readonly byIndex?: true;
     };
 
 /** The elements of a list or a stream have no names. */
@@ -177,9 +181,9 @@ export function isCommandKey(key: string): boolean {
   return key.includes(COMMAND_KEY_MARK);
 }
 
-/** Names the bucket, and the hash tag or first part that all keys of the command share. */
+/** Names the mode, and the hash tag or first part that all keys of the command share. */
 export function groupOf({ command, call }: CommandEntry): string {
-  return `${call.mode} ${/^(\{.*?\}|\["[^"]*")/.exec(keysOf(command)[0]!)?.[0] ?? ""}`;
+  return `${call.mode} ${/^(?:\{|\[")([^"}]*)/.exec(keysOf(command)[0]!)?.[1] ?? ""}`;
 }
 
 /** Whether `name` is the key, or a tuple of one part with which the key starts. */
@@ -248,4 +252,9 @@ export function selectorOf(command: Query | Mutation): PartSelection | undefined
 export function readAll(key: string): Query {
   const range = { by: "rank", start: 0, stop: -1 } as const;
   return { kind: "query", key, type: undefined, names: [""], select: { kind: "range", range } };
+}
+
+/** Whether the reply of a range includes this value. */
+export function isInRange({ byIndex }: Command & { kind: "range" }, text: string): boolean {
+  return byIndex !== true || text.startsWith("{");
 }

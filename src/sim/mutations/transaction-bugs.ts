@@ -6,7 +6,13 @@ import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "../../core/replication/coordinator/batch-plan.ts";
 import { PreparedRange } from "../../core/replication/coordinator/prepared-range.ts";
-import { withCommands } from "../runner/command-run.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
+import { IndexChecks } from "../../core/replication/coordinator/index-checks.ts";
+import { Journals } from "../../core/replication/journal/journals.ts";
+import { SECOND_BUCKET } from "../cluster/commands.ts";
+import { withCommands, withLinearizable, withSecondBucket } from "../runner/command-run.ts";
+import { withJournal } from "../runner/journal-run.ts";
+import type { RunOptions } from "../runner/swarm.ts";
 
 export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -56,4 +62,40 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       provoke: onHealthyCluster,
     },
   ],
+  [
+    "index-check-ignores-pending",
+    {
+      description: "the check of an index query misses the matches that are still in the log",
+      checker: "serializability",
+      apply: () => patchMethod(IndexChecks.prototype, "pendingMatches", () => () => []),
+      provoke: (base) => onTwoBuckets(withLinearizable(onHealthyCluster(base))),
+    },
+  ],
+  [
+    "journal-splits-buckets",
+    {
+      description: "a transaction has one journal entry for each of its buckets",
+      checker: "restored-states",
+      apply: () =>
+        patchMethod(Journals.prototype, "append", (original) => {
+          return function (this: Journals, write, canUseReserve) {
+            return [true, false].every((isSecond) => {
+              const rows = write.rows.filter(({ key }) => {
+                return (bucketOf(key) === SECOND_BUCKET) === isSecond;
+              });
+              return rows.length === 0 || original.call(this, { ...write, rows }, canUseReserve);
+            });
+          };
+        }),
+      provoke: (base) => onTwoBuckets(withJournal(withLinearizable(onHealthyCluster(base)))),
+    },
+  ],
 ]);
+
+function onTwoBuckets(run: RunOptions): RunOptions {
+  return withCommands(withSecondBucket(run), {
+    teams: [4, 4],
+    thinkMsMean: 50,
+    shapes: ["buckets"],
+  });
+}

@@ -121,7 +121,9 @@ export class CommandGenerator {
     if (draw < gets + puts + deletes) return { kind: "delete", key };
     if (draw < gets + puts + deletes + batches) return this.#drawBatch(target, checkable);
     const limit = random.pick([1, 2, 100, 100]);
-    return { kind: "range", key: this.#group.prefix, reverse: random.chance(0.5), limit };
+    const { prefix, hasIndex } = this.#group;
+    const range = { kind: "range", key: prefix, reverse: random.chance(0.5), limit } as const;
+    return hasIndex === true && random.chance(0.7) ? { ...range, byIndex: true } : range;
   }
 
   #increment(): Mutation {

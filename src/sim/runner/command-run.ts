@@ -1,5 +1,7 @@
 /** The options of runs with commands (`workload.ts`): their buckets and their faults. */
 import { Random } from "../../core/base/random.ts";
+import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
+import { SECOND_BUCKET } from "../cluster/commands.ts";
 import { RELIABLE_NETWORK } from "../cluster/network.ts";
 import type { CommandOptions } from "./workload-options.ts";
 import { NO_FAULTS, OUTAGE_KINDS } from "./nemesis.ts";
@@ -83,6 +85,29 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
   const mayLoseData = Math.min(nodes, replicas) >= 3 && drawn.nemesis.dataLossNodes > 0;
   const losses = { dataLossNodes: mayLoseData ? nodes : 0, oneLossAtATime: true };
   return { ...run, nemesis: { ...run.nemesis, ...losses, diskSwaps: undefined } };
+}
+
+/**
+ * Adds transactions over two buckets to a linearizable run. Apply this last, because the second
+ * bucket takes its placement and its journal from the first.
+ */
+export function withSecondBucket(drawn: RunOptions): RunOptions {
+  const { simulation, commands } = drawn;
+  const first = simulation.buckets?.["linearizable"];
+  const placement = first?.sharded === false && { sharded: false, group: "both" };
+  const second = {
+    mode: "linearizable",
+    indexes: { byRank: { paths: [PARTITION_KEY_PATH, "rank"] } },
+    ...placement,
+    ...(first?.journal && { journal: first.journal }),
+  } as const;
+  const buckets = {
+    ...simulation.buckets,
+    ...(placement && { linearizable: { ...first, ...placement } }),
+    [SECOND_BUCKET]: second,
+  };
+  const shapes = [...commands!.shapes, "buckets", "buckets", "buckets"] as const;
+  return withCommands({ ...drawn, simulation: { ...simulation, buckets } }, { shapes });
 }
 
 /**

@@ -8,7 +8,13 @@ import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { keyIn } from "../cluster/clients.ts";
-import { COMMAND_KEY_MARK, QUEUE, VALUE_TYPES, type ValueType } from "../cluster/commands.ts";
+import {
+  COMMAND_KEY_MARK,
+  QUEUE,
+  SECOND_BUCKET,
+  VALUE_TYPES,
+  type ValueType,
+} from "../cluster/commands.ts";
 import { documentText } from "../cluster/index-history.ts";
 import type { GroupShape, WorkloadOptions } from "./workload-options.ts";
 
@@ -41,6 +47,8 @@ export interface KeyGroup {
   /** The list on which workers block. */
   readonly queue?: WorkloadKey;
   readonly hasScripts?: boolean;
+  /** Whether an index has the keys of its range. */
+  readonly hasIndex?: boolean;
   readonly mixesTypes?: boolean;
   /** Whether mutations change TTLs. */
   readonly hasTtls?: boolean;
@@ -98,6 +106,7 @@ interface GroupOptions {
 
 export function drawGroup(random: Random, options: GroupOptions): KeyGroup {
   const { number, mode, shape, hasTtls, hasDocuments, hasQueue } = options;
+  if (shape === "buckets") return groupOfTwoBuckets(random, options);
   const name = `${COMMAND_KEY_MARK}${number}`;
   const prefix = shape === "slot" ? `{${name}}` : `["${name}"]`;
   const keys = LETTERS.map((letter, at) => {
@@ -120,6 +129,23 @@ export function drawGroup(random: Random, options: GroupOptions): KeyGroup {
       const text = drawValue(random, ++texts);
       if (!hasDocuments || random.chance(0.2)) return text;
       return documentText(`${name}.${text}`, random.integer(1_000), isPut ? name : undefined);
+    },
+  };
+}
+
+function groupOfTwoBuckets(random: Random, { number, mode, hasTtls }: GroupOptions): KeyGroup {
+  const name = `${COMMAND_KEY_MARK}${number}-${SECOND_BUCKET}`;
+  const tuples = LETTERS.map((letter) => JSON.stringify([name, letter]));
+  let texts = 0;
+  return {
+    prefix: JSON.stringify([name]),
+    keys: [...tuples, `{${name}}x`, `{${name}}y`].map((key) => typedKey(mode, key, "text")),
+    weights: TUPLE_WEIGHTS,
+    hasIndex: true,
+    drawTtl: () => (hasTtls && random.chance(0.3) ? random.pick(TTLS_MS) : 0),
+    drawText: () => {
+      const text = `${name}.${++texts}`;
+      return random.chance(0.6) ? text : documentText(text, random.integer(1_000), undefined);
     },
   };
 }

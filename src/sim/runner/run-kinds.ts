@@ -9,6 +9,7 @@ import {
   withBlocking,
   withCommands,
   withLinearizable,
+  withSecondBucket,
   withSingleFaults,
   withOutagesInMode,
   withPlannedOperations,
@@ -130,7 +131,8 @@ export function drawRunOf(
   draw: (seed: number) => RunOptions = drawRun,
 ): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
-  return ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
+  const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
+  return kinds.includes("linearizable") ? withSecondBucket(run) : run;
 }
 
 /** Draws the kinds of a mixed run. */

@@ -45,8 +45,11 @@ export interface WorkloadOptions {
   readonly skipped: readonly number[];
 }
 
-/** Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. */
-export type GroupShape = "slot" | "tuples" | "nested";
+/**
+ * Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. `buckets`
+ * has plain keys in one bucket, and indexed tuples in a second one.
+ */
+export type GroupShape = "slot" | "tuples" | "nested" | "buckets";
 
 /** The teams of clients that send commands of every kind. */
 export interface CommandOptions {
