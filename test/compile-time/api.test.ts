@@ -305,3 +305,18 @@ test("an error narrows by its code", () => {
     GrammeError.is(error, "QUORUM");
   });
 });
+
+test("tx.in has the types of its bucket or index", async () => {
+  await using db = await open({ memory: true });
+  const seats = db.bucket("seats", json<{ user: string }>()).withKeys<[string, number]>();
+  await seats.configure({ mode: "linearizable", sharded: false });
+  const { byUser } = await seats.configureIndexes({ byUser: { paths: ["user"] } });
+  await db.transaction(async (tx) => {
+    expectTypeOf((await tx.in(seats).get(["show", 1]))?.user).toEqualTypeOf<string | undefined>();
+    expectTypeOf((await tx.in(byUser).find(["ada"]))?.key[1]).toEqualTypeOf<number | undefined>();
+    // @ts-expect-error The user is a string.
+    tx.in(seats).put(["show", 1], { user: 7 });
+    // @ts-expect-error The index has strings.
+    await tx.in(byUser).find([7]);
+  });
+});
