@@ -54,6 +54,7 @@ export type {
   Change,
   ChangedMember,
   ChangeOfKey,
+  ChangePosition,
   MembersChange,
   DeleteChange,
   Gap,

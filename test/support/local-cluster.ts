@@ -21,6 +21,8 @@ import { recordSettings } from "./usage.ts";
 export interface LocalClusterOptions {
   readonly count?: number;
   readonly proxied?: boolean;
+  /** Gives each node a data directory in this folder. */
+  readonly dataRoot?: string;
   readonly settings?: Partial<NodeSettings>;
 }
 
@@ -56,6 +58,7 @@ export class LocalCluster {
         ...address,
         peers,
         limits: { ...QUICK_LIMITS, ...limits },
+        ...(options.dataRoot !== undefined && { dataDir: `${options.dataRoot}/${peer.id}` }),
         ...others,
       });
       cluster.events.push([]);

@@ -1,12 +1,13 @@
 /**
  * Reads the changes of a bucket from the journals.
  *
- *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ codec ─▶ consumer
+ *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ DeliveredStates ─▶ codec
  *
  * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
 import { ChangeFilter } from "../../core/feed/change-filter.ts";
+import { DeliveredStates } from "../../core/feed/delivered-states.ts";
 import { type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
 import { readsFor, withReads } from "../../core/feed/part-reads.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
@@ -85,10 +86,11 @@ export class ChangeReader<V> {
     try {
       onOpened?.(reader);
       if (cursor.startsWith(SNAPSHOT_MARK)) yield* this.#snapshot(cursor);
-      const filter = new ChangeFilter(reader.start.horizon);
+      const filter = new ChangeFilter(reader.start);
+      const delivered = new DeliveredStates();
       for (;;) {
         this.assertJournaled();
-        yield* this.#filter(reader, await reader.next(), filter);
+        yield* this.#filter(reader, await reader.next(), filter, delivered);
       }
     } finally {
       reader.close();
@@ -127,12 +129,14 @@ export class ChangeReader<V> {
     reader: JournalReader,
     batch: JournalBatch,
     filter: ChangeFilter,
+    delivered: DeliveredStates,
   ): AsyncGenerator<ChangeBatch<V>, void> {
     const { rows, readParts } = this.#source;
-    const before = formatCursor(batch.positionAt(0, filter.horizon));
+    const before = filter.snapshot();
     const waitFor = async function* (key: Key): AsyncGenerator<ChangeBatch<V>, void> {
       const layout = rows.layout();
-      yield { changes: [], cursor: before, waitsFor: layout.owners(layout.partitioner.of(key)) };
+      const cursor = formatCursor(batch.positionAt(0, before()));
+      yield { changes: [], cursor, waitsFor: layout.owners(layout.partitioner.of(key)) };
       await reader.pause(RETRY_MS);
     };
     const steps = filterWrites(batch, filter);
@@ -146,26 +150,33 @@ export class ChangeReader<V> {
       }
       step = steps.next(stored);
     }
-    this.#source.feeds.resize(this.#entry, filter.bytes);
+    const digestBytesMax = this.#source.feeds.resize(this.#entry, filter.bytes);
     const reads = readsFor(step.value);
     for (const read of reads) {
       while (await readParts(read, this.#options.signal).then(() => false, isRetryable)) {
         yield* waitFor(read.key);
       }
     }
-    const changes = withReads(step.value, reads).flatMap((write) => this.#changesOf(write));
-    const cursor = formatCursor(batch.positionAt(Infinity, filter.horizon));
+    const writes = delivered.withoutRepeats(withReads(step.value, reads), digestBytesMax);
+    const changes = writes.flatMap((write) => this.#changesOf(write));
+    const cursor = formatCursor(batch.positionAt(Infinity, filter.state));
     if (batch.hasGap) changes.push({ type: "gap", cursor });
     yield { changes, cursor, waitsFor: batch.waitsFor };
   }
 
-  #changesOf({ changes, isExpiry, position }: FeedWrite): readonly Change<V>[] {
+  #changesOf({ changes, isExpiry, commit, position }: FeedWrite): readonly Change<V>[] {
     return changes.map((change, at, all) => {
       const endsWrite = at === all.length - 1;
       const cursor = (): string => formatCursor(position(endsWrite));
       return toChange(
         change,
-        { endsWrite, isSnapshot: false, isExpiry, cursor },
+        {
+          endsWrite,
+          isSnapshot: false,
+          isExpiry,
+          cursor,
+          position: commit && { ...commit, index: at },
+        },
         this.#source.rules,
       );
     });

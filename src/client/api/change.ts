@@ -12,6 +12,16 @@ import { toUserKey, type UserKey } from "../request/user-key.ts";
 import type { CollectionType } from "./collections/collection-reader.ts";
 import { withValue } from "./listed-entry.ts";
 
+/** The place of a change in the commit order. In a partition, (sequence, index) only rises. */
+export interface ChangePosition {
+  /** The partition of the key. */
+  readonly partition: number;
+  /** The fencing token of the write. Concurrent writes of different keys can share one. */
+  readonly sequence: number;
+  /** Counts the changes with this sequence from 0. It depends on the prefix of the feed. */
+  readonly index: number;
+}
+
 /** The fields of every change of a key. */
 export interface ChangeOfKey<K extends UserKey = UserKey> {
   /** Identifies the write of this key. A change that is delivered again has the same ID. */
@@ -24,6 +34,8 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly endsWrite: boolean;
   /** True for the contents with which a feed with `snapshot` begins. */
   readonly isSnapshot: boolean;
+  /** Set for a write of a linearizable bucket, but not for a snapshot, an expiry or a restore. */
+  readonly position?: ChangePosition | undefined;
 }
 
 /** A key has a new value. A counter has its total. */
@@ -104,7 +116,7 @@ export interface ValueDecoding<V> {
   readonly isLww: boolean;
 }
 
-export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapshot"> {
+export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapshot" | "position"> {
   readonly isExpiry: boolean;
   /** Most cursors are never read, so they are built on demand. */
   readonly cursor: () => string;
@@ -112,7 +124,7 @@ export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapsh
 
 export function toChange<V>(
   change: KeyChange,
-  { endsWrite, isSnapshot, isExpiry, cursor }: ChangeContext,
+  { endsWrite, isSnapshot, isExpiry, position, cursor }: ChangeContext,
   rules: ValueDecoding<V>,
 ): Change<V> {
   const common = {
@@ -121,6 +133,7 @@ export function toChange<V>(
     key: toUserKey(change.key),
     endsWrite,
     isSnapshot,
+    ...(position && { position }),
     get cursor(): string {
       return cursor();
     },

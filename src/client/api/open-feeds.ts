@@ -13,8 +13,11 @@ export interface OpenFeed {
 export interface FeedRegistry {
   /** Throws if the feed may not start. It counts toward the share of `tokenName`. */
   add(feed: OpenFeed, tokenName?: string): void;
-  /** Notes how much the feed remembers. It may end this feed or another one. */
-  resize(feed: OpenFeed, bytes: number): void;
+  /**
+   * Notes the size of the feed's window, which may end this feed or another one. Returns the bytes
+   * that the feed may use for the digests of older changes.
+   */
+  resize(feed: OpenFeed, bytes: number): number;
   delete(feed: OpenFeed): void;
 }
 
@@ -22,6 +25,8 @@ export interface FeedRegistry {
 const FEEDS_MAX = 512;
 /** Each feed remembers its writes of the last seconds, to recognize their copies. */
 const MIB_MAX = 64;
+/** The feeds have equal shares of this for their `DeliveredStates`. */
+const DIGEST_BYTES_MAX = 16 * 2 ** 20;
 
 interface Usage {
   readonly tokenName: string | undefined;
@@ -45,9 +50,9 @@ export class OpenFeeds implements FeedRegistry {
     this.#usage.set(feed, { tokenName, bytes: 0 });
   }
 
-  resize(feed: OpenFeed, bytes: number): void {
+  resize(feed: OpenFeed, bytes: number): number {
     const usage = this.#usage.get(feed);
-    if (usage === undefined) return;
+    if (usage === undefined) return 0;
     this.#bytes += bytes - usage.bytes;
     usage.bytes = bytes;
     while (this.#bytes > MIB_MAX * 2 ** 20) {
@@ -59,6 +64,7 @@ export class OpenFeeds implements FeedRegistry {
         new GrammeError("OVERLOADED", `${problem}, so this one was closed`, { hint }),
       );
     }
+    return DIGEST_BYTES_MAX / Math.max(1, this.#usage.size);
   }
 
   delete(feed: OpenFeed): void {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { stateAt } from "../../core/feed/cursor.ts";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -7,7 +8,7 @@ import type { RowBackend } from "../scan/row-backend.ts";
 import { formatCursor, JournalReader } from "./journal-reader.ts";
 
 test("journal reader: keeps nothing of the waits that have ended", async () => {
-  const cursor = formatCursor({ journal: "b", time: 1, horizon: 1, members: new Map() });
+  const cursor = formatCursor({ journal: "b", time: 1, ...stateAt(1), members: new Map() });
   const reader = await JournalReader.open({} as RowBackend, { journal: "b", leaseMs: 0, cursor });
   const timers: WeakRef<NodeJS.Timeout>[] = [];
   // A mock would keep the timers itself.

@@ -9,7 +9,12 @@
  * A round does not wait for a member whose last read has failed.
  */
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
-import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
+import {
+  decodePosition,
+  encodePosition,
+  type FeedPosition,
+  stateAt,
+} from "../../core/feed/cursor.ts";
 import {
   JournalMerge,
   type MergedEntries,
@@ -121,7 +126,7 @@ export class JournalReader {
       this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;
       if (!hasNews && performance.now() < endsAt) continue;
       const { time } = merge;
-      const cursor = formatCursor(merged.positionAt(Infinity, time));
+      const cursor = formatCursor(merged.positionAt(Infinity, stateAt(time)));
       return { ...merged, time, cursor, aheadUs: this.#aheadUs };
     }
   }

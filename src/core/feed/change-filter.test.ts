@@ -10,6 +10,7 @@ import { markerPath, partPath } from "../model/crdt/data-type.ts";
 import { chunkKeyOf, keyOf } from "../model/ring/key.ts";
 import { type JournalRow, NO_STAMP } from "../replication/journal/entry.ts";
 import { ChangeFilter, type FeedRow } from "./change-filter.ts";
+import { stateAt } from "./cursor.ts";
 
 const [A, B] = [1, 2].map((low) => ({ high: 0, low, epoch: 1 })) as [Actor, Actor];
 
@@ -45,7 +46,7 @@ function pass(
 }
 
 test("filter: the window moves without writes, and a jump of the clock is one step", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const horizons = [1, 2, 3, 4, 5, 6, 7, 7.5, 3_600, 3_601].map((seconds) => {
     filter.advance(seconds * 1e6);
     return filter.horizon / 1e6;
@@ -54,7 +55,7 @@ test("filter: the window moves without writes, and a jump of the clock is one st
 });
 
 test("filter: a transaction arrives whole after a repair of one of its rows", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [first, second] = [recordOf([A], A), recordOf([B], B)];
   const rows = [rowOf("k", first), rowOf("l", second)];
   assert.equal(pass(filter, NO_STAMP, rows.slice(0, 1), first).length, 1);
@@ -63,7 +64,7 @@ test("filter: a transaction arrives whole after a repair of one of its rows", ()
 });
 
 test("filter: an old tombstone does not let a late value outlive a newer tombstone", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const deleted = recordOf([A, B]);
   pass(filter, 1, [rowOf("k", deleted)], deleted);
   pass(filter, NO_STAMP, [rowOf("k", recordOf([{ ...A, epoch: 2 }]))], deleted);
@@ -75,7 +76,7 @@ test("filter: an old tombstone does not let a late value outlive a newer tombsto
 });
 
 test("filter: an old state that is current again does not let a late value stay", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const later = { ...B, epoch: 2 };
   const deleted = recordOf([A, B, later]);
   pass(filter, 1, [rowOf("k", recordOf([A, B, later], later))], deleted);
@@ -85,7 +86,7 @@ test("filter: an old state that is current again does not let a late value stay"
 });
 
 test("filter: a removal arrives even if the first replica never had the member", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [record, member] = [recordOf([A]), partPath("set", "ada")];
   pass(filter, 1, [rowOf("k", record, [])], record);
   const copy = [rowOf("k", record, [member])];
@@ -94,7 +95,7 @@ test("filter: a removal arrives even if the first replica never had the member",
 });
 
 test("filter: an overtaken write arrives even if its first entry has changed nothing", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [value, deleted] = [recordOf([A], A), recordOf([A, B])];
   pass(filter, 1, [rowOf("k", deleted)], deleted);
   assert.equal(pass(filter, 1, [rowOf("k", value, [])], deleted).length, 0);
@@ -102,13 +103,13 @@ test("filter: an overtaken write arrives even if its first entry has changed not
 });
 
 test("filter: a delete that changes nothing does not bring back a stale replica's value", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const row = { ...rowOf("k", recordOf([A], A), []), writeId: { high: 1, low: 1 } };
   assert.deepEqual(pass(filter, 1, [row], recordOf([A, B])), []);
 });
 
 test("filter: a member that a write has only found in its chunk is read from the collection", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const payload = registerPayload({ ms: 1, tick: 0 }, new Uint8Array(1));
   const write = (...actors: readonly Actor[]): boolean => {
     const dots = actors.map((actor, at) => {
@@ -126,7 +127,7 @@ test("filter: a member that a write has only found in its chunk is read from the
 });
 
 test("filter: a late removal from a chunk does not undo a later write to the header", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [cleared, rewritten, member] = [recordOf([A]), recordOf([A, B]), partPath("set", "ada")];
   pass(filter, 1, [rowOf("k", rewritten, [member])], rewritten);
   const chunk = { ...rowOf("k", recordOf([B]), [member]), key: chunkKeyOf(keyOf("b", "k"), "1") };
@@ -140,14 +141,15 @@ test("filter: a write that has not seen the chunks of a collection may be in two
   const marker = { ...B, n: 1, path: markerPath("hash"), kind: MARKER, payload: EMPTY_BYTES };
   const record = new CausalRecord(recordOf([A, B]).context, [member, marker]);
   const needsRead = (...paths: readonly string[]): boolean | undefined => {
-    return pass(new ChangeFilter(0), 1, [rowOf("k", record, paths)], record).at(-1)?.needsRead;
+    return pass(new ChangeFilter(stateAt(0)), 1, [rowOf("k", record, paths)], record).at(-1)
+      ?.needsRead;
   };
   assert.equal(needsRead(member.path, marker.path), false);
   assert.equal(needsRead(member.path), true);
 });
 
 test("filter: after a resume, a late write is followed by the repair that has replaced it", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [first, late, merged] = [recordOf([A], A), recordOf([B], B), recordOf([A, B], A)];
   filter.replay({ time: 10, stamp: 1, origin: "rows", rows: [rowOf("k", first)] });
   filter.replay({ time: 20, stamp: NO_STAMP, origin: "rows", rows: [rowOf("k", merged)] });
@@ -159,7 +161,7 @@ test("filter: after a resume, a late write is followed by the repair that has re
 });
 
 test("filter: a chunk that arrives without the other rows of its write is read", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const member = partPath("set", "ada");
   const header = rowOf("k", recordOf([A]), [member]);
   pass(filter, 1, [header], recordOf([A]));
@@ -176,7 +178,7 @@ test("filter: a chunk that arrives without the other rows of its write is read",
 });
 
 test("filter: a member arrives even if the first replica had it before the write", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const [record, member] = [memberRecord(A), partPath("set", "ada")];
   pass(filter, 1, [rowOf("k", record, [])], record);
   const copy = [rowOf("k", record, [member])];
@@ -185,7 +187,7 @@ test("filter: a member arrives even if the first replica had it before the write
 });
 
 test("filter: a collection is read for one window after an entry that is out of sequence", () => {
-  const filter = new ChangeFilter(0);
+  const filter = new ChangeFilter(stateAt(0));
   const reads = (second: number, chunk: string, stamp: number = second * 1e6): boolean[] => {
     const record = memberRecord({ ...A, low: Number(chunk) });
     const key = chunkKeyOf(keyOf("b", "k"), chunk);
@@ -200,20 +202,4 @@ test("filter: a collection is read for one window after an entry that is out of 
   );
   for (let second = 4; second < 10; second++) filter.advance(second * 1e6);
   assert.deepEqual([reads(10, "4"), reads(10.1, "4")], [[false], []]);
-});
-
-test("filter: a write that a new leader has stamped again stays in the window", () => {
-  const filter = new ChangeFilter(0);
-  const [first, second] = [recordOf([A], A), recordOf([A, B], B)];
-  const count = (time: number, stamp: number, record: CausalRecord): number => {
-    const rows = [rowOf("k", record)];
-    const entry = { time: time * 1e6, stamp: stamp * 1e6, origin: "rows", rows } as const;
-    return filter.filter(entry, new Map([[rows[0]!.key, second]]))!.length;
-  };
-  assert.deepEqual([count(1, 1, first), count(1, 1, second)], [1, 1]);
-  for (const time of [2, 3, 4]) filter.advance(time * 1e6);
-  assert.equal(count(5, 5, first), 0);
-  for (let time = 6; time < 10; time++) filter.advance(time * 1e6);
-  assert.ok(filter.horizon < 5e6);
-  assert.equal(count(9.5, 5, first), 0);
 });

@@ -2,6 +2,10 @@
  * Turns merged journal entries into the row changes that a consumer needs: every write once, and
  * never an old state after a newer one. See docs/internals/journal.md.
  *
+ * The copies of a commit are equal, and the first ones arrive in the order of their log. A commit
+ * is therefore passed on if its sequence is the highest of its partition. The rest of this comment
+ * is about all other entries.
+ *
  * The filter remembers the writes of a recent period, its window. An entry is fresh if its stamp is
  * within the window, because the filter then knows every later write that it has passed on.
  *
@@ -33,8 +37,10 @@ import { hasOnlyValue } from "../model/causality/simple-overwrite.ts";
 import { dataTypeOfPath, hasMarker, isPartPath } from "../model/crdt/data-type.ts";
 import { headerKeyOf, type Key, kindOf } from "../model/ring/key.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
-import type { JournalEntry, JournalRow } from "../replication/journal/entry.ts";
+import type { CommitId, JournalEntry, JournalRow } from "../replication/journal/entry.ts";
 import { changedPaths } from "../replication/journal/written-row.ts";
+import { CommitSequences } from "./commit-sequences.ts";
+import type { FilterState } from "./cursor.ts";
 
 /** The new state of a row, or of some of its paths. */
 export interface FeedRow {
@@ -89,9 +95,24 @@ export class ChangeFilter {
   #window: SeenWrite[] = [];
   #oldest = 0;
   #bytes = 0;
+  readonly #startedAt: number;
+  readonly #commits: CommitSequences;
 
-  constructor(horizon: number) {
+  constructor({ horizon, startedAt, sequences }: FilterState) {
     this.horizon = horizon;
+    this.#startedAt = startedAt;
+    this.#commits = new CommitSequences(sequences);
+  }
+
+  get state(): FilterState {
+    return this.snapshot()();
+  }
+
+  /** Returns a function that builds the present state, however much is filtered until then. */
+  snapshot(): () => FilterState {
+    const [horizon, startedAt] = [this.horizon, this.#startedAt];
+    const sequences = this.#commits.snapshot();
+    return () => ({ horizon, startedAt, sequences: sequences() });
   }
 
   /** The size of the records in the window. */
@@ -101,13 +122,53 @@ export class ChangeFilter {
 
   /** Adds an entry that an earlier reader has passed on to the window. */
   replay(entry: JournalEntry): void {
+    if (entry.commit !== undefined) return this.#replayCommit(entry, entry.commit);
     this.#checkSequence(entry);
     for (const row of entry.rows) {
       if (!this.isFresh(entry, row)) this.#replayRepair(entry, row);
       else if (!this.#isCopy(row)) this.#onFresh(entry, row, []);
-      else this.#onDropped(entry, row);
     }
     this.advance(entry.time);
+  }
+
+  #replayCommit(entry: JournalEntry, commit: CommitId): void {
+    if (!this.precedesStart(entry)) {
+      if (!this.#commits.has(commit)) this.#commits.add(commit);
+      this.#rememberCommit({ ...entry, rows: entry.rows.filter((row) => !this.#isCopy(row)) });
+    }
+    this.advance(entry.time);
+  }
+
+  /** A commit from before the feed may be a late copy, whose successors the feed never gets. */
+  precedesStart({ stamp }: JournalEntry): boolean {
+    return stamp <= this.#startedAt;
+  }
+
+  #filterCommit(
+    entry: JournalEntry,
+    commit: CommitId,
+    stored: StoredVersions,
+  ): readonly FeedRow[] | undefined {
+    if (this.#commits.has(commit)) return [];
+    let passed: FeedRow[] = [];
+    if (this.precedesStart(entry)) {
+      if (entry.rows.some(({ key }) => !stored.has(key))) return undefined;
+      for (const row of entry.rows) this.#onChecked(entry, row, stored.get(row.key)!, passed);
+    } else passed = this.#rememberCommit(entry);
+    if (passed.length > 0) this.#commits.add(commit);
+    this.advance(entry.time);
+    // A leader also commits a row that it has not changed, if the replicas differ in it.
+    return passed.filter(({ paths, record }) => paths.length > 0 || record.isTombstone);
+  }
+
+  /** Expiries and restores bypass the log, so the window must know what has replaced them. */
+  #rememberCommit({ time, rows }: JournalEntry): FeedRow[] {
+    const writes = rows.flatMap((row) => decodeWrite(time, row, true) ?? []);
+    for (const write of writes) {
+      this.#remember(write);
+      this.#byKey.set(write.key, write);
+    }
+    return writes;
   }
 
   /**
@@ -126,11 +187,15 @@ export class ChangeFilter {
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
   keysToCheck(entry: JournalEntry): readonly Key[] {
+    if (entry.commit !== undefined) {
+      return this.precedesStart(entry) ? entry.rows.map(({ key }) => key) : [];
+    }
     return entry.rows.flatMap((row) => (this.#actionFor(entry, row) === "check" ? row.key : []));
   }
 
   /** Returns undefined, and changes nothing, if `stored` lacks a key of `keysToCheck`. */
   filter(entry: JournalEntry, stored: StoredVersions): readonly FeedRow[] | undefined {
+    if (entry.commit !== undefined) return this.#filterCommit(entry, entry.commit, stored);
     const actions = entry.rows.map((row) => this.#actionFor(entry, row));
     if (entry.rows.some(({ key }, at) => actions[at] === "check" && !stored.has(key))) {
       return undefined;
@@ -143,7 +208,6 @@ export class ChangeFilter {
       const [first, seen] = [passed.length, isInSequence ? undefined : this.#seen(row)];
       if (actions[at] === "pass") this.#onFresh(entry, row, passed);
       else if (actions[at] === "check") this.#onChecked(entry, row, stored.get(row.key)!, passed);
-      else this.#onDropped(entry, row);
       if (isInSequence) continue;
       const named = [row, seen, ...passed.slice(first)].flatMap((each) => each?.paths ?? []);
       const read = readOf(row, [...new Set(named)]);
@@ -259,22 +323,6 @@ export class ChangeFilter {
     write.conflict = { since, known: known.join(write.record), paths: union(paths, write.paths) };
     passed.push(write);
     this.#byKey.set(row.key, write);
-  }
-
-  /**
-   * A new leader of a commit log stamps the log's last entries again. Copies with that stamp count
-   * as fresh for another window, so the filter must remember the write and its row for that long.
-   */
-  #onDropped({ time, stamp }: JournalEntry, row: JournalRow): void {
-    const last = this.#byKey.get(row.key);
-    const seen = this.#seen(row);
-    if (seen === undefined || stamp <= seen.time + STEP_US) return;
-    for (const write of new Set([seen, last ?? seen])) {
-      const renewed = { ...write, time };
-      this.#keep(renewed);
-      if (write === seen) this.#byId.set(numberOf(seen.id), renewed);
-      if (write === last) this.#byKey.set(row.key, renewed);
-    }
   }
 
   /** The member that wrote the entry may have had some changes before the consumer. */
@@ -424,6 +472,6 @@ function union(left: readonly string[], right: readonly string[]): readonly stri
 }
 
 /** Returns 53 bits of a digest. */
-function numberOf({ high, low }: RecordDigest): number {
+export function numberOf({ high, low }: RecordDigest): number {
   return (high >>> 11) * 0x1_0000_0000 + (low >>> 0);
 }

@@ -1,31 +1,53 @@
 /**
  * The position of a reader in the journals of all members, and its form as text.
  *
- *     │ version u8 │ journal │ time │ time - horizon │ member, sign u8, offset from time … │ CRC │
+ *     │ version u8 │ journal │ time │ time - horizon │ time - start │ commits │ members … │ CRC │
+ *
+ *     commits   │ partition + 1, sequence … │ 0 │   latest first, each relative to the one before
+ *     member    │ name │ sign u8 │ offset from time │
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { crc32c } from "../base/crc32c.ts";
 import { checkNodeId, type NodeId } from "../model/ring/node-id.ts";
+import type { Sequences } from "./commit-sequences.ts";
 
-export interface FeedPosition {
+/** What a filter needs to continue where another has stopped. */
+export interface FilterState {
+  /** A reader that resumes reads the entries after this time again, to recognize their copies. */
+  readonly horizon: number;
+  /** The cluster time at which the feed has started, before any resume. */
+  readonly startedAt: number;
+  /** The last commit that the reader has had in each partition. */
+  readonly sequences: Sequences;
+}
+
+export interface FeedPosition extends FilterState {
   readonly journal: string;
   /** Up to this cluster time, the reader has had every acknowledged write, or a gap. */
   readonly time: number;
-  /** A reader that resumes reads the entries after this time again, to recognize their copies. */
-  readonly horizon: number;
   /** The time up to which the reader has had the entries of each member. */
   readonly members: ReadonlyMap<NodeId, number>;
 }
 
 const VERSION = 1;
 const CHECKSUM_BYTES = 4;
+/** A cursor must fit into an HTTP header. This is enough for 512 partitions of any age. */
+const COMMITS_BYTES_MAX = 4_608;
 
-export function encodePosition({ journal, time, horizon, members }: FeedPosition): Uint8Array {
+/** Returns the state of a filter that starts at this time. */
+export function stateAt(time: number): FilterState {
+  return { horizon: time, startedAt: time, sequences: new Map() };
+}
+
+export function encodePosition(position: FeedPosition): Uint8Array {
+  const { journal, time, horizon, startedAt, sequences, members } = position;
   const writer = new ByteWriter();
   writer.u8(VERSION);
   writer.binary(journal);
   writer.varint(time);
   writer.varint(Math.max(0, time - horizon));
+  writer.varint(Math.max(0, time - startedAt));
+  writeSequences(writer, sequences);
   for (const [member, done] of members) {
     writer.binary(member);
     writer.u8(done > time ? 1 : 0);
@@ -42,6 +64,8 @@ export function decodePosition(bytes: Uint8Array): FeedPosition | undefined {
   const reader = new ByteReader(bytes, 0, end);
   const [version, journal, time] = [reader.u8(), reader.binary(), reader.varint()];
   const horizon = time - reader.varint();
+  const startedAt = time - reader.varint();
+  const sequences = readSequences(reader);
   const members = new Map<NodeId, number>();
   while (reader.remaining > 0 && !reader.failed) {
     const member = reader.binary();
@@ -49,6 +73,32 @@ export function decodePosition(bytes: Uint8Array): FeedPosition | undefined {
     if (checkNodeId(member) !== undefined || done <= 0) return undefined;
     members.set(member as NodeId, done);
   }
-  const isValid = version === VERSION && reader.finished && horizon > 0;
-  return isValid ? { journal, time, horizon, members } : undefined;
+  const isValid = version === VERSION && reader.finished && Math.min(horizon, startedAt) > 0;
+  return isValid && sequences
+    ? { journal, time, horizon, startedAt, sequences, members }
+    : undefined;
+}
+
+/** The oldest commits are left out if they do not fit. That can repeat one, but never skips one. */
+function writeSequences(writer: ByteWriter, sequences: Sequences): void {
+  const end = writer.length + COMMITS_BYTES_MAX;
+  let before = 0;
+  for (const [partition, sequence] of [...sequences].sort((left, right) => right[1] - left[1])) {
+    if (writer.length >= end) break;
+    writer.varint(partition + 1);
+    writer.varint(Math.abs(before - sequence));
+    before = sequence;
+  }
+  writer.varint(0);
+}
+
+function readSequences(reader: ByteReader): Sequences | undefined {
+  const sequences = new Map<number, number>();
+  let sequence = 0;
+  for (let tag = reader.varint(); tag > 0 && !reader.failed; tag = reader.varint()) {
+    sequence = sequence === 0 ? reader.varint() : sequence - reader.varint();
+    if (sequence <= 0) return undefined;
+    sequences.set(tag - 1, sequence);
+  }
+  return sequences;
 }

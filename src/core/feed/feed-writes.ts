@@ -3,6 +3,7 @@ import { decodeRecord } from "../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
+import type { CommitId } from "../replication/journal/entry.ts";
 import type { ChangeFilter, FeedRow, StoredVersions } from "./change-filter.ts";
 import type { FeedPosition } from "./cursor.ts";
 import type { MergedEntries } from "./journal-merge.ts";
@@ -12,6 +13,10 @@ import { type KeyChange, keyChangesOf } from "./key-changes.ts";
 export interface FeedWrite {
   readonly time: number;
   readonly isExpiry: boolean;
+  /** False for a repair or another old entry, which may show what the consumer already has. */
+  readonly isFresh: boolean;
+  /** Set if the write is a whole group of a commit log. */
+  readonly commit: CommitId | undefined;
   readonly rows: readonly FeedRow[];
   readonly changes: readonly KeyChange[];
   /** Returns a position from which a reader gets this write again, or only the later ones. */
@@ -29,6 +34,8 @@ export function* filterWrites(
   for (const entry of replayed) filter.replay(entry);
   let isFirstCheck = true;
   for (const [at, entry] of entries.entries()) {
+    const before = filter.snapshot();
+    const isRecent = entry.stamp > filter.horizon;
     let rows = filter.filter(entry, stored);
     if (rows === undefined) {
       // The first check covers the later entries too, because each check costs a round trip.
@@ -40,20 +47,24 @@ export function* filterWrites(
     }
     if (rows.length === 0) continue;
     const { time, origin } = entry;
-    const { horizon } = filter;
+    const after = filter.snapshot();
+    const isWhole = rows.length === entry.rows.length && rows.every((row) => row.isWhole);
+    const commit = isWhole || !filter.precedesStart(entry) ? entry.commit : undefined;
     const isTied = entries[at + 1]?.time === time;
     const position = (isDone: boolean): FeedPosition => {
-      return merged.positionAt(isDone && !isTied ? time : time - 1, horizon);
+      return merged.positionAt(isDone && !isTied ? time : time - 1, isDone ? after() : before());
     };
     writes.push({
       time,
       isExpiry: origin === "expiry",
+      isFresh: isRecent || commit !== undefined,
+      commit,
       rows,
       changes: keyChangesOf(rows),
       position,
     });
   }
-  filter.advance(merged.positionAt(Infinity, filter.horizon).time);
+  filter.advance(merged.positionAt(Infinity, filter.state).time);
   return writes;
 }
 

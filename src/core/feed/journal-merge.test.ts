@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { NO_STAMP, writeEntry } from "../replication/journal/entry.ts";
+import { stateAt } from "./cursor.ts";
 import { JournalMerge, type MergedEntries } from "./journal-merge.ts";
 
 const [A, B] = ["a", "b"] as [NodeId, NodeId];
@@ -27,7 +28,7 @@ test("merge: the entries of a member that has missed the replay are checked, not
     [A, 3 * SECOND],
     [B, 5 * SECOND],
   ]);
-  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, horizon: 1, members });
+  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, ...stateAt(1), members });
   const first = round(merge, 6 * SECOND, { a: [2 * SECOND, 4 * SECOND] });
   assert.deepEqual([first.replayed.length, first.entries.length], [1, 1]);
   const { replayed, entries } = round(merge, 7 * SECOND, { a: [], b: [5 * SECOND] });
@@ -39,7 +40,7 @@ test("merge: a late entry keeps its stamp, and the rest of the replay is checked
     [A, 2 * SECOND],
     [B, 5 * SECOND],
   ]);
-  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, horizon: 1, members });
+  const merge = new JournalMerge({ journal: "orders", time: 5 * SECOND, ...stateAt(1), members });
   const stampsOf = ({ entries }: MergedEntries): number[] => entries.map(({ stamp }) => stamp);
   // The other copy of that write can be after the cursor, on a member that is skipped next.
   assert.deepEqual(stampsOf(round(merge, 3 * SECOND, { a: [3 * SECOND], b: [] })), [3 * SECOND]);

@@ -15,7 +15,7 @@ import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
 import { decodeEntries, type JournalEntry, NO_STAMP } from "../replication/journal/entry.ts";
 import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
-import type { FeedPosition } from "./cursor.ts";
+import { type FeedPosition, type FilterState, stateAt } from "./cursor.ts";
 
 /** One read of a round. */
 export interface PlannedRead extends Pick<JournalQuery, "author" | "after" | "bytesMax"> {
@@ -33,7 +33,7 @@ export interface MergedEntries {
   /** The unreachable members that keep the time from advancing. */
   readonly waitsFor: readonly NodeId[];
   /** Returns the position after those of the entries whose time is at most `time`. */
-  positionAt(time: number, horizon: number): FeedPosition;
+  positionAt(time: number, state: FilterState): FeedPosition;
 }
 
 type Hole = readonly [from: number, to: number];
@@ -103,7 +103,7 @@ export class JournalMerge {
     if (times.length === 0) return undefined;
     const time = Math.min(...times);
     const members = new Map([...results].map(([member, each]) => [member, each?.time ?? time]));
-    return { journal, time, horizon: time, members };
+    return { ...stateAt(time), journal, time, members };
   }
 
   /** Up to this cluster time, every acknowledged write has been passed on, or a gap. */
@@ -191,10 +191,10 @@ export class JournalMerge {
     for (const each of [replayed, entries]) each.sort((left, right) => left.time - right.time);
     const [journal, timeAfter] = [this.#journal, this.#time];
     const after = new Map(sources.map(({ member, done }) => [member, done]));
-    const positionAt = (at: number, horizon: number): FeedPosition => {
+    const positionAt = (at: number, state: FilterState): FeedPosition => {
       const within = (from: number, to: number): number => Math.min(Math.max(at, from), to);
       const members = new Map([...before].map(([id, done]) => [id, within(done, after.get(id)!)]));
-      return { journal, time: within(timeBefore, timeAfter), horizon, members };
+      return { ...state, journal, time: within(timeBefore, timeAfter), members };
     };
     return { entries, replayed, hasGap, waitsFor, positionAt };
   }

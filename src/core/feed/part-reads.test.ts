@@ -24,7 +24,8 @@ function changeOf(value: number, needsRead: boolean): PartsChange {
 /** Returns a write whose own value is followed by a read. */
 function writeOf(value: number): FeedWrite {
   const changes = [changeOf(value, false), changeOf(value, true)];
-  return { time: value, isExpiry: false, rows: [], changes, position: () => assert.fail() };
+  const kind = { isExpiry: false, isFresh: true, commit: undefined };
+  return { time: value, ...kind, rows: [], changes, position: () => assert.fail() };
 }
 
 test("part reads: writes share a read, which arrives with its own ID where it differs", () => {

@@ -21,11 +21,16 @@ export interface StoredReply {
 /** A call is absent if no chosen entry has it, and unknown if no node can tell any more. */
 export type ReplyLookup = StoredReply | "absent" | "unknown";
 
+export interface LogRow extends RowDelta {
+  /** The row after the write, for the bucket's change feed, or empty. See `encodeResult`. */
+  readonly result: Uint8Array;
+}
+
 /** The commit of one request. It has no changes if the request has only read pending ones. */
 export interface LogProposal {
   readonly changes: readonly RowChange[];
   /** The encoded changes. */
-  readonly rows: readonly RowDelta[];
+  readonly rows: readonly LogRow[];
   /** The encoded outcome that every other request of the call gets once this one is chosen. */
   readonly reply: { readonly call: CallId; readonly outcome: Uint8Array } | undefined;
   readonly onlyDeletes: boolean;

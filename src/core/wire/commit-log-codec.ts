@@ -9,8 +9,7 @@ import {
 } from "../consensus/commit-log/messages.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
-import type { StoredReply } from "../protocol/log-term.ts";
-import type { RowDelta } from "../protocol/messages.ts";
+import type { LogRow, StoredReply } from "../protocol/log-term.ts";
 import {
   blob,
   bool,
@@ -37,7 +36,8 @@ const entry = where(
   struct<LogEntry>({
     token: varint,
     groupSizes: list(varint, inRange(varint, 1, Number.MAX_SAFE_INTEGER)),
-    rows: list(varint, struct<RowDelta>({ key, delta: blob })),
+    rows: list(varint, struct<LogRow>({ key, delta: blob, result: blob })),
+    stamp: varint,
     fenceMs: varint,
     replies: blob,
   }),
@@ -55,7 +55,6 @@ const MESSAGES = new MessageTable<LogMessage>({
     fields: {
       ...request,
       sequence,
-      stamp: varint,
       canUseReserve: bool,
       entry,
       previous: optional(entry),

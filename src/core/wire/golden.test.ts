@@ -899,7 +899,8 @@ function logMessages(): readonly LogMessage[] {
     replies: Uint8Array.of(1, 2),
     token: 400,
     groupSizes: [1],
-    rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2) }],
+    rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2), result: Uint8Array.of(3) }],
+    stamp: 5,
   };
   const call = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
   const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
@@ -919,7 +920,6 @@ function logMessages(): readonly LogMessage[] {
     { kind: "log-promised", ...vote, tail },
     {
       kind: "log-accept",
-      stamp: 0,
       ...request,
       sequence: 300,
       canUseReserve: false,

@@ -5,8 +5,9 @@ import { keyFields, textOrBytes, valueFields } from "./response.ts";
 /** The fields depend on `type`. Those that are undefined do not appear in JSON. */
 export function changeDocument(change: Change<Uint8Array>): Readonly<Record<string, unknown>> {
   if (change.type === "gap") return { ...change };
-  const { type, id, key, endsWrite, isSnapshot, cursor } = change;
-  return { type, ...keyFields(key), ...contentsOf(change), id, endsWrite, isSnapshot, cursor };
+  const { type, id, key, endsWrite, isSnapshot, position, cursor } = change;
+  const common = { id, endsWrite, isSnapshot, position, cursor };
+  return { type, ...keyFields(key), ...contentsOf(change), ...common };
 }
 
 function contentsOf(change: Change<Uint8Array>): object {

@@ -133,6 +133,7 @@ const DATA: Fields = {
       ...VALUE,
       id: STRING,
       ...all(BOOLEAN, "endsWrite", "isSnapshot"),
+      position: object(all(NUMBER, "partition", "sequence", "index")),
       siblings: list(component("Value")),
       expiresAt: nullable(NUMBER),
       collection: oneOf(...COLLECTION_TYPES),

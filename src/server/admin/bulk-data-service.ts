@@ -25,6 +25,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.ts";
 import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
+import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
 import {
   bucketOf,
@@ -357,10 +358,8 @@ export class BulkDataService {
       }
       const number = this.#records.nextId();
       this.#records.set(number, { merge, index });
-      this.#host.receive(
-        BULK_SENDER_ID,
-        write(number, epoch, this.#host.node.gcEpoch, NO_DEADLINE_MS, key, record),
-      );
+      const message = write(number, epoch, this.#host.node.gcEpoch, NO_DEADLINE_MS, key, record);
+      this.#host.receive(BULK_SENDER_ID, { ...message, stamp: OLDEST_STAMP });
     }
   }
 

@@ -12,6 +12,9 @@
  *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
  *               except to one that a quorum read returns, to repeat writes after a resume, or to
  *               deliver a write for the first time while the clocks differ
+ *     commits   in a linearizable bucket, only an expiry lacks a position, the sequences of a
+ *               partition rise across all resumes, and a put has its fencing token as its sequence
+ *     repeats   no hint or repair gives a running consumer the value that it already has
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
@@ -193,6 +196,8 @@ class FeedChecker extends BaseChecker {
       if (feed.gaps === 0) {
         this.#checkWrites(feed);
         this.#checkState(feed);
+        this.#checkRepeats(feed);
+        if (feed.bucket === "linearizable") this.#checkCommits(feed);
         if (lostNodes.size === 0) this.#checkRewinds(feed);
       } else if (lostNodes.size < quorum) {
         this.violations.push(`the feed of ${feed.bucket} has a gap after ${lostNodes.size} losses`);
@@ -239,6 +244,50 @@ class FeedChecker extends BaseChecker {
         others.every((each) => arrivalsOf(each).includes(at));
       if (first < Infinity && !arrivalsOf(put).some(isTogether)) {
         this.violations.push(`${putName(put)} arrived without the rest of its batch`);
+      }
+    }
+  }
+
+  #checkCommits({ writes, openedAt, bucket }: FeedRecord): void {
+    const latest = new Map<number, number>();
+    const arrived = new Set<string>();
+    for (const { commit, rows, changes, time } of writes) {
+      if (commit === undefined) {
+        const put = changes.find(({ kind }) => kind === "value");
+        if (put) this.violations.push(`a value of ${put.key} has no position at ${time}`);
+        continue;
+      }
+      const { partition, sequence } = commit;
+      const before = latest.get(partition) ?? 0;
+      if (sequence <= before) {
+        this.violations.push(`commit ${sequence} of partition ${partition} came after ${before}`);
+      }
+      latest.set(partition, sequence);
+      for (const { key, record } of rows) {
+        if (bucketOf(key) !== bucket) this.violations.push(`the feed of ${bucket} has ${key}`);
+        for (const dot of valueDots(record)) arrived.add(`${sequence} ${valueName(key, dot)}`);
+      }
+    }
+    for (const put of this.#evidence.promisedPuts(openedAt)) {
+      const sequence = put.receipt?.sequence;
+      if (bucketOf(put.key) !== bucket || sequence === undefined) continue;
+      if (arrived.has(`${sequence} ${putName(put)}`)) continue;
+      this.violations.push(`${putName(put)} did not arrive with its fencing token ${sequence}`);
+    }
+  }
+
+  #checkRepeats({ writes, resumes, unstamped }: FeedRecord): void {
+    const states = new Map<Key, string>();
+    for (const [at, write] of writes.entries()) {
+      if (resumes.has(at)) states.clear();
+      for (const change of write.changes) {
+        if (change.kind === "collection") continue;
+        const state = JSON.stringify({ ...change, id: undefined });
+        const isRepair = unstamped.has(write) && write.changes.length === 1;
+        if (isRepair && states.get(change.key) === state) {
+          this.violations.push(`a repair has repeated ${change.key} at ${write.time}`);
+        }
+        states.set(change.key, state);
       }
     }
   }

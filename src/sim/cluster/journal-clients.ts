@@ -9,6 +9,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import { ChangeFilter } from "../../core/feed/change-filter.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
+import { DeliveredStates } from "../../core/feed/delivered-states.ts";
 import { type FeedWrite, filterWrites, majorityVersion } from "../../core/feed/feed-writes.ts";
 import {
   JournalMerge,
@@ -137,6 +138,7 @@ abstract class JournalClient {
 export class FeedConsumer extends JournalClient {
   readonly record: FeedRecord;
   #filter: ChangeFilter | undefined = undefined;
+  #delivered: DeliveredStates = new DeliveredStates();
   #isFiltering = false;
   #resumedAt = 0;
 
@@ -149,6 +151,8 @@ export class FeedConsumer extends JournalClient {
       writes: [],
       repeats: new Set(),
       confirmed: new Set(),
+      resumes: new Set(),
+      unstamped: new Set(),
       gaps: 0,
     };
     this.open((position) => {
@@ -180,7 +184,8 @@ export class FeedConsumer extends JournalClient {
           const isStored = (dot: Dot): boolean => dots.some((each) => compareDots(each, dot) === 0);
           if (row.record.dots.every(isStored)) this.record.confirmed.add(row);
         }
-        this.#deliver(withReads(step.value, reads), merged);
+        const writes = withReads(step.value, reads);
+        this.#deliver(this.#delivered.withoutRepeats(writes, Infinity), merged);
         return done();
       }
       retry();
@@ -197,17 +202,27 @@ export class FeedConsumer extends JournalClient {
       const isRepeat = (this.hasMissedRead ? stamp : time) <= this.#resumedAt;
       if (stamp !== NO_STAMP && isRepeat) record.repeats.add(time);
     }
-    if (last !== undefined) return this.#resume(writes[last]!.position(random.chance(0.5)));
+    const stamped = merged.entries.filter(({ stamp }) => stamp !== NO_STAMP);
+    const times = new Set(stamped.map(({ time }) => time));
+    for (const write of writes) if (!times.has(write.time)) record.unstamped.add(write);
+    if (last !== undefined) {
+      const isDone = random.chance(0.5);
+      // A commit must arrive again if the cursor is before it, and only then.
+      if (!isDone && writes[last]!.commit !== undefined) record.writes.pop();
+      return this.#resume(writes[last]!.position(isDone));
+    }
     if (merged.hasGap) record.gaps++;
-    if (restarts) this.#resume(merged.positionAt(Infinity, this.#filter!.horizon));
+    if (restarts) this.#resume(merged.positionAt(Infinity, this.#filter!.state));
   }
 
   #resume(saved: FeedPosition): void {
     const position = decodePosition(encodePosition(saved))!;
+    this.record.resumes.add(this.record.writes.length);
     this.#resumedAt = position.time;
     this.hasMissedRead = false;
     this.merge = new JournalMerge(position);
-    this.#filter = new ChangeFilter(position.horizon);
+    this.#filter = new ChangeFilter(position);
+    this.#delivered = new DeliveredStates();
   }
 
   /** Stands in for a quorum read of the collection. Returns false if that would fail. */

@@ -9,12 +9,16 @@ export interface FeedRecord {
   readonly bucket: string;
   readonly hasClockOffsets: boolean;
   openedAt: Instant;
-  /** The delivered writes, including those that a restart has repeated. */
+  /** The writes that the consumer has applied, including those that a restart has repeated. */
   readonly writes: FeedWrite[];
   /** The times of entries from before a cursor that was made or resumed without all journals. */
   readonly repeats: Set<number>;
   /** The rows whose values a majority of the replicas had when the feed asked for them. */
   readonly confirmed: Set<FeedRow>;
+  /** The numbers of writes after which the consumer has resumed from a cursor. */
+  readonly resumes: Set<number>;
+  /** The writes from entries without a stamp, such as those of hints and repairs. */
+  readonly unstamped: Set<FeedWrite>;
   gaps: number;
 }
 

@@ -22,7 +22,10 @@ export function withJournal(drawn: RunOptions): RunOptions {
   const journal = { retentionMs: SIMULATED_RETENTION_MS };
   const names = new Set([...workload.modes, "overwrite"]);
   const buckets = Object.fromEntries(
-    [...names].map((name) => [name, { ...simulation.buckets?.[name], journal }]),
+    [...names].map((name) => {
+      const declared = name === "linearizable" && ({ mode: "linearizable" } as const);
+      return [name, { ...simulation.buckets?.[name], ...declared, journal }];
+    }),
   );
   const log = { ...simulation.log, reserveBytes: RESERVE_BYTES };
   return { ...drawn, hasJournal: true, simulation: { ...simulation, buckets, log } };

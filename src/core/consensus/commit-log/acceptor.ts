@@ -11,6 +11,7 @@
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
+import type { LogRow } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { LogStore } from "./log-store.ts";
@@ -28,8 +29,8 @@ import type { StoredReplies } from "./stored-replies.ts";
 export interface ChosenRows {
   /** Adds a group of a chosen entry to the journals. Its rows must be merged next. */
   journalChosen(
-    partition: number,
-    rows: readonly RowDelta[],
+    commit: { readonly partition: number; readonly sequence: number },
+    rows: readonly LogRow[],
     stamp: number,
     canUseReserve: boolean,
   ): boolean;
@@ -86,12 +87,12 @@ export class LogAcceptor {
    * Merges the last entry as soon as this node, its leader, knows that it is chosen. `changes` are
    * its rows, unless the entry is inherited from an earlier term.
    */
-  onChosen(partition: number, changes: readonly RowChange[] | undefined, stamp: number): boolean {
+  onChosen(partition: number, changes: readonly RowChange[] | undefined): boolean {
     const log = this.#store.log(partition);
     const { entry } = log.tail!;
     const planned = changes && groupsOf(entry, changes);
     return (log.isMerged = groupsOf(entry, entry.rows).every((rows, at) => {
-      if (!this.#rows.journalChosen(partition, rows, stamp, true)) return false;
+      if (!this.#journal(partition, entry, at, rows, true)) return false;
       return planned === undefined
         ? this.#rows.mergeChosen(partition, rows, true)
         : this.#rows.storeChosen(partition, planned[at]!);
@@ -104,10 +105,10 @@ export class LogAcceptor {
   }
 
   /** Merges a chosen entry before the log forgets the one before it. */
-  mergePrevious(partition: number, entry: LogEntry, canUseReserve: boolean, stamp = 0): boolean {
+  mergePrevious(partition: number, entry: LogEntry, canUseReserve: boolean): boolean {
     return groupsOf(entry, entry.rows).every(
-      (rows) =>
-        this.#rows.journalChosen(partition, rows, stamp, canUseReserve) &&
+      (rows, at) =>
+        this.#journal(partition, entry, at, rows, canUseReserve) &&
         this.#rows.mergeChosen(partition, rows, canUseReserve),
     );
   }
@@ -119,8 +120,20 @@ export class LogAcceptor {
     return [tail.entry, tail.previous].some(({ rows }) => rows.some((row) => row.key === key));
   }
 
+  /** A token is a wall-clock time, so it stands in for the stamp of a leader without journals. */
+  #journal(
+    partition: number,
+    { token, stamp }: LogEntry,
+    group: number,
+    rows: readonly LogRow[],
+    canUseReserve: boolean,
+  ): boolean {
+    const commit = { partition, sequence: token + group };
+    return this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve);
+  }
+
   #accept(now: Instant, request: LogAccept, respond: Respond): LogRejection | undefined {
-    const { partition, ballot, sequence, entry, stamp, canUseReserve } = request;
+    const { partition, ballot, sequence, entry, canUseReserve } = request;
     const { tail, isMerged } = this.#store.log(partition);
     const done = (at: Instant): void => {
       respond(at, { kind: "log-accepted", partition, ballot, sequence });
@@ -135,7 +148,7 @@ export class LogAcceptor {
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
     this.#replies.add(now, partition, sequence - 1, previous);
-    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve, stamp)) {
+    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve)) {
       return "full";
     }
     const next = { ballot, sequence, entry, previous };

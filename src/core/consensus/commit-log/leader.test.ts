@@ -24,7 +24,6 @@ function backoffMsAfter(electionMs: number, regions: readonly string[]): number 
     canVote: () => true,
     isUp: () => false,
     gcEpoch: () => 0,
-    stamp: () => 0,
     defer() {},
   };
   const leader = new Leader(env as unknown as LogEnv, 0, { clear() {} } as unknown as CurrentKeys);

@@ -236,7 +236,9 @@ export function copyTail(tail: LogTail): LogTail {
     return {
       ...entry,
       replies: copyTransient(entry.replies),
-      rows: entry.rows.map(({ key, delta }) => ({ key, delta: copyTransient(delta) })),
+      rows: entry.rows.map(({ key, delta, result }) => {
+        return { key, delta: copyTransient(delta), result: copyTransient(result) };
+      }),
     };
   };
   return { ...tail, entry: copy(tail.entry), previous: copy(tail.previous) };

@@ -3,6 +3,7 @@
  *
  *     log/12                 │ promised ballot │                            of partition 12
  *     log/12-0, log/12-1     │ ballot │ sequence │ token │ fence │ replies │ group sizes │ rows │
+ *                            and with a journal: │ stamp │ the result of each row │
  *     log/intact             │ actor │ a bitmap of partitions │
  *     log/used               present once any log has a row
  *
@@ -12,7 +13,7 @@
  * An empty, restored or copied disk has no `intact` row of this actor, so the node knows that it
  * may have forgotten votes.
  */
-import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -40,7 +41,7 @@ export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
 /** The most bytes that an entry's row needs beside its keys and deltas. */
-const ENTRY_HEAD_BYTES_MAX = 56;
+const ENTRY_HEAD_BYTES_MAX = 64;
 
 /** The acceptor state of one partition. */
 export class PartitionLog {
@@ -256,7 +257,7 @@ function encodeEntry(
   sequence: number,
   entry: LogEntry,
 ): { readonly row: Uint8Array; readonly stored: LogEntry } {
-  const { token, groupSizes, rows, fenceMs } = entry;
+  const { token, groupSizes, rows, stamp, fenceMs } = entry;
   const writer = new ByteWriter(
     allocTransient(ENTRY_HEAD_BYTES_MAX + 3 * groupSizes.length + entryBytes(entry)),
   );
@@ -264,18 +265,23 @@ function encodeEntry(
   writer.varint(sequence);
   writer.varint(token);
   writer.varint(fenceMs);
-  writer.blob(entry.replies);
-  const replies = writer.bytes.subarray(writer.length - entry.replies.length, writer.length);
+  const copy = (bytes: Uint8Array): Uint8Array => {
+    writer.blob(bytes);
+    return writer.bytes.subarray(writer.length - bytes.length, writer.length);
+  };
+  const replies = copy(entry.replies);
   writer.varint(groupSizes.length);
   for (const size of groupSizes) writer.varint(size);
   const views = rows.map(({ key, delta }) => {
     writer.binary(key);
-    writer.varint(delta.length);
-    const start = writer.length;
-    writer.raw(delta);
-    return { key, delta: writer.bytes.subarray(start, writer.length) };
+    return { key, delta: copy(delta), result: EMPTY_BYTES };
   });
-  return { row: writer.view(), stored: { token, groupSizes, rows: views, fenceMs, replies } };
+  if (stamp > 0) {
+    writer.varint(stamp);
+    for (const [at, { result }] of rows.entries()) views[at]!.result = copy(result);
+  }
+  const stored = { token, groupSizes, rows: views, stamp, fenceMs, replies };
+  return { row: writer.view(), stored };
 }
 
 function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
@@ -285,15 +291,17 @@ function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
   for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
     groupSizes.push(reader.varint());
   }
-  const rows: RowDelta[] = [];
+  const deltas: RowDelta[] = [];
   for (
     let left = groupSizes.reduce((sum, size) => sum + size, 0);
     left > 0 && !reader.failed;
     left--
   ) {
-    rows.push({ key: reader.binary() as Key, delta: reader.blob() });
+    deltas.push({ key: reader.binary() as Key, delta: reader.blob() });
   }
-  return { ballot, sequence, entry: { token, groupSizes, rows, fenceMs, replies } };
+  const stamp = reader.remaining > 0 ? reader.varint() : 0;
+  const rows = deltas.map((row) => ({ ...row, result: stamp > 0 ? reader.blob() : EMPTY_BYTES }));
+  return { ballot, sequence, entry: { token, groupSizes, rows, stamp, fenceMs, replies } };
 }
 
 function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {

@@ -22,9 +22,8 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { CallId } from "../../protocol/call-id.ts";
-import type { StoredReply } from "../../protocol/log-term.ts";
+import type { LogRow, StoredReply } from "../../protocol/log-term.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
-import type { RowDelta } from "../../protocol/messages.ts";
 
 /** The deltas of the transactions that are committed together. */
 export interface LogEntry {
@@ -32,7 +31,9 @@ export interface LogEntry {
   readonly token: number;
   /** Divides the rows into consecutive groups of whole transactions with distinct keys. */
   readonly groupSizes: readonly number[];
-  readonly rows: readonly RowDelta[];
+  readonly rows: readonly LogRow[];
+  /** The cluster time of its first proposal, or 0 if no journal was on at that leader. */
+  readonly stamp: number;
   /** No call in this entry or an earlier one has a later time in its ID. */
   readonly fenceMs: number;
   /** The replies of its calls. See `stored-replies.ts`. */
@@ -44,6 +45,7 @@ export const NO_ENTRY: LogEntry = {
   token: 0,
   groupSizes: [],
   rows: [],
+  stamp: 0,
   fenceMs: 0,
   replies: EMPTY_BYTES,
 };
@@ -100,8 +102,6 @@ export interface LogPromised extends OfBallot {
 export interface LogAccept extends LeaderRequest {
   readonly kind: "log-accept";
   readonly sequence: number;
-  /** See `JournalEntry.stamp`. It holds for `entry` and for `previous`. */
-  readonly stamp: number;
   /** Set for an entry that a full disk must not block: one that only deletes, or is inherited. */
   readonly canUseReserve: boolean;
   readonly entry: LogEntry;
@@ -201,9 +201,9 @@ export interface LogEnvelope {
 }
 
 /** Returns about the number of bytes that the rows take in a message. */
-export function rowBytes(rows: readonly RowDelta[]): number {
+export function rowBytes(rows: readonly LogRow[]): number {
   let bytes = 0;
-  for (const { key, delta } of rows) bytes += key.length + delta.length + 8;
+  for (const { key, delta, result } of rows) bytes += key.length + delta.length + result.length + 8;
   return bytes;
 }
 

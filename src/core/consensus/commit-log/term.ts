@@ -18,8 +18,13 @@ import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { type CallId, isSameCall } from "../../protocol/call-id.ts";
-import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "../../protocol/log-term.ts";
-import type { RowDelta } from "../../protocol/messages.ts";
+import type {
+  LogProposal,
+  LogRow,
+  LogTerm,
+  ProposalFate,
+  ReplyLookup,
+} from "../../protocol/log-term.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
@@ -55,7 +60,6 @@ interface Round {
   readonly tokens: readonly number[];
   readonly previous: LogEntry;
   readonly canUseReserve: boolean;
-  readonly stamp: number;
   accepted: number;
   full: number;
 }
@@ -293,15 +297,15 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#drop(dropped);
     const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
     const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
-    const { entry, tokens } = entryOf(token, this.fenceMs, proposals);
+    const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
     this.#start(now, { sequence, entry, proposals, tokens, previous, canUseReserve });
   }
 
   /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
-  #start(now: Instant, next: Omit<Round, "stamp" | "accepted" | "full">): void {
-    const round = { ...next, stamp: this.#env.stamp(now), accepted: 0, full: 0 };
+  #start(now: Instant, next: Omit<Round, "accepted" | "full">): void {
+    const round = { ...next, accepted: 0, full: 0 };
     this.#env.deadlines.cancel(this.#idle);
     const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
     if (rejection !== undefined) {
@@ -334,17 +338,13 @@ export class Term implements LogTerm, DeadlineTarget {
     }
   }
 
-  #acceptOf(
-    { sequence, stamp, canUseReserve, entry }: Round,
-    previous: LogEntry | undefined,
-  ): LogAccept {
+  #acceptOf({ sequence, canUseReserve, entry }: Round, previous: LogEntry | undefined): LogAccept {
     return {
       kind: "log-accept",
       partition: this.#owner.partition,
       ballot: this.ballot,
       epoch: this.voters.epoch,
       sequence,
-      stamp,
       canUseReserve,
       entry,
       previous,
@@ -395,7 +395,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.end(now);
   }
 
-  #onChosen(now: Instant, { sequence, stamp, entry, proposals, tokens, accepted }: Round): void {
+  #onChosen(now: Instant, { sequence, entry, proposals, tokens, accepted }: Round): void {
     const env = this.#env;
     this.#round = undefined;
     this.sequence = sequence;
@@ -409,7 +409,6 @@ export class Term implements LogTerm, DeadlineTarget {
     const isMerged = env.acceptor.onChosen(
       this.#owner.partition,
       this.isLeading ? changes : undefined,
-      stamp,
     );
     env.pending.isMerging = false;
     for (const node of this.voters.nodes) {
@@ -497,10 +496,11 @@ function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal
  */
 function entryOf(
   token: number,
+  stamp: number,
   lastFenceMs: number,
   proposals: readonly LogProposal[],
 ): Pick<Round, "entry" | "tokens"> {
-  const rows: RowDelta[] = [];
+  const rows: LogRow[] = [];
   const groupSizes: number[] = [];
   let isOpen = false;
   let fenceMs = lastFenceMs;
@@ -515,5 +515,5 @@ function entryOf(
     return token + groupSizes.length - 1;
   });
   const replies = encodeReplies(proposals, tokens);
-  return { entry: { token, groupSizes, rows, fenceMs, replies }, tokens };
+  return { entry: { token, groupSizes, rows, stamp, fenceMs, replies }, tokens };
 }

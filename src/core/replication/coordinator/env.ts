@@ -119,6 +119,8 @@ export interface BucketLimit {
 }
 
 export interface LocalJournals {
+  /** Whether the journal of the key's bucket is on. */
+  hasFeed(key: Key): boolean;
   /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
   stampOf(now: Instant, startedAt: Instant | undefined): number;
 }

@@ -15,11 +15,12 @@
  * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
  * it would return under a leader whose clock is behind.
  */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { isDead } from "../../model/causality/register.ts";
 import { routeChanges } from "../../model/crdt/row-router.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
 import {
   checkCallTime,
   decodeReply,
@@ -29,13 +30,14 @@ import {
   unknownCall,
   withReceipt,
 } from "./calls.ts";
-import type { LogProposal, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
+import type { LogProposal, LogRow, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
+import { encodeResult } from "../journal/written-row.ts";
 import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
-import { mixedModes } from "./local-rows.ts";
+import { loadRow, mixedModes } from "./local-rows.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
@@ -309,11 +311,32 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return removal;
   }
 
+  /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
+  #withResults(
+    rows: readonly LogRow[],
+    changes: readonly RowChange[],
+    bytesMax: number,
+  ): readonly LogRow[] {
+    const { env, admitted, keys } = this;
+    let bytes = 0;
+    return rows.map((row, at) => {
+      const { key } = row;
+      if (!env.journals.hasFeed(key)) return row;
+      const isChunk = kindOf(key) === "chunk";
+      const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
+      if (before === DAMAGED) return row;
+      const result = encodeResult(before.record, changes[at]!.delta, row.delta);
+      return (bytes += result.length) > bytesMax ? row : { ...row, result };
+    });
+  }
+
   /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
   #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
     const { env, admitted } = this;
     const { request, rowId } = admitted;
-    const rows = changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
+    const rows = changes.map(({ key, delta }) => {
+      return { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
+    });
     const onlyDeletes = changes.every(({ isMinted }) => !isMinted);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
     const problem =
@@ -329,10 +352,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const outcome = commit?.isPartial
       ? failed("OUTCOME_UNKNOWN", STORED_IN_PART)
       : commit && (this.#onQuorum(commit) as Outcome);
+    const bytesLeft = entryBytesMax(env) - bytes;
+    const reply = outcome && encodeReply(request, outcome, bytesLeft);
     const proposal: LogProposal = {
       changes,
-      rows,
-      reply: outcome && encodeReply(request, outcome, entryBytesMax(env) - bytes),
+      rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0)),
+      reply,
       onlyDeletes,
       isDependent: this.keys.hasPending,
       deadlineAt: admitted.deadlineAt,

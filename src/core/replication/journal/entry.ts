@@ -1,7 +1,8 @@
 /**
  * A journal entry: one atomic write on one member. docs/internals/journal.md explains its use.
  *
- *     entry   │ length u32 │ time u64 │ time - previous │ age │ origin u8 │ count │ rows … │
+ *     entry   │ length u32 │ time u64 │ time - previous │ age │ flags u8 │ commit │ count │ rows │
+ *     commit  │ partition │ sequence │, if flagged
  *     row     │ key │ flags u8 │ write ID u64, if flagged │ count │ paths … │ record blob │
  *
  * `previous` is the time of the entry before it in the same journal, so a reader can tell whether
@@ -17,6 +18,9 @@ export const ALL_BUCKETS = "*";
 
 /** The stamp of a record that was copied from elsewhere, and may have been replaced long ago. */
 export const NO_STAMP = 0;
+
+/** Like `NO_STAMP`, for a state that may be in no other entry, such as a restored record. */
+export const OLDEST_STAMP = 1;
 
 /**
  *     rows     the records are those of the member's rows after the write
@@ -35,12 +39,21 @@ export interface JournalRow {
   readonly paths: readonly string[];
 }
 
+/** Identifies a group of a commit log. */
+export interface CommitId {
+  readonly partition: number;
+  /** The fencing token of the group. */
+  readonly sequence: number;
+}
+
 export interface JournalEntry {
   /** The cluster time at which the member stored the write. See `cluster-clock.ts`. */
   readonly time: number;
   /** A cluster time at which no later write had replaced this one yet, or `NO_STAMP`. */
   readonly stamp: number;
   readonly origin: EntryOrigin;
+  /** Set if the rows come from a commit log. */
+  readonly commit?: CommitId | undefined;
   readonly rows: readonly JournalRow[];
 }
 
@@ -49,20 +62,33 @@ export interface EntryHead {
   readonly time: number;
   readonly previous: number;
   readonly end: number;
+  /** Whether the entry before it is an earlier group of the same log entry. */
+  readonly isContinuation: boolean;
 }
 
 /** The paths of a write of a plain value. */
 export const VALUE_PATH: readonly string[] = [""];
 const LENGTH_BYTES = 4;
+const FLAGS = { origin: 3, hasCommit: 4, isContinuation: 8 };
 
-export function writeEntry(writer: ByteWriter, entry: JournalEntry, previous: number): void {
-  const { time, stamp, rows } = entry;
+export function writeEntry(
+  writer: ByteWriter,
+  entry: JournalEntry,
+  previous: number,
+  isContinuation = false,
+): void {
+  const { time, stamp, commit, rows } = entry;
   const start = writer.length;
   writer.u32(0);
   writer.u64(time);
   writer.varint(time - previous);
   writer.varint(stamp === NO_STAMP ? 0 : 1 + Math.max(0, time - stamp));
-  writer.u8(ORIGINS.indexOf(entry.origin));
+  const flags = (commit ? FLAGS.hasCommit : 0) | (isContinuation ? FLAGS.isContinuation : 0);
+  writer.u8(ORIGINS.indexOf(entry.origin) | flags);
+  if (commit !== undefined) {
+    writer.varint(commit.partition);
+    writer.varint(commit.sequence);
+  }
   writer.varint(rows.length);
   for (const { key, record, writeId, paths } of rows) {
     writer.binary(key);
@@ -84,7 +110,9 @@ export function readEntryHead(bytes: Uint8Array, start: number): EntryHead | und
   const end = start + LENGTH_BYTES + reader.u32();
   const time = reader.u64();
   const previous = time - reader.varint();
-  return reader.failed || end > bytes.length ? undefined : { time, previous, end };
+  reader.varint();
+  const isContinuation = (reader.u8() & FLAGS.isContinuation) !== 0;
+  return reader.failed || end > bytes.length ? undefined : { time, previous, end, isContinuation };
 }
 
 /** Returns undefined if the bytes are malformed. The records are views of them. */
@@ -96,11 +124,16 @@ export function decodeEntries(bytes: Uint8Array): JournalEntry[] | undefined {
     const time = reader.u64();
     reader.varint();
     const age = reader.varint();
-    const origin = ORIGINS[reader.u8()];
+    const flags = reader.u8();
+    const origin = ORIGINS[flags & FLAGS.origin];
+    const commit =
+      (flags & FLAGS.hasCommit) === 0
+        ? undefined
+        : { partition: reader.varint(), sequence: reader.varint() };
     const rows: JournalRow[] = [];
     for (let left = reader.varint(); left > 0 && !reader.failed; left--) rows.push(readRow(reader));
     if (origin === undefined || reader.offset !== end) return undefined;
-    entries.push({ time, stamp: age === 0 ? NO_STAMP : time + 1 - age, origin, rows });
+    entries.push({ time, stamp: age === 0 ? NO_STAMP : time + 1 - age, origin, commit, rows });
   }
   return reader.failed ? undefined : entries;
 }

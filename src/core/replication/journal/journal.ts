@@ -88,6 +88,7 @@ export class Journal {
   #committedBytes = 0;
   /** The time of the oldest page, or 0 if it has to be looked up. */
   #oldestPage = 0;
+  #prepared: Pick<JournalEntry, "time" | "stamp" | "commit"> | undefined = undefined;
 
   /** Returns all stored journals. One that may have lost its latest entries is turned off. */
   static load(rows: JournalRows, actor: ActorId): readonly Journal[] {
@@ -135,7 +136,9 @@ export class Journal {
   /** Returns the write that stores the entry. Call `commit` with its result next. */
   prepare(entry: JournalEntry, canUseReserve: boolean): RowWrite {
     const tail = this.#tail;
-    writeEntry(tail, entry, this.last);
+    const { time, stamp, commit } = entry;
+    writeEntry(tail, entry, this.last, this.#isContinuation(entry));
+    this.#prepared = commit && { time, stamp, commit };
     if (this.#isPageDue) return { ...this.pageWrite(entry.time, tail.finish()), canUseReserve };
     const row = tail.bytes.subarray(this.#committedBytes, tail.length);
     const key = this.#tailKeys[this.#tailCount]!;
@@ -166,7 +169,11 @@ export class Journal {
       for (; head !== undefined; head = readEntryHead(bytes, at)) {
         if (head.time <= upTo) start = head.end;
         else if (head.previous > upTo || head.time > limit) break;
-        else upTo = head.time;
+        else if (head.isContinuation && from > after && upTo === from) {
+          // A reader that got this group would drop the earlier ones from other members.
+          from = upTo = head.time;
+          start = head.end;
+        } else upTo = head.time;
         at = head.end;
       }
       entries.raw(bytes.subarray(start, at));
@@ -221,6 +228,13 @@ export class Journal {
   /** Removes what remains of a journal without pages. */
   removal(): readonly RowWrite[] {
     return [...this.#tailRemovals(), this.#headRemoval()];
+  }
+
+  /** The groups of a log entry have one stamp, and are journaled in one step. */
+  #isContinuation({ stamp, commit }: JournalEntry): boolean {
+    const last = this.#prepared;
+    if (commit === undefined || last?.time !== this.last || last.stamp !== stamp) return false;
+    return last.commit?.partition === commit.partition && last.commit.sequence < commit.sequence;
   }
 
   #headRemoval(): RowWrite {

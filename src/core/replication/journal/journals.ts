@@ -14,6 +14,8 @@ import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/de
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import { isDead } from "../../model/causality/register.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -29,9 +31,10 @@ import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
 import {
   ALL_BUCKETS,
   decodeEntries,
-  type EntryOrigin,
+  type JournalEntry,
   type JournalRow,
   NO_STAMP,
+  OLDEST_STAMP,
   writeEntry,
 } from "./entry.ts";
 import { JournalHandover } from "./handover.ts";
@@ -60,14 +63,10 @@ export interface JournalsDeps {
 }
 
 /** What a write adds to the journals. */
-export interface JournaledWrite {
-  readonly rows: readonly JournalRow[];
-  readonly stamp: number;
-  readonly origin: EntryOrigin;
-}
+export type JournaledWrite = Omit<JournalEntry, "time">;
 
 /** The part of `Journals` that the write paths use. */
-export type JournalWriter = Pick<Journals, "covers" | "persist" | "append">;
+export type JournalWriter = Pick<Journals, "covers" | "stampOfRepair" | "persist" | "append">;
 
 const RESERVED_KEY = "@/reserved" as Key;
 /** A reader polls at least once per second, so it never waits for a reservation. */
@@ -155,6 +154,17 @@ export class Journals implements Subsystem, DeadlineTarget {
     return on.size > 0 && (on.has(ALL_BUCKETS) || on.has(bucketOf(key)));
   }
 
+  /** Whether the journal of the key's bucket is on. */
+  hasFeed(key: Key): boolean {
+    return this.covers(key) && this.#on.has(bucketOf(key));
+  }
+
+  /** No commit log has an expiry, and the member that has journaled it may lose its disk. */
+  stampOfRepair(before: CausalRecord, after: CausalRecord): number {
+    const isRemoval = after.isTombstone && !before.isTombstone;
+    return isRemoval && isDead(before, this.#deps.wall.ms) ? OLDEST_STAMP : NO_STAMP;
+  }
+
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
   stampOf(now: Instant, startedAt: Instant | undefined): number {
     if (this.#on.size === 0 || startedAt === undefined) return NO_STAMP;
@@ -169,14 +179,16 @@ export class Journals implements Subsystem, DeadlineTarget {
     effects: Pick<Effects, "persist">,
     writes: readonly RowWrite[],
     token: number,
-    { rows, stamp, origin }: JournaledWrite,
+    { rows, stamp, origin, commit }: JournaledWrite,
     canUseReserve = true,
   ): boolean {
     const time = this.#time();
     const all = writes.slice();
     const journals: Journal[] = [];
+    const isRepair = stamp === NO_STAMP && origin !== "expiry";
     for (const [journal, selected] of this.#select(rows)) {
-      all.push(journal.prepare({ time, stamp, origin, rows: selected }, canUseReserve));
+      if (isRepair && this.omitsRepairs(journal.name)) continue;
+      all.push(journal.prepare({ time, stamp, origin, commit, rows: selected }, canUseReserve));
       journals.push(journal);
     }
     const isStored = effects.persist(all, token);
@@ -184,6 +196,11 @@ export class Journals implements Subsystem, DeadlineTarget {
     for (const journal of journals) journal.commit(time, isStored);
     for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, time);
     return isStored;
+  }
+
+  /** The commits of a linearizable bucket already show every state that a repair could copy. */
+  omitsRepairs(journal: string): boolean {
+    return this.#deps.layout().catalogue.get(journal)?.mode === "linearizable";
   }
 
   /** Stores an entry whose rows the caller writes next. Returns false if there is no space. */

@@ -1,4 +1,5 @@
 /** Builds the rows of a journal entry from a row before and after a write. */
+import { ByteReader, bytesEqual, ByteWriter } from "../../base/bytes.ts";
 import { decodeRecord, digestOf, encodeRecord } from "../../model/causality/record-codec.ts";
 import {
   type CausalRecord,
@@ -9,6 +10,7 @@ import {
 } from "../../model/causality/record.ts";
 import { hasOnlyValue } from "../../model/causality/simple-overwrite.ts";
 import type { Key } from "../../model/ring/key.ts";
+import type { LogRow } from "../../protocol/log-term.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import { decodeRow, hasReservation, UNRESERVED_HEAD_BYTES } from "../../storage/row.ts";
 import { type JournalRow, VALUE_PATH } from "./entry.ts";
@@ -54,6 +56,37 @@ export function writtenRows(
 export function rowsAfter(key: Key, before: RowRead, delta: Uint8Array): readonly JournalRow[] {
   const after = recordIn(before).join(decodeRecord(delta) ?? EMPTY_RECORD);
   return writtenRows(key, before, encodeRecord(after), delta);
+}
+
+/**
+ * Encodes the result of a delta, from which every acceptor of a commit log builds the same row.
+ *
+ *     │ count │ changed paths … │ the record after the write, unless that is the delta │
+ */
+export function encodeResult(
+  before: CausalRecord,
+  delta: CausalRecord,
+  encodedDelta: Uint8Array,
+): Uint8Array {
+  const after = before.join(delta);
+  const paths = changedPaths(before, after);
+  const record = after === delta ? encodedDelta : encodeRecord(after);
+  const writer = new ByteWriter(16);
+  writer.varint(paths.length);
+  for (const path of paths) writer.binary(path);
+  if (record !== encodedDelta && !bytesEqual(record, encodedDelta)) writer.raw(record);
+  return writer.view();
+}
+
+/** Returns undefined if the row has no result, or a malformed one. */
+export function rowOfResult({ key, delta, result }: LogRow): JournalRow | undefined {
+  const reader = new ByteReader(result);
+  const count = reader.varint();
+  const paths: string[] = [];
+  while (paths.length < count && !reader.failed) paths.push(reader.binary());
+  if (reader.failed) return undefined;
+  if (reader.finished) return { key, record: delta, writeId: undefined, paths };
+  return { key, record: reader.raw(reader.remaining), writeId: digestOf(delta), paths };
 }
 
 /** Returns the paths at which the records have other dots. */

@@ -79,9 +79,10 @@ import {
   UNRESERVED_HEAD_BYTES,
   wrapRecord,
 } from "../../storage/row.ts";
-import { type JournalRow, NO_STAMP } from "../journal/entry.ts";
+import type { LogRow } from "../../protocol/log-term.ts";
+import { type CommitId, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
-import { rowsAfter, writtenRows } from "../journal/written-row.ts";
+import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
@@ -418,21 +419,30 @@ export class Replica {
    * written one by one: after a crash, the log merges them again.
    */
   journalChosen(
-    partition: number,
-    deltas: readonly RowDelta[],
+    commit: CommitId,
+    group: readonly LogRow[],
     stamp: number,
     canUseReserve: boolean,
   ): boolean {
+    const { partition } = commit;
     const rows: JournalRow[] = [];
     let origin: JournaledWrite["origin"] = "rows";
-    for (const { key, delta } of deltas) {
+    for (const row of group) {
+      const { key, delta } = row;
       if (!this.#journals.covers(key)) continue;
+      const planned = rowOfResult(row);
+      if (planned !== undefined) {
+        rows.push(planned);
+        continue;
+      }
       const isOverwrite = this.#replacesRow({ partition, key }, delta);
       const before = this.#read(partition, key);
       if (before === DAMAGED) origin = "deltas";
       rows.push(...(isOverwrite ? writtenRows : rowsAfter)(key, before, delta));
     }
-    return rows.length === 0 || this.#journals.append({ rows, stamp, origin }, canUseReserve);
+    return (
+      rows.length === 0 || this.#journals.append({ rows, stamp, origin, commit }, canUseReserve)
+    );
   }
 
   /**
@@ -522,7 +532,8 @@ export class Replica {
           : encodeRow(reserved, joined);
       const dot = this.#unpersisted.seenBy(joined.context, rowId.key);
       const isMoved = isTransfer && loaded === EMPTY_ROW;
-      const entry = isMoved ? undefined : this.#entryOf(rowId, recordBytesOf(bytes), NO_STAMP);
+      const stamp = this.#journals.stampOfRepair(row.record, joined);
+      const entry = isMoved ? undefined : this.#entryOf(rowId, recordBytesOf(bytes), stamp);
       this.#persist(rowId, bytes, undefined, dot, entry);
     }
     return true;

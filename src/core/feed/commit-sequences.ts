@@ -1,0 +1,37 @@
+/** The last commit that a reader has passed on in each partition. See docs/internals/journal.md. */
+import type { CommitId } from "../replication/journal/entry.ts";
+
+export type Sequences = ReadonlyMap<number, number>;
+
+export class CommitSequences {
+  readonly #latest: Map<number, number>;
+  /** An earlier copy of `#latest` and the commits since then, which snapshots share. */
+  #base: Sequences;
+  #added: CommitId[] = [];
+
+  constructor(sequences: Sequences) {
+    this.#latest = new Map(sequences);
+    this.#base = sequences;
+  }
+
+  has({ partition, sequence }: CommitId): boolean {
+    return sequence <= (this.#latest.get(partition) ?? 0);
+  }
+
+  add(commit: CommitId): void {
+    this.#latest.set(commit.partition, commit.sequence);
+    if (this.#added.push(commit) <= this.#latest.size) return;
+    this.#base = new Map(this.#latest);
+    this.#added = [];
+  }
+
+  /** Takes constant time, because every write needs a snapshot and few of them are ever read. */
+  snapshot(): () => Sequences {
+    const [base, added, count] = [this.#base, this.#added, this.#added.length];
+    return () => {
+      const all = new Map(base);
+      for (const { partition, sequence } of added.slice(0, count)) all.set(partition, sequence);
+      return all;
+    };
+  }
+}
