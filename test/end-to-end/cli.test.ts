@@ -28,7 +28,8 @@ test("cli: put, get, delete", async () => {
   assert.deepEqual(await dev.run(["get", "greeting"]), { code: 0, stdout: "hello\n", stderr: "" });
   assert.match((await dev.run(["delete", "greeting"])).stdout, /^deleted/);
   const gone = await dev.run(["get", "greeting"]);
-  assert.deepEqual(gone, { code: 1, stdout: "", stderr: "not found\n" });
+  const stderr = "not found in bucket default (for Redis keys, try --bucket db0)\n";
+  assert.deepEqual(gone, { code: 1, stdout: "", stderr });
   const again = await dev.run(["del", "greeting"]);
   assert.deepEqual(again, { code: 0, stdout: "nothing to delete\n", stderr: "" });
 });

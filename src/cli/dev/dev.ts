@@ -235,8 +235,10 @@ function printReady(
     print(`  curl http://127.0.0.1:${httpPorts[0]!}/v1/kv/default/greeting`);
   }
   if (redisPorts.length > 0) {
-    print(`Use a Redis client (ports ${redisPorts.join(" ")}):`);
-    print(`  redis-cli -p ${redisPorts[0]!} incr visits`);
+    print(
+      `Read it with a Redis client (ports ${redisPorts.join(" ")}), which starts in bucket db0:`,
+    );
+    print(`  printf 'GRAMME.BUCKET default\\nGET greeting\\n' | redis-cli -p ${redisPorts[0]!}`);
   }
   const data = flags.memory ? "its data is discarded" : `its data stays in ${flags.dataDir}`;
   print(`Stop the cluster with ${flags.detach ? "" : "Ctrl-C or "}this command; ${data}:`);

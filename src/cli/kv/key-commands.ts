@@ -22,6 +22,7 @@ import { addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import {
+  BUCKET_DEFAULT,
   contextFlag,
   keyArgument,
   parseKey,
@@ -104,7 +105,10 @@ export function defineGet(command: Command): void {
     if (flags.json) {
       return printJson({ ...getDocument(key, result), ...versionFields(result.mode, result.done) });
     }
-    if (!isFound) return printStderr("not found");
+    if (!isFound) {
+      const hint = flags.bucket === BUCKET_DEFAULT ? " (for Redis keys, try --bucket db0)" : "";
+      return printStderr(`not found in bucket ${flags.bucket}${hint}`);
+    }
     printValues(result.done, flags.raw === true, "gramme put");
   });
 }
