@@ -9,7 +9,8 @@
  *
  * LMDB allows several processes to open one directory, so the caller must lock it.
  */
-import { rejectAsMissing } from "./optional-package.ts";
+import type * as Lmdb from "lmdb";
+import { importOptional, specifierForWorker } from "./optional-package.ts";
 import { asBuffer, LibraryRanges } from "./library-ranges.ts";
 import type { EngineKeyRange, StorageEngine } from "./storage-engine.ts";
 
@@ -29,12 +30,12 @@ const COMMIT_ATTEMPTS = 3;
 export const lmdbEngine: StorageEngine = {
   name: "lmdb",
   async open(path) {
-    const lmdb = await import("lmdb").catch(rejectAsMissing("lmdb"));
+    const lmdb = await importOptional<typeof Lmdb>("lmdb");
     const database = lmdb.open<Uint8Array, Uint8Array>({ path, ...OPTIONS });
     const ranges = new LibraryRanges({
       database,
       reversesFlags: true,
-      workerData: () => ({ url: import.meta.resolve("lmdb"), path, options: OPTIONS }),
+      workerData: () => ({ url: specifierForWorker("lmdb"), path, options: OPTIONS }),
     });
     return {
       get: (key) => database.getBinary(key),

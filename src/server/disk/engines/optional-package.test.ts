@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MissingPackageError, rejectAsMissing } from "./optional-package.ts";
+import { importOptional, MissingPackageError } from "./optional-package.ts";
 
 test("optional package: the error names the missing package and the install command", async () => {
   const missing = "a-package-that-is-not-there";
-  const loading = import(missing).catch(rejectAsMissing(missing));
+  const loading = importOptional(missing);
   await assert.rejects(loading, (error) => {
     assert.ok(error instanceof MissingPackageError);
     assert.equal(error.packageName, missing);

@@ -15,12 +15,21 @@ export class MissingPackageError extends Error {
   }
 }
 
-/**
- * Returns the handler for `import(packageName).catch(…)`. Bundlers accept an import of a package
- * that is not installed only if its failure is handled in the same expression.
- */
-export function rejectAsMissing(packageName: string): (cause: unknown) => never {
-  return (cause) => {
+/** Bundlers must leave this import alone: the package is either missing or has native code. */
+export async function importOptional<Package>(packageName: string): Promise<Package> {
+  try {
+    return (await import(/* webpackIgnore: true */ /* @vite-ignore */ packageName)) as Package;
+  } catch (cause) {
     throw new MissingPackageError(packageName, cause);
-  };
+  }
+}
+
+/** Returns the specifier with which a worker thread imports the package. */
+export function specifierForWorker(packageName: string): string {
+  try {
+    return import.meta.resolve(packageName);
+  } catch {
+    // A bundle may lack that function. The thread then searches from the working directory.
+    return packageName;
+  }
 }

@@ -13,7 +13,7 @@
 import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { SyncKind } from "../../../core/storage/engine.ts";
-import { MissingPackageError, rejectAsMissing } from "./optional-package.ts";
+import { importOptional, MissingPackageError, specifierForWorker } from "./optional-package.ts";
 import { asBuffer, type GetRangeOptions, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineEntry, StorageEngine } from "./storage-engine.ts";
 
@@ -95,7 +95,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
   const ranges = new LibraryRanges({
     database,
     reversesFlags: false,
-    workerData: () => ({ url: import.meta.resolve(PACKAGE), path, options }),
+    workerData: () => ({ url: specifierForWorker(PACKAGE), path, options }),
   });
   let indexBytes = 0;
   const resizeCache = (): void => {
@@ -190,7 +190,7 @@ async function loadPackage(): Promise<RocksDbPackage> {
   const { excludeNetwork } = report;
   report.excludeNetwork = true;
   try {
-    return (await import(PACKAGE).catch(rejectAsMissing(PACKAGE))) as RocksDbPackage;
+    return await importOptional<RocksDbPackage>(PACKAGE);
   } finally {
     report.excludeNetwork = excludeNetwork;
   }
