@@ -68,7 +68,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "range",
-      summary: "List tuple keys in order",
+      summary: "List keys in order",
       load: async () => (await import("./kv/range.ts")).defineRange,
     },
     {

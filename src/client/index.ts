@@ -47,9 +47,15 @@ export type {
   ScanEntry,
   TypedEntry,
 } from "./api/bucket.ts";
-export type { KeyPrefix, SelectedKey, TuplePrefix } from "./api/type-parameters.ts";
+export type {
+  KeyPrefix,
+  RangeKey,
+  RangePrefix,
+  SelectedKey,
+  TuplePrefix,
+} from "./api/type-parameters.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
-export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
+export type { KeyRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type {
   Change,
   ChangedMember,

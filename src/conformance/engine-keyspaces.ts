@@ -7,7 +7,6 @@ import {
   boundAfter,
   chunkKeyOf,
   chunkPrefix,
-  isOrdered,
   keyOf,
   keyspaceOf,
   prefixBounds,
@@ -49,6 +48,28 @@ export function testKeyspaces(name: string, open: OpenHarness): void {
     if (harness.canRestart) harness = await harness.restart();
     assertKeyspaces(harness.engine, new Map());
     await harness.close();
+  });
+
+  void test(`${name}: plain keys stay in order while a keyspace grows and shrinks`, async () => {
+    const harness = await open();
+    const { engine, close } = harness;
+    const random = new Random("plain order");
+    const rows = new Map<Key, Uint8Array>();
+    const all = Array.from({ length: 6_000 }, (_, i) => keyOf("a", `${(i * 7_919) % 6_000}`));
+    for (const share of [1, 0.5, 0.05, 0.002, 0.1]) {
+      for (const key of all) {
+        const row = random.chance(share) ? new Uint8Array(1 + random.integer(60)) : undefined;
+        if (row !== undefined) rows.set(key, row);
+        else if (!rows.delete(key)) continue;
+        engine.write([{ partition: PARTITION, key, row }], 0);
+      }
+      await harness.settle();
+      const { from, to } = prefixBounds("a/");
+      const listed = engine.range(PARTITION, from, to, false, all.length).map(({ key }) => key);
+      assert.deepEqual(listed, [...rows.keys()].sort());
+      for (let i = 0; i < 20; i++) assertRange(engine, rows, random, () => random.pick(all));
+    }
+    await close();
   });
 
   void test(`${name}: a scan of a keyspace returns each stable row once`, async () => {
@@ -98,9 +119,13 @@ function assertKeyspaces(engine: Engine, rows: ReadonlyMap<Key, Uint8Array>): vo
   }
 }
 
-function assertRange(engine: Engine, rows: ReadonlyMap<Key, Uint8Array>, random: Random): void {
-  const [one, other] = [randomKey(random), randomKey(random)];
-  if (!isOrdered(one)) return;
+function assertRange(
+  engine: Engine,
+  rows: ReadonlyMap<Key, Uint8Array>,
+  random: Random,
+  draw = randomKey,
+): void {
+  const [one, other] = [draw(random), draw(random)];
   const long = chunkPrefix(keyOf("b", LONG_NAMES[random.integer(LONG_NAMES.length)]!));
   const whole = prefixBounds(keyspaceOf(one));
   const { from, to } = [

@@ -208,9 +208,8 @@ test("the key type restricts the keys of every call", () => {
     await orders.clear({ prefix: "ada" });
     // @ts-expect-error clear needs a prefix or all
     await orders.clear({ prefix: undefined });
-    // @ts-expect-error a prefix needs a part
     orders.range({ prefix: [] });
-    // @ts-expect-error plain keys have no ranges
+    // @ts-expect-error an array selects no plain keys
     users.withKeys<string>().range({ prefix: ["ada"] });
   });
 });
@@ -227,6 +226,12 @@ test("results have the keys that their prefix can select", () => {
     }
     for await (const { key } of shop.range({ start: [customer, "note"] })) {
       expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey>();
+    }
+    for await (const { key } of shop.range({ end: "t" })) {
+      expectTypeOf(key).toEqualTypeOf<`setting:${string}`>();
+    }
+    for await (const { key } of shop.range()) {
+      expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey | `setting:${string}`>();
     }
     const notes = await shop.transaction((tx) => tx.range({ prefix: ["ada", "note"] }).toArray());
     expectTypeOf(notes[0]!.key).toEqualTypeOf<NoteKey>();

@@ -6,14 +6,7 @@ import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
-import {
-  chunkKeyOf,
-  chunkPrefix,
-  keyOf,
-  keyspaceOf,
-  type Key,
-  userKeyOf,
-} from "#src/core/model/ring/key.ts";
+import { chunkKeyOf, chunkPrefix, keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import {
   type BulkResponse,
@@ -21,7 +14,6 @@ import {
   type KeyRecord,
   type BulkRowsResponse,
   encodeBulk,
-  NO_TUPLES,
 } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
@@ -178,6 +170,12 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     if (args[0] === partition) readCount += slice.entries.length;
     return slice;
   };
+  const range = engine.range.bind(engine);
+  engine.range = (...args) => {
+    const found = range(...args);
+    if (args[0] === partition) readCount += found.length;
+    return found;
+  };
   const read = async (request: object): Promise<readonly string[]> => {
     const found: string[] = [];
     let position = EMPTY_BYTES;
@@ -190,16 +188,19 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     } while (position.length > 0);
     return found;
   };
-  const listing = { kind: "keys-request", isHinted: false, isFirstOnly: false, tuplesFrom: "" };
+  const listing = {
+    kind: "keys-request",
+    isHinted: false,
+    withTuples: true,
+    partitions: [partition],
+    limit: 1,
+  };
   assert.deepEqual(await read({ kind: "rows-request", bytesMax: 1, bucket: "small" }), keys);
   assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), [plain]);
   assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("small", ["same"]) }), [keys[1]]);
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
-  const firstKeys = await read({ ...listing, isFirstOnly: true, prefix: "" });
-  assert.deepEqual(firstKeys.map(keyspaceOf), ["small,/", "small/", "test/"]);
-  for (const tuplesFrom of [`${userKeyOf(keys[1]!)}\0`, NO_TUPLES]) {
-    assert.deepEqual(await read({ ...listing, prefix: "small/", tuplesFrom }), [plain]);
-  }
+  assert.deepEqual(await read({ ...listing, prefix: "sm" }), keys.slice(1));
+  assert.deepEqual(await read({ ...listing, prefix: "small/", withTuples: false }), [plain]);
   assert.deepEqual(await read({ ...listing, prefix: chunkPrefix(plain) }), keys.slice(0, 1));
   assert.ok(readCount < 30, `${readCount} rows are read`);
   await client.close();

@@ -34,7 +34,7 @@ test("ranges: keys are returned in value order, within their bounds", async () =
   const keys: TupleKey[] = [["ada"], ...parts.map((part) => ["ada", part])];
   keys.splice(4, 0, ["ada", 2, "x"]);
   for (const key of [...keys.toReversed(), "ada", ["adam", 1], [7, 1]]) await bucket.put(key, "v");
-  const keysOf = async (options: RangeOptions): Promise<TupleKey[]> =>
+  const keysOf = async (options: RangeOptions): Promise<unknown[]> =>
     (await bucket.range(options).toArray()).map(({ key }) => key);
   assert.deepEqual(await keysOf({ prefix: ["ada"] }), keys);
   assert.deepEqual(await keysOf({ prefix: ["ada"], reverse: true }), keys.toReversed());
@@ -45,7 +45,7 @@ test("ranges: keys are returned in value order, within their bounds", async () =
   assert.deepEqual(await keysOf({ start: ["ada", 2, "a"] }), keys.slice(4, 5));
   assert.deepEqual(await keysOf({ end: ["ada", 2, "y"] }), keys.slice(4, 5));
   assert.deepEqual(await keysOf({ prefix: ["ada"], start: ["ada", 2, "a"] }), keys.slice(4, 6));
-  assert.deepEqual(await keysOf({ start: ["ada"] }), keys);
+  await assert.rejects(keysOf({ start: ["ada"] }), /is sharded/);
   assert.deepEqual(await keysOf({ prefix: [7] }), [[7, 1]]);
   assert.deepEqual(await keysOf({ prefix: ["7"] }), []);
   assert.deepEqual(bucket.ownersOf(["ada", 2]), bucket.ownersOf("ada"));
@@ -90,10 +90,9 @@ test("ranges: invalid input is rejected with its reason", async () => {
   const other = bucket.range({ prefix: ["ada"], limit: 1 });
   await other.toArray();
   const cases: readonly (readonly [object, RegExp])[] = [
-    [{}, /needs a prefix/],
-    [{ prefix: "ada" }, /prefix must be an array/],
+    [{ prefix: 7 }, /prefix must be a string, bytes or an array/],
     [{ prefix: ["ada", Number.NaN] }, /finite number/],
-    [{ start: ["ada", 1], end: ["bob", 1] }, /end must start with the prefix/],
+    [{ prefix: ["ada"], end: ["bob", 1] }, /end must start with the prefix/],
     [{ start: ["ada", 2], end: ["ada", 1] }, /start must not be above end/],
     [{ prefix: ["bob"], cursor: other.cursor }, /not a cursor of this range/],
     [{ prefix: ["ada"], session: true }, /unknown option session/],
@@ -103,6 +102,80 @@ test("ranges: invalid input is rejected with its reason", async () => {
   await locks.put(["ada", 1], "v", { ifAbsent: true });
   assert.equal(await locks.get(["ada", 1]), "v");
   assert.equal((await locks.range({ prefix: ["ada"] }).toArray()).length, 1);
+});
+
+for (const mode of ["overwrite", "linearizable"] as const) {
+  test(`ranges: an unsharded ${mode} bucket is listed in key order`, async () => {
+    const bucket = db.bucket(`whole-${mode}`, text);
+    await bucket.configure({ mode, sharded: false });
+    const tuples = [[-1], [2, "x"], [10], ["a", 1], ["a", 2], ["ab"], ["b", 1], [Uint8Array.of(0)]];
+    const plain = ["/", "a", "ab", "b", "k".repeat(4_096), Uint8Array.of(255, 255)];
+    const all = [...tuples, ...plain];
+    for (const key of [...all.toReversed(), "gone"]) await bucket.put(key, "v");
+    await bucket.delete("gone");
+    await bucket.memberSet("set").add(["member"]);
+    const cases: readonly (readonly [RangeOptions, readonly unknown[]])[] = [
+      [{}, all],
+      [{ prefix: [] }, tuples],
+      [{ start: [2] }, tuples.slice(1, 3)],
+      [{ end: [10] }, tuples.slice(0, 2)],
+      [{ start: ["a", 2] }, [["a", 2]]],
+      [{ prefix: [], start: ["a", 2] }, tuples.slice(4, 7)],
+      [{ start: ["a", 2], end: ["b", 2] }, tuples.slice(4, 7)],
+      [{ prefix: "a" }, ["a", "ab"]],
+      [{ prefix: Uint8Array.of(255) }, plain.slice(5)],
+      [{ start: "ab" }, plain.slice(2)],
+      [{ start: "a", end: "b" }, ["a", "ab"]],
+    ];
+    for (const [options, expected] of cases) {
+      for (const [reverse, limit] of [
+        [false, 1],
+        [true, 3],
+        [false, 100],
+      ] as const) {
+        const seen: unknown[] = [];
+        for (let cursor: string | undefined, isDone = false; !isDone;) {
+          const page = bucket.range({ ...options, reverse, limit, cursor });
+          for await (const { key } of page) seen.push(key);
+          ({ cursor, isDone } = page);
+        }
+        assert.deepEqual(reverse ? seen.toReversed() : seen, expected);
+      }
+    }
+    const listed = await dev.run(["range", "-b", bucket.name, "--start", "a", "--end", "b"]);
+    assert.equal(listed.stdout, "a\tv\nab\tv\n");
+    const response = await fetch(`http://${at(httpPort)}/v1/range/${bucket.name}?prefix=b`);
+    assert.equal(await response.text(), '{"key":"b","text":"v"}\n{"next":null}\n');
+  });
+
+  test(`ranges: a transaction validates a range over a whole ${mode} bucket`, async () => {
+    const bucket = db.bucket(`seats-${mode}`, text);
+    await bucket.configure({ mode, sharded: false });
+    const book = (key: string | TupleKey): Promise<void> =>
+      bucket.transaction(async (tx) => {
+        const { length } = await tx.range().toArray();
+        if (length >= 3) return;
+        tx.put(key, "taken");
+        const own = await tx.range({ reverse: true }).toArray();
+        assert.ok(own.some((entry) => String(entry.key) === String(key)));
+      });
+    await Promise.all([1, 2, 3, 4].flatMap((seat) => [book(`seat ${seat}`), book([seat])]));
+    assert.equal((await bucket.range().toArray()).length, 3);
+  });
+}
+
+test("ranges: the error for a sharded bucket shows the declaration to make", async () => {
+  const bucket = db.bucket("sorted", text);
+  const error = { code: "INVALID_REQUEST", message: /configure\(\{ sharded: false \}\)/ };
+  for (const options of [{}, { prefix: "a" }, { start: ["ada", 1], end: ["bob", 1] }]) {
+    await assert.rejects(bucket.range(options).toArray(), error);
+    await assert.rejects(
+      bucket.transaction((tx) => tx.range(options).toArray()),
+      error,
+    );
+  }
+  const checks = [{ prefix: "a", ifVersions: [] }];
+  await assert.rejects(bucket.atomicBatch([{ type: "delete", key: "a" }], { checks }), error);
 });
 
 test("ranges: HTTP", async () => {

@@ -43,7 +43,7 @@ import {
   type OperationKind,
 } from "#src/core/protocol/requests.ts";
 import { encodeAdmin, encodeStatusRequest } from "#src/core/wire/admin.ts";
-import { type BulkRequest, encodeBulk, NO_TUPLES } from "#src/core/wire/bulk-codec.ts";
+import { type BulkRequest, encodeBulk } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_HEADER_BYTES, FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
@@ -356,10 +356,11 @@ const BULK_REQUESTS = Object.values({
     kind: "keys-request",
     ...partitionFields(values, target),
     isHinted: values.flag(),
-    isFirstOnly: values.flag(),
+    partitions: [0, 1].map(() => partitionFields(values, target).partition),
+    withTuples: values.flag(),
     position: bytesOf(values.text("")),
     prefix: values.text(values.pick(["", "d", "default/", "default#/", keyFor(values)])),
-    tuplesFrom: values.text(values.pick(["", NO_TUPLES])),
+    limit: values.pick([1, 10, 4_096]),
   }),
   "record-request": (values, target) => {
     return { kind: "record-request", ...partitionFields(values, target), key: keyFor(values) };

@@ -82,6 +82,21 @@ test("three nodes: a scan through all nodes returns the members that exist throu
   assert.deepEqual(found, new Set(stable));
 });
 
+test("three nodes: a SCAN through all nodes returns each key once while it deletes some", async () => {
+  const names = namesOf("listed", 100);
+  await Promise.all(names.map((name) => first.set(name, "v")));
+  const found: string[] = [];
+  let [cursor, pages] = ["0", 0];
+  do {
+    const client = clients[pages++ % clients.length]!;
+    const [next, keys] = await client.scan(cursor, "MATCH", "listed*");
+    found.push(...keys);
+    await client.del(keys.at(-1)!);
+    cursor = next;
+  } while (cursor !== "0");
+  assert.deepEqual([pages, found.toSorted()], [10, names.toSorted()]);
+});
+
 test("three nodes: samples and pops more members than one page holds", async () => {
   const names = namesOf("m", 1_500);
   const isMember = (name: string): boolean => names.includes(name);

@@ -5,7 +5,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StoredReplies } from "#src/core/consensus/commit-log/stored-replies.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
+import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
+import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
+import { encodeAtomicBatch } from "#src/core/protocol/atomic-batch.ts";
+import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
@@ -229,6 +232,19 @@ function newCall({ sim }: Cluster, offsetMs = 0): CallId {
 function hasKey({ sim, client }: Cluster): boolean {
   return client.run(GET, sim.members[0]!)!.reply!.values!.length > 0;
 }
+
+testModes("a resent batch that only checks a whole bucket gets its reply", (mode) => {
+  const cluster = started(mode, { buckets: { [mode]: { sharded: false } } });
+  const { sim, replicas } = cluster;
+  const key = `${mode},/` as Key;
+  const checks = [{ key, bounds: { from: "", to: RANGE_END }, version: ABSENT_VERSION }];
+  const value = encodeAtomicBatch({ checks, items: [] });
+  const call = { ...newCall(cluster), isResent: true };
+  const request = clientRequest({ operation: "batch", key, value, mode, call });
+  const operation = sim.client("checks").send(request, replicas[1]!);
+  assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
+  assert.equal(operation.outcome!.kind, "result");
+});
 
 testModes("a resent call that changes nothing still stops its first request", (mode) => {
   const survives = (): boolean => {

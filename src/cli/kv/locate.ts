@@ -111,14 +111,21 @@ async function fetchHints(
 ): Promise<ReadonlyMap<NodeId, CausalRecord>> {
   const { nodes, partitioner } = client.layout();
   const calls = new RetryingCalls(client, { timeoutMs, triesMax: 1 });
-  const query = { partition: partitioner.of(key), isHinted: true, isFirstOnly: false, prefix: key };
+  const query = {
+    partitions: [partitioner.of(key)],
+    isHinted: true,
+    withTuples: false,
+    prefix: key,
+  };
   const found = await Promise.all(
     nodes.map(async ({ id }) => {
       const hints: [NodeId, CausalRecord][] = [];
       await readReplica(calls, id, {
         nextRequest: (epoch, position) => {
-          return { kind: "keys-request", epoch, position, tuplesFrom: "", ...query };
+          return { kind: "keys-request", epoch, position, limit: 1, ...query };
         },
+        // A key sorts before the others that start with it.
+        stopsAfter: () => true,
         onSlice: ({ records }) => {
           const bytes = records.find((each) => each.key === key)?.record;
           const record = bytes && decodeRecord(bytes);

@@ -1,8 +1,8 @@
-/** `gramme range`: prints tuple keys in order, in the line format of `gramme scan`. */
+/** `gramme range`: prints keys in order, in the line format of `gramme scan`. */
 import { type Command, Option } from "commander";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
-import { parseTuple } from "../../client/request/tuple-json.ts";
-import type { TupleKey } from "../../client/request/user-key.ts";
+import { parsePrefix } from "../../client/request/tuple-json.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
 import { withCluster } from "../shared/cluster.ts";
 import {
   addExamples,
@@ -28,9 +28,9 @@ interface RangeFlags extends ClusterFlags {
 
 export function defineRange(command: Command): void {
   bucketFlag(clusterFlags(command))
-    .argument("<prefix>", `the first parts of the keys, as a JSON array: '["ada"]'`)
-    .option("--start <tuple>", "the lowest key to include")
-    .option("--end <tuple>", "the lowest key to exclude")
+    .argument("[prefix]", `the start of plain keys, or first parts such as '["ada"]'`)
+    .option("--start <key>", "the lowest key to include")
+    .option("--end <key>", "the lowest key to exclude")
     .option("--reverse", "list the highest key first")
     .addOption(
       new Option("--versions", "add the version of each key; implies --json").implies({
@@ -48,13 +48,14 @@ export function defineRange(command: Command): void {
     [`gramme range -b orders '["ada"]'`, "list the keys whose first part is ada"],
     [`gramme range '["ada"]' --reverse -l 20`, "list the 20 highest keys"],
     [`gramme range '["ada"]' --start '["ada",10]'`, "skip the keys below 10"],
+    ["gramme range -b users", "list all keys of an unsharded bucket"],
   ]);
-  command.action(async (prefix: string, flags: RangeFlags) => {
+  command.action(async (prefix: string | undefined, flags: RangeFlags) => {
     const { bucket, reverse, versions, limit, cursor, r, timeout: timeoutMs } = flags;
     const bounds = {
-      prefix: parseTuple(prefix, "the prefix"),
-      start: parseBound(flags.start, "--start"),
-      end: parseBound(flags.end, "--end"),
+      prefix: parseBound(prefix),
+      start: parseBound(flags.start),
+      end: parseBound(flags.end),
     };
     await withCluster(flags, async (client) => {
       const from = bucketOf(client, { bucket });
@@ -68,6 +69,6 @@ export function defineRange(command: Command): void {
   });
 }
 
-function parseBound(text: string | undefined, flag: string): TupleKey | undefined {
-  return text === undefined ? undefined : parseTuple(text, flag);
+function parseBound(text: string | undefined): UserKey | undefined {
+  return text === undefined ? undefined : parsePrefix(text);
 }

@@ -26,7 +26,8 @@ import type {
   KeyPrefix,
   PutFields,
   SelectedKey,
-  TuplePrefix,
+  RangeKey,
+  RangePrefix,
   WithPrefix,
 } from "./type-parameters.ts";
 import type { BatchItem, BatchResult, BatchSuccess } from "./batch.ts";
@@ -81,7 +82,7 @@ import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
 import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
-import { readRangePage, TupleRange, type RangeOptions } from "./range.ts";
+import { readRangePage, KeyRange, type RangeOptions } from "./range.ts";
 import { toFullKey, toFullPrefix, toUserKey } from "../request/user-key.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
 import type {
@@ -721,8 +722,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /**
-   * Iterates over tuple keys that have the same first part, in order. The cost depends on the keys
-   * returned, not on the size of the bucket.
+   * Iterates over keys in order: the tuple keys that have the same first part, or any keys of an
+   * unsharded bucket. The cost depends on the keys returned, not on the size of the bucket.
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
@@ -734,10 +735,14 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * const newest = await orders.range({ prefix: ["ada"], reverse: true, limit: 20 }).toArray();
    * ```
    */
-  range<const Prefix extends TuplePrefix<K> = TuplePrefix<K>>(
-    options: RangeOptions<K, Prefix> & ForMode<M>,
-  ): TupleRange<V, SelectedKey<K, Prefix>> {
-    return new TupleRange(
+  range<
+    const Prefix extends RangePrefix<K> = RangePrefix<K>,
+    const Start extends KeyPrefix<K> = KeyPrefix<K>,
+    const End extends KeyPrefix<K> = KeyPrefix<K>,
+  >(
+    options?: RangeOptions<K, Prefix, Start, End> & ForMode<M>,
+  ): KeyRange<V, RangeKey<K, Prefix, Start, End>> {
+    return new KeyRange(
       {
         bucket: this.name,
         page: (key, query, getOptions) => {

@@ -1,7 +1,7 @@
 /** The iterator behind `Bucket.range`. It requests pages on demand and tracks a cursor. */
 import { assert } from "../../core/base/assert.ts";
-import { type Key, type KeyBounds, keyspaceOf, userKeyOf } from "../../core/model/ring/key.ts";
-import { isValidKey, partTypeBoundsOf, tupleOf } from "../../core/model/ring/tuple.ts";
+import { type Key, type KeyBounds, keyspace } from "../../core/model/ring/key.ts";
+import { partTypeBoundsOf } from "../../core/model/ring/tuple.ts";
 import {
   decodeRangeResult,
   encodeRangeQuery,
@@ -18,8 +18,9 @@ import {
   invalidOption,
 } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { isTupleKey, toFullKey, type TupleKey, type UserKey } from "../request/user-key.ts";
-import type { TuplePrefix } from "./type-parameters.ts";
+import { isTupleKey, toFullPrefix, toUserKey, type UserKey } from "../request/user-key.ts";
+import type { KeyPrefix, RangePrefix } from "./type-parameters.ts";
+import { formatKeyCursor, parseKeyCursor } from "./key-cursor.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
@@ -28,36 +29,45 @@ import { formatVersion } from "../../core/model/crdt/key-version.ts";
 /** Options for {@link Bucket.range}. Read options apply to each page. */
 export interface RangeOptions<
   K extends UserKey = UserKey,
-  Prefix extends TupleKey = TuplePrefix<K>,
+  Prefix extends UserKey = RangePrefix<K>,
+  Start extends UserKey = KeyPrefix<K>,
+  End extends UserKey = KeyPrefix<K>,
 > extends Omit<GetOptions, "session"> {
   /**
-   * Selects the keys that start with these whole parts, including this key itself. The default is
-   * a single bound without its last part, or the first part of both bounds. A single bound selects
-   * only the keys whose part after the prefix has the same type as its own.
+   * Selects the tuple keys that start with these whole parts, or the plain keys that start with
+   * these bytes. For tuples, the default is a single bound without its last part, or the first part
+   * that both bounds share. A single bound selects only the keys whose part after the prefix has
+   * the same type as its own. In a sharded bucket, the prefix must have a first part.
    */
   readonly prefix?: Prefix | undefined;
   /** The lowest key to include, in either direction. It must start with the prefix. */
-  readonly start?: TuplePrefix<K> | undefined;
+  readonly start?: Start | undefined;
   /** The lowest key to exclude, in either direction. It must start with the prefix. */
-  readonly end?: TuplePrefix<K> | undefined;
+  readonly end?: End | undefined;
   /** Returns the highest key first. */
   readonly reverse?: boolean | undefined;
   /** The maximum number of entries to return. */
   readonly limit?: number | undefined;
-  /** Resumes after the {@link TupleRange.cursor} of an earlier range with the same prefix. */
+  /** Resumes after the {@link KeyRange.cursor} of an earlier range with the same prefix. */
   readonly cursor?: string | undefined;
   /** Also returns the version of each key. */
   readonly versions?: boolean | undefined;
 }
 
 /** A key and its value, as returned by {@link Bucket.range}. */
-export interface RangeEntry<V, K extends UserKey = TupleKey> {
-  /** All parts of the key, including the prefix. */
+export interface RangeEntry<V, K extends UserKey = UserKey> {
+  /** The whole key, including the prefix. */
   readonly key: K;
   /** The value that `get` returns for the key. Reading it throws if the codec rejects it. */
   readonly value: V;
   /** The version of the key, if `versions` was set. */
   readonly version?: string;
+}
+
+/** The part of a range that is in one keyspace: a prefix, and its bounds as suffixes. */
+interface RangeSection {
+  readonly key: Key;
+  readonly bounds: KeyBounds;
 }
 
 interface RangeDeps<V> {
@@ -94,12 +104,10 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof RangeOptions>([
   "signal",
   "traceparent",
 ]);
-const START_CURSOR = "start";
-const END_CURSOR = "end";
 const PAGE_KEYS = 256;
 
 /**
- * A lazy, resumable iterator over tuple keys in order. Get one from {@link Bucket.range}.
+ * A lazy, resumable iterator over keys in order. Get one from {@link Bucket.range}.
  *
  * @example
  * ```ts
@@ -108,42 +116,47 @@ const PAGE_KEYS = 256;
  * const nextCursor = page.isDone ? undefined : page.cursor;
  * ```
  */
-export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterable<
-  RangeEntry<V, K>
-> {
+export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<RangeEntry<V, K>> {
   readonly #deps: RangeDeps<V>;
   readonly #hasVersions: boolean;
-  readonly #prefixKey: Key;
-  readonly #query: RangeQuery;
+  /** The sections that are not complete, in the direction of the range. */
+  readonly #sections: RangeSection[];
+  readonly #reverse: boolean;
   readonly #getOptions: GetOptions;
   #remaining: number;
-  /** The suffix of the last key that was returned or skipped. */
-  #after: string | undefined;
-  #isDone: boolean;
+  /** The last key that was returned or skipped. */
+  #after: Key | undefined;
 
   /** Used by {@link Bucket.range}. Call that method instead. */
-  constructor(deps: RangeDeps<V>, options: RangeOptions) {
+  constructor(deps: RangeDeps<V>, options: RangeOptions = {}) {
     checkRangeOptions(options);
     const { prefix, start, end, reverse = false, limit = Infinity, cursor, ...rest } = options;
     const { versions = false, ...others } = rest;
-    const { key, bounds } = rangeBoundsOf(deps.bucket, { prefix, start, end });
+    const isWholeBucket = [prefix, start, end].every((each) => each === undefined);
+    const selections = isWholeBucket ? [{ prefix: [] }, { prefix: "" }] : [{ prefix, start, end }];
+    const sections = selections.map((selection) => rangeBoundsOf(deps.bucket, selection));
+    if (reverse) sections.reverse();
+    const resumed = parseKeyCursor(deps.bucket, cursor);
+    const first = sections.findIndex(({ key }) => resumed?.after?.startsWith(key) !== false);
+    if (resumed === undefined || first < 0) {
+      const hint = "Pass the unmodified cursor of a range with the same prefix, or omit it";
+      throw new GrammeError("INVALID_ARGUMENT", "cursor is not a cursor of this range", { hint });
+    }
     this.#deps = deps;
     this.#getOptions = checkOptions("get", others);
     this.#hasVersions = versions;
-    this.#prefixKey = key;
-    this.#query = { ...bounds, reverse, limit: PAGE_KEYS };
+    this.#sections = resumed.isDone ? [] : sections.slice(first);
+    this.#reverse = reverse;
     this.#remaining = limit;
-    this.#isDone = cursor === END_CURSOR;
-    const isAtStart = cursor === undefined || cursor === START_CURSOR;
-    this.#after = isAtStart || this.#isDone ? undefined : this.#parseCursor(cursor);
+    this.#after = resumed.after;
   }
 
   /**
    * Whether the range has reached its end. If it is false after `limit` entries, the rest can still
-   * turn out to be empty, because deleted keys may follow.
+   * turn out to be empty.
    */
   get isDone(): boolean {
-    return this.#isDone;
+    return this.#sections.length === 0;
   }
 
   /**
@@ -151,9 +164,7 @@ export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterabl
    * It contains the last key, and is not encrypted.
    */
   get cursor(): string {
-    if (this.#isDone) return END_CURSOR;
-    if (this.#after === undefined) return START_CURSOR;
-    return Buffer.from(userKeyOf(this.#prefixKey) + this.#after, "latin1").toString("base64url");
+    return formatKeyCursor({ after: this.#after, isDone: this.isDone });
   }
 
   /** Yields the remaining entries. Iterating again continues from the current position. */
@@ -161,28 +172,29 @@ export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterabl
     const { resolve, get } = this.#deps;
     // After a short page, request more than is missing, because a stale replica may have a long
     // run of keys that were deleted.
-    for (let atLeast = 1; !this.#isDone && this.#remaining > 0; atLeast *= 4) {
+    for (let atLeast = 1; !this.isDone && this.#remaining > 0; atLeast *= 4) {
       const wanted = Math.max(Math.min(this.#remaining, PAGE_KEYS), atLeast);
-      const { entries, next } = await this.#fetchPage(Math.min(wanted, RANGE_ROWS_MAX));
+      const section = this.#sections[0]!;
+      const { entries, next } = await this.#fetchPage(section, Math.min(wanted, RANGE_ROWS_MAX));
       for (const entry of entries) {
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
-        const key = (this.#prefixKey + suffix) as Key;
+        const key = (section.key + suffix) as Key;
         const version = formatVersion(entry.version);
         const read =
           values.length > 0
             ? withValue({ version }, () => ({ value: resolve(values, key) }))
             : await get(key, this.#getOptions);
-        this.#after = suffix;
-        this.#isDone = next === undefined && entry === entries.at(-1);
+        this.#after = key;
+        if (next === undefined && entry === entries.at(-1)) this.#sections.shift();
         if (read === GONE) continue;
         this.#remaining--;
-        const tuple = tupleOf(key) as UserKey as K;
-        const fields = this.#hasVersions ? { key: tuple, version: read.version! } : { key: tuple };
+        const own = toUserKey(key) as K;
+        const fields = this.#hasVersions ? { key: own, version: read.version! } : { key: own };
         yield withValue(fields, () => ({ value: read.value }));
       }
-      this.#isDone = next === undefined;
-      if (this.#remaining > 0) this.#after = next;
+      if (next === undefined && entries.length === 0) this.#sections.shift();
+      if (next !== undefined && this.#remaining > 0) this.#after = (section.key + next) as Key;
     }
   }
 
@@ -193,18 +205,12 @@ export class TupleRange<V, K extends UserKey = TupleKey> implements AsyncIterabl
     return entries;
   }
 
-  #fetchPage(limit: number): Promise<RangeResult> {
-    const rest = this.#after === undefined ? this.#query : rangeAfter(this.#query, this.#after);
-    return this.#deps.page(this.#prefixKey, { ...rest, limit }, this.#getOptions, this.#remaining);
-  }
-
-  #parseCursor(cursor: string): string {
-    const bytes = Buffer.from(cursor, "base64url");
-    const key = keyspaceOf(this.#prefixKey) + bytes.toString("latin1");
-    const isIntact = bytes.toString("base64url") === cursor && isValidKey(key);
-    if (isIntact && key.startsWith(this.#prefixKey)) return key.slice(this.#prefixKey.length);
-    const hint = "Pass the unmodified cursor of a range with the same prefix, or omit it";
-    throw new GrammeError("INVALID_ARGUMENT", "cursor is not a cursor of this range", { hint });
+  #fetchPage({ key, bounds }: RangeSection, limit: number): Promise<RangeResult> {
+    const whole = { ...bounds, reverse: this.#reverse, limit };
+    const after = this.#after;
+    const rest =
+      after?.startsWith(key) === true ? rangeAfter(whole, after.slice(key.length)) : whole;
+    return this.#deps.page(key, rest, this.#getOptions, this.#remaining);
   }
 }
 
@@ -226,28 +232,25 @@ export function readRangePage(
   );
 }
 
-/** Validates the tuples that select a range. Returns its prefix, and its bounds as suffixes. */
+/** Validates the options that select keys of one kind. */
 export function rangeBoundsOf(
   bucket: string,
   { prefix, start, end }: Pick<RangeOptions, "prefix" | "start" | "end">,
-): { readonly key: Key; readonly bounds: KeyBounds } {
-  for (const [name, tuple] of Object.entries({ prefix, start, end })) {
-    if (tuple === undefined || isTupleKey(tuple)) continue;
-    throw invalidOption(name, 'an array such as ["ada"]', tuple);
+): RangeSection {
+  for (const [name, each] of Object.entries({ prefix, start, end })) {
+    const isPlain = typeof each === "string" || each instanceof Uint8Array;
+    if (each === undefined || isPlain || isTupleKey(each)) continue;
+    throw invalidOption(name, 'a string, bytes or an array such as ["ada"]', each);
   }
-  if ((prefix ?? start ?? end) === undefined) {
-    const hint = "Pass the first part of the keys. To list a whole bucket, use a scan";
-    throw new GrammeError("INVALID_ARGUMENT", "a range needs a prefix", { hint });
-  }
-  const single = start && end ? undefined : (start ?? end);
-  const fixedParts = Math.max(1, (single?.length ?? 0) - 1);
-  const key = toFullKey(bucket, prefix ?? (start ?? end)!.slice(0, fixedParts));
-  const suffixOf = (name: string, bound: TupleKey): string => {
-    const whole = toFullKey(bucket, bound);
+  const bounds = [start, end].filter((bound) => bound !== undefined);
+  const key = storedPrefix(bucket, prefix ?? defaultPrefix(bucket, bounds));
+  const suffixOf = (name: string, bound: UserKey): string => {
+    const whole = storedPrefix(bucket, bound);
     if (whole.startsWith(key)) return whole.slice(key.length);
-    const hint = "Pass a whole key. All keys of a range have the same first part";
+    const hint = "Pass whole keys, and do not mix plain keys with tuple keys";
     throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
   };
+  const single = bounds.length === 1 ? bounds.find(isTupleKey) : undefined;
   const rest = single && suffixOf(start ? "start" : "end", single);
   const open = rest ? partTypeBoundsOf(rest) : { from: "", to: RANGE_END };
   const from = start === undefined ? open.from : suffixOf("start", start);
@@ -255,6 +258,22 @@ export function rangeBoundsOf(
   if (from <= to) return { key, bounds: { from, to } };
   const hint = "Swap them. To list keys in descending order, set reverse";
   throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });
+}
+
+function defaultPrefix(bucket: string, bounds: readonly UserKey[]): UserKey {
+  if (bounds.length === 0) {
+    const hint = 'In an unsharded bucket, [] selects all tuple keys, and "" all plain keys';
+    throw new GrammeError("INVALID_ARGUMENT", "the check of a range needs a prefix", { hint });
+  }
+  if (!bounds.every(isTupleKey)) return "";
+  if (bounds.length === 1) return bounds[0]!.slice(0, -1);
+  const firsts = new Set(bounds.map((bound) => storedPrefix(bucket, bound.slice(0, 1))));
+  return firsts.size === 1 ? bounds[0]!.slice(0, 1) : [];
+}
+
+function storedPrefix(bucket: string, prefix: UserKey): Key {
+  const isAllTuples = isTupleKey(prefix) && prefix.length === 0;
+  return (isAllTuples ? keyspace(bucket, "tuple") : toFullPrefix(bucket, prefix)) as Key;
 }
 
 /** Validates options at run time, for JavaScript callers. */

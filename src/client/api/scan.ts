@@ -5,7 +5,7 @@
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { KEY_BYTES_MAX, keyspace, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { formatKeyCursor, type KeyCursor, parseKeyCursor } from "./key-cursor.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
@@ -32,7 +32,7 @@ export interface ScanOptions<K extends UserKey = UserKey> {
 }
 
 /** The source of a scan's keys. */
-export type ScanPages = Pick<KeyPages, "page" | "cursorAt">;
+export type ScanPages = Pick<KeyPages, "page">;
 
 export interface ScanDeps<Item> {
   readonly pages: ScanPages;
@@ -54,17 +54,9 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
   "signal",
   "r",
 ]);
-const END_CURSOR = "end";
-const TUPLE_SEPARATOR = "..";
 const PAGE_KEYS = 512;
 /** Kept low, because other callers share the cluster and values stay in memory until consumed. */
 const READ_CONCURRENCY = 16;
-
-/** A resume position: a page cursor and, optionally, the last key consumed at that cursor. */
-interface ScanCheckpoint {
-  readonly cursor: number;
-  readonly after?: Key | undefined;
-}
 
 /**
  * A lazy, resumable iterator over a bucket. It fetches the next page only when you have consumed
@@ -84,8 +76,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
   #remaining: number;
-  /** Undefined when the scan is complete. */
-  #checkpoint: ScanCheckpoint | undefined;
+  #cursor: KeyCursor;
 
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
     const { prefix, limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
@@ -95,12 +86,12 @@ export class Scan<Item> implements AsyncIterable<Item> {
     this.#signal = signal;
     this.#r = r ?? "default";
     this.#remaining = limit;
-    this.#checkpoint = cursor === undefined ? { cursor: 0 } : parseCursor(cursor, deps.bucket);
+    this.#cursor = parseCursor(cursor, deps.bucket);
   }
 
   /** Whether the scan has reached the end of the bucket. */
   get isDone(): boolean {
-    return this.#checkpoint === undefined;
+    return this.#cursor.isDone;
   }
 
   /**
@@ -108,33 +99,27 @@ export class Scan<Item> implements AsyncIterable<Item> {
    * of the same cluster. Resuming a complete scan returns no items.
    */
   get cursor(): string {
-    if (this.#checkpoint === undefined) return END_CURSOR;
-    const { cursor, after } = this.#checkpoint;
-    if (after === undefined) return String(cursor);
-    const separator = kindOf(after) === "tuple" ? TUPLE_SEPARATOR : ".";
-    return `${cursor}${separator}${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
+    return formatKeyCursor(this.#cursor);
   }
 
   /** Yields the remaining items. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
-    const { pages, read } = this.#deps;
-    while (this.#checkpoint !== undefined && this.#remaining > 0) {
-      const page = await this.#fetchPage(this.#checkpoint);
+    const { read } = this.#deps;
+    while (!this.isDone && this.#remaining > 0) {
+      const page = await this.#fetchPage();
       const { keys, types } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
         const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
         for (const [index, item] of items.entries()) {
           if (this.#remaining === 0) return;
-          const after = chunk[index]!;
-          this.#checkpoint = { cursor: pages.cursorAt(after), after };
+          this.#cursor = { after: chunk[index], isDone: false };
           if (item === GONE) continue;
           this.#remaining--;
           yield item;
         }
       }
-      const isLast = page.next === 0 && page.after === undefined;
-      this.#checkpoint = isLast ? undefined : { cursor: page.next, after: page.after };
+      this.#cursor = { ...this.#cursor, isDone: page.next === undefined };
     }
   }
 
@@ -145,7 +130,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
     return items;
   }
 
-  async #fetchPage({ cursor, after }: ScanCheckpoint): Promise<KeyPage> {
+  async #fetchPage(): Promise<KeyPage> {
     const { pages, bucket, withTypes = false, assertOpen } = this.#deps;
     assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
@@ -155,8 +140,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
       prefix: this.#prefix,
       r: this.#r,
       withTuples: this.#withTuples,
-      cursor,
-      after,
+      after: this.#cursor.after,
       count,
       signal: this.#signal,
     };
@@ -182,16 +166,9 @@ export function checkScanOptions(options: ScanOptions): void {
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-function parseCursor(text: string, bucket: string): ScanCheckpoint | undefined {
-  if (text === END_CURSOR) return undefined;
-  const [, number, separator, after] = /^(\d{1,16})(?:(\.\.?)([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
-  const cursor = Number(number);
-  const userKey = Buffer.from(after ?? "", "base64url").toString("latin1");
-  if (!Number.isSafeInteger(cursor) || userKey.length >= KEY_BYTES_MAX) {
-    const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
-    throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
-  }
-  if (after === undefined) return { cursor };
-  const start = keyspace(bucket, separator === TUPLE_SEPARATOR ? "tuple" : "plain");
-  return { cursor, after: (start + userKey) as Key };
+function parseCursor(text: string | undefined, bucket: string): KeyCursor {
+  const cursor = parseKeyCursor(bucket, text);
+  if (cursor !== undefined) return cursor;
+  const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
+  throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
 }

@@ -31,10 +31,10 @@ import {
   type TransactionStream,
 } from "./collections/transaction-collections.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
-import type { SelectedKey, TuplePrefix } from "./type-parameters.ts";
+import type { KeyPrefix, RangeKey, RangePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
-import { type RangeOptions, TupleRange } from "./range.ts";
+import { type RangeOptions, KeyRange } from "./range.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
 
 /** Options for {@link Transaction.put}. By default, the value has the bucket's TTL or none. */
@@ -135,13 +135,17 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /**
-   * Iterates over tuple keys like {@link Bucket.range}. The transaction conflicts with any key that
+   * Iterates over keys like {@link Bucket.range}. The transaction conflicts with any key that
    * is added to, changed in or deleted from the pages that it has read, so set `limit` if you need
    * only the first entries.
    */
-  range<const Prefix extends TuplePrefix<K> = TuplePrefix<K>>(
-    options: Omit<RangeOptions<K, Prefix>, "versions">,
-  ): TupleRange<V, SelectedKey<K, Prefix>> {
+  range<
+    const Prefix extends RangePrefix<K> = RangePrefix<K>,
+    const Start extends KeyPrefix<K> = KeyPrefix<K>,
+    const End extends KeyPrefix<K> = KeyPrefix<K>,
+  >(
+    options: Omit<RangeOptions<K, Prefix, Start, End>, "versions"> = {},
+  ): KeyRange<V, RangeKey<K, Prefix, Start, End>> {
     const attempt = this.#attempt;
     attempt.use(this.#rules.name, this.#rules.mode);
     if ((options as RangeOptions | undefined)?.versions !== undefined) {
@@ -151,7 +155,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
         (options as RangeOptions).versions,
       );
     }
-    return new TupleRange(
+    return new KeyRange(
       {
         bucket: this.#rules.name,
         page: (...request) => attempt.page(...request),

@@ -17,6 +17,17 @@ type FirstParts<K> = K extends readonly [infer First, ...infer Rest]
  */
 export type KeyPrefix<K = UserKey> = TuplePrefix<K> | (K extends PlainKey ? PlainKey : never);
 
+/** Like {@link KeyPrefix}, for a range. The empty array selects all tuple keys. */
+export type RangePrefix<K = UserKey> = KeyPrefix<K> | (K extends TupleKey ? readonly [] : never);
+
+/** The members of the key type `K` that a range with these options can return. */
+export type RangeKey<K extends UserKey, Prefix, Start, End> = SelectedKey<
+  SelectedKey<SelectedKey<K, Prefix>, SameKind<Start>>,
+  SameKind<End>
+>;
+
+type SameKind<Bound> = Bound extends TupleKey ? readonly [] : PlainKey;
+
 /** Infers the type of the option `prefix`. An optional property would lose `undefined` from it. */
 export type WithPrefix<Prefix> = { readonly prefix: Prefix } | object;
 

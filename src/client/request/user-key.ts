@@ -13,7 +13,7 @@ export type PlainKey = string | Uint8Array;
 
 /**
  * A key with several parts, such as `["ada", 17]`, of at most 1,024 encoded bytes. The first part
- * selects the replicas. Keys with the same first part are sorted by the others: numbers by value,
+ * selects the replicas. Keys are sorted by one part after the other: numbers by value,
  * then strings by their UTF-8 bytes, then byte arrays. `["ada"]` and `"ada"` are different keys.
  */
 export type TupleKey = readonly (string | number | Uint8Array)[];

@@ -6,6 +6,7 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { chunkPrefix, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { LISTED_ROWS_MAX } from "../../core/storage/key-listing.ts";
 import { dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
 
 export interface ReplicaCopy {
@@ -84,11 +85,11 @@ function compareRecords(
 async function listChunks(calls: RetryingCalls, node: NodeId, key: Key): Promise<ChunkListing> {
   const partition = calls.backend.layout().partitioner.of(key);
   const query = {
-    partition,
+    partitions: [partition],
     isHinted: false,
-    isFirstOnly: false,
+    withTuples: false,
     prefix: chunkPrefix(key),
-    tuplesFrom: "",
+    limit: LISTED_ROWS_MAX,
   };
   const records = new Map<Key, CausalRecord | undefined>();
   let end: Key | undefined;

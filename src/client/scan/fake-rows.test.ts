@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
@@ -15,11 +15,12 @@ import {
   type CausalRecord,
   REGISTER,
 } from "../../core/model/causality/record.ts";
-import { isOrdered, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
-import { isListed } from "../../core/storage/key-selection.ts";
-import type { BulkResponse, BulkRequestBody, KeyRecord } from "../../core/wire/bulk-codec.ts";
+import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
+import { listRows } from "../../core/storage/key-listing.ts";
+import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { RowBackend } from "./row-backend.ts";
 
 const IDS = ["a", "b", "c", "d", "e"];
@@ -92,23 +93,24 @@ export class FakeRows implements RowBackend {
     this.requests.push(request);
     if (this.#random?.chance(0.3) === true) this.#deliverOne();
     if (this.down.has(node)) return unavailable(`${node} is down`);
-    const { isHinted, partition, prefix: keyPrefix, position, tuplesFrom } = request;
-    const records: KeyRecord[] = [];
-    const rows = isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
-    const from = position.length === 0 ? "" : new ByteReader(position).binary();
-    for (const key of [...rows.keys()].sort()) {
-      if (records.length > this.#sliceRows) break;
-      if (isOrdered(key) && userKeyOf(key) < tuplesFrom) continue;
-      const isWanted = key > from && isListed(key, keyPrefix);
-      if (!isWanted || this.#layout.partitioner.of(key) !== partition) continue;
-      const row = rows.get(key)!;
-      records.push({ key, record: encodeRecord("record" in row ? row.record : row) });
-    }
-    const slice = records.slice(0, this.#sliceRows);
-    this.listedCount += slice.length;
-    const isLast = slice.length === records.length;
-    const next = isLast ? EMPTY_BYTES : positionOf(slice.at(-1)!.key);
-    return { kind: "rows-response", id: 1, next, damaged: [], records: slice };
+    const stored = request.isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
+    const all = [...stored.keys()].sort();
+    const range = (partition: number, from: string, to: string, _: boolean, count: number) =>
+      all
+        .filter((key) => key >= from && key < to && this.#layout.partitioner.of(key) === partition)
+        .slice(0, count)
+        .map((key) => ({ key, row: EMPTY_BYTES }));
+    const { rows, next } = listRows(
+      { rows: { range, keyspaces: () => new Map() }, open: (each) => each, isTimeUp: () => false },
+      { ...request, limit: Math.min(request.limit, this.#sliceRows) },
+      bytesToBinary(request.position),
+    );
+    const records = rows.map(({ key }) => {
+      const row = stored.get(key)!;
+      return { key, record: encodeRecord("record" in row ? row.record : row) };
+    });
+    this.listedCount += records.length;
+    return { kind: "rows-response", id: 1, next: binaryToBytes(next), damaged: [], records };
   }
 
   #write(key: Key, delta: CausalRecord, at: readonly NodeId[], hintFor: readonly NodeId[]): void {
@@ -141,12 +143,6 @@ export class FakeRows implements RowBackend {
   }
 }
 
-function positionOf(key: Key): Uint8Array {
-  const writer = new ByteWriter();
-  writer.binary(key);
-  return writer.finish();
-}
-
 test("fake rows: only the replica that stored a key lists it", async () => {
   const rows = new FakeRows();
   const key = "b/k" as Key;
@@ -156,9 +152,9 @@ test("fake rows: only the replica that stored a key lists it", async () => {
     kind: "keys-request",
     epoch: 1,
     isHinted: false,
-    isFirstOnly: false,
-    partition,
-    tuplesFrom: "",
+    withTuples: true,
+    partitions: [partition],
+    limit: 10,
   } as const;
   for (const [index, owner] of OWNERS.entries()) {
     const slice = await rows.copy(owner, { ...request, position: EMPTY_BYTES, prefix: "b/" });

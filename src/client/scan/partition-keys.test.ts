@@ -4,6 +4,7 @@ import { Random } from "../../core/base/random.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { listingPosition, parseListingPosition } from "../../core/storage/key-listing.ts";
 import { PartitionKeys } from "./partition-keys.ts";
 import { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
@@ -18,20 +19,29 @@ function keysOf(rows: FakeRows): PartitionKeys {
   return new PartitionKeys(new RetryingCalls(rows, { timeoutMs: 10, pauseMs: 0, triesMax: 1 }), 0);
 }
 
-async function listed(rows: FakeRows, key: Key, r: Level = "default"): Promise<readonly Key[]> {
-  const partition = rows.layout().partitioner.of(key);
-  const union = await keysOf(rows).list({
-    partition,
-    keyPrefix: "b/",
-    from: 0,
-    withTuples: true,
-    r,
-  });
-  return union.present().map((placed) => placed.key);
+/** Lists all partitions, a few rows at a time. */
+async function listed(rows: FakeRows, r: Level = "default"): Promise<readonly Key[]> {
+  const lister = keysOf(rows);
+  const all = [...Array(rows.layout().partitionCount).keys()];
+  const keys: Key[] = [];
+  for (let from = ""; from < listingPosition(all.length);) {
+    const partitions = all.slice(parseListingPosition(from).partition);
+    const union = await lister.list({
+      partitions,
+      prefix: "b/",
+      from,
+      limit: 4,
+      withTuples: true,
+      r,
+    });
+    keys.push(...union.present());
+    from = union.end;
+  }
+  return keys;
 }
 
 function keyAt(index: number): Key {
-  return `b/{same}${index}` as Key;
+  return `b/{${index % 3}}${index}` as Key;
 }
 
 test("partition keys: one replica suffices to list a key or to report its deletion", async () => {
@@ -39,32 +49,32 @@ test("partition keys: one replica suffices to list a key or to report its deleti
   rows.put(keyAt(1), [C]);
   const deleted = rows.put(keyAt(2), [A, B, C]);
   rows.delete(keyAt(2), deleted, [B], []);
-  assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
+  assert.deepEqual(await listed(rows), [keyAt(1)]);
   assert.ok(rows.requests.every((request) => request.kind === "keys-request" && !request.isHinted));
 });
 
 test("partition keys: includes hints while a replica is down", async () => {
   const rows = new FakeRows();
   rows.put(keyAt(1), [A], [B]);
-  assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
+  assert.deepEqual(await listed(rows), [keyAt(1)]);
   rows.down.add(A);
-  assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
+  assert.deepEqual(await listed(rows), [keyAt(1)]);
   rows.down.add(D);
-  await assert.rejects(listed(rows, keyAt(1)), ScanFailure);
+  await assert.rejects(listed(rows), ScanFailure);
 });
 
 test("partition keys: fails without a majority of replicas, unless r is lower", async () => {
   const rows = new FakeRows();
   rows.put(keyAt(1), [A, B, C]);
   rows.down.add(A).add(C);
-  await assert.rejects(listed(rows, keyAt(1)), (error: unknown) => {
+  await assert.rejects(listed(rows), (error: unknown) => {
     assert.ok(error instanceof ScanFailure);
     const { code, needed, got } = error.failure;
     assert.deepEqual([code, needed, got], ["QUORUM_NOT_MET", 2, 1]);
     return true;
   });
-  assert.deepEqual(await listed(rows, keyAt(1), "one"), [keyAt(1)]);
-  await assert.rejects(listed(rows, keyAt(1), "quorum"), ScanFailure);
+  assert.deepEqual(await listed(rows, "one"), [keyAt(1)]);
+  await assert.rejects(listed(rows, "quorum"), ScanFailure);
 });
 
 /**
@@ -89,7 +99,7 @@ test("partition keys: with any one node down, lists every live key and no delete
       else present.add(keyAt(index));
     }
     if (random.chance(0.8)) rows.down.add(random.pick([...OWNERS, D, E]));
-    const found = await listed(rows, keyAt(0));
+    const found = await listed(rows);
     assert.deepEqual(found.toSorted(), [...present].toSorted(), `seed ${seed}`);
   }
 });

@@ -1,5 +1,5 @@
 /**
- * Lists the keys of a partition without missing any write that was acknowledged at quorum.
+ * Lists the keys of some partitions without missing any write that was acknowledged at quorum.
  *
  *     all replicas list their keys ────────────────▶ complete: one of them has each write
  *     a replica is down ─▶ other nodes list hints
@@ -9,17 +9,21 @@
  * A quorum write is stored on a majority of N nodes, but only one of them must be a primary
  * replica. While a replica is down, the hints on fallbacks must therefore be included. Hints are
  * listed first: a hint that has been delivered by then is found on its replica, which is queried
- * afterwards.
+ * afterwards. Each node gets one request for all its partitions.
  */
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
-import { boundAfter, isOrdered, userKeyOf } from "../../core/model/ring/key.ts";
+import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isLocalLevel, levelCount } from "../../core/model/ring/level.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { NO_TUPLES } from "../../core/wire/bulk-codec.ts";
+import {
+  type KeySelection,
+  listingPosition,
+  parseListingPosition,
+} from "../../core/storage/key-listing.ts";
 import { sleep } from "../request/clock.ts";
-import { KeyUnion, type ListingStart } from "./key-union.ts";
+import { KeyUnion } from "./key-union.ts";
 import { readReplica, type ReadFailure } from "./read-replica.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
@@ -27,27 +31,30 @@ import { ScanFailure } from "./scan-failure.ts";
 /** Allows for nodes that are restarting, or that have recovered but were not rechecked yet. */
 const RETRY_WINDOW_MS = 3_000;
 const RETRY_DELAY_MS = 100;
-/** A listing ends once a node has returned this many tuple keys. */
-const TUPLES_MAX = 2_048;
 
-export interface KeyRange extends ListingStart {
-  readonly partition: number;
-  /** Selects the keys, as for `isSelected`. */
-  readonly keyPrefix: string;
-  readonly withTuples: boolean;
+export interface KeyListing extends KeySelection {
+  /** The position at which the listing starts. It is not after the first partition. */
+  readonly from: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
-  /** Lists only enough keys to show which buckets have any. */
-  readonly isFirstOnly?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface KeyLister {
-  /** Rejects with a ScanFailure if too few nodes are reachable. */
-  list(range: KeyRange): Promise<KeyUnion>;
+/** The nodes that list one partition. */
+interface PartitionSources {
+  readonly partition: number;
+  readonly owners: readonly NodeId[];
+  /** The nodes that list their hints. Undefined unless a replica is down. */
+  readonly others: readonly NodeId[] | undefined;
 }
 
-export class PartitionKeys implements KeyLister {
+interface NodeFailure extends ReadFailure {
+  readonly node: NodeId;
+  /** The partitions that the node has not listed completely. */
+  readonly partitions: readonly number[];
+}
+
+export class PartitionKeys {
   readonly #calls: RetryingCalls;
   readonly #retryWindowMs: number;
   /** Replicas that did not respond. Listings of their partitions read hints from the start. */
@@ -58,96 +65,118 @@ export class PartitionKeys implements KeyLister {
     this.#retryWindowMs = retryWindowMs;
   }
 
-  async list(range: KeyRange): Promise<KeyUnion> {
+  /**
+   * The union ends before the first partition for which too few nodes are reachable. Rejects with a
+   * ScanFailure if that is the first one of the listing.
+   */
+  async list(listing: KeyListing): Promise<KeyUnion> {
+    const { partitions, r } = listing;
     const deadlineAt = performance.now() + this.#retryWindowMs;
     for (;;) {
       const layout = this.#calls.backend.layout();
-      const owners = isLocalLevel(range.r)
-        ? layout.localOwners(range.partition, this.#calls.backend.region ?? "")
-        : layout.owners(range.partition);
-      const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
-      const union = new KeyUnion(range);
-      const hintFailures = isAnyDown ? await this.#readHints(layout, owners, range, union) : [];
-      const results = await this.#read(owners, range, union);
-      const failures = failuresOf(results);
-      if (failures.length === 0) return union;
-      const responded = owners.filter((_, at) => results[at] === undefined);
-      if (range.r !== "default" && isMet(layout, range.r, owners, responded)) return union;
-      const allUnresponsive = failures.every(({ isUnresponsive }) => isUnresponsive);
-      const isEnough =
-        failures.length + hintFailures.length < (owners.length >> 1) + 1 &&
-        (range.r !== "each-quorum" || layout.regions.length < 2);
-      if (isAnyDown && allUnresponsive && isEnough) return union;
+      const sources = partitions.map((partition) => this.#sourcesOf(layout, partition, r));
+      const union = new KeyUnion(layout.partitioner, listingPosition(partitions.at(-1)! + 1));
+      const failures = [
+        ...(await this.#read(sources, listing, union, true)),
+        ...(await this.#read(sources, listing, union, false)),
+      ];
+      // The union sorts by the placement of the keys, which changes with the setting `sharded`.
+      const placed = this.#calls.backend.layout().partitioner.unshardedPartitionOf(listing.prefix);
+      if (placed !== layout.partitioner.unshardedPartitionOf(listing.prefix)) continue;
+      const failuresOf = ({ partition }: PartitionSources): readonly NodeFailure[] =>
+        failures.filter((failure) => failure.partitions.includes(partition));
+      const incomplete = sources.find((each) => !isComplete(layout, r, each, failuresOf(each)));
+      if (incomplete === undefined) return union;
+      union.endAt(listingPosition(incomplete.partition));
+      if (incomplete !== sources[0]) return union;
+      const own = failuresOf(incomplete);
       // A replica has just become unresponsive. Start again, this time including hints.
-      if (!isAnyDown && allUnresponsive) continue;
+      if (incomplete.others === undefined && own.every((each) => each.isUnresponsive)) continue;
       // Retry for a while, because nodes recover and a moved partition soon appears in the layout.
-      if (performance.now() > deadlineAt) {
-        throw quorumFailure(range, owners, [...failures, ...hintFailures]);
-      }
+      if (performance.now() > deadlineAt) throw quorumFailure(incomplete, own);
       await sleep(RETRY_DELAY_MS);
     }
   }
 
-  async #read(
-    owners: readonly NodeId[],
-    range: KeyRange,
-    union: KeyUnion,
-  ): Promise<readonly (ReadFailure | undefined)[]> {
-    const reading = async (owner: NodeId): Promise<ReadFailure | undefined> => {
-      const failures = await this.#readOne(owner, range, union, false);
-      if (failures?.isUnresponsive === true) this.#unresponsive.add(owner);
-      else this.#unresponsive.delete(owner);
-      return failures;
-    };
-    return Promise.all(owners.map(reading));
-  }
-
-  /**
-   * Reads hints from the nodes that are not replicas. Replicas are queried for their rows anyway.
-   */
-  async #readHints(
-    layout: Layout,
-    owners: readonly NodeId[],
-    range: KeyRange,
-    union: KeyUnion,
-  ): Promise<readonly ReadFailure[]> {
+  #sourcesOf(layout: Layout, partition: number, r: Level): PartitionSources {
+    const owners = isLocalLevel(r)
+      ? layout.localOwners(partition, this.#calls.backend.region ?? "")
+      : layout.owners(partition);
+    const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
+    if (!isAnyDown) return { partition, owners, others: undefined };
     const others = layout.nodes.filter(({ id, region = "" }) => {
-      const isInScope = !isLocalLevel(range.r) || region === layout.regionOf(owners[0]!);
+      const isInScope = !isLocalLevel(r) || region === layout.regionOf(owners[0]!);
       return isInScope && !owners.includes(id);
     });
-    const reading = others.map(({ id }) => this.#readOne(id, range, union, true));
-    return failuresOf(await Promise.all(reading));
+    return { partition, owners, others: others.map(({ id }) => id) };
   }
 
-  #readOne(
-    node: NodeId,
-    range: KeyRange,
+  async #read(
+    sources: readonly PartitionSources[],
+    listing: KeyListing,
     union: KeyUnion,
     isHinted: boolean,
-  ): Promise<ReadFailure | undefined> {
-    const { partition, keyPrefix: prefix, isFirstOnly = false } = range;
-    const query = { partition, isHinted, isFirstOnly, prefix, tuplesFrom: tuplesFromOf(range) };
-    let count = 0;
-    return readReplica(this.#calls, node, {
-      nextRequest: (epoch, position) => ({ kind: "keys-request", epoch, position, ...query }),
-      signal: range.signal,
+  ): Promise<readonly NodeFailure[]> {
+    const byNode = new Map<NodeId, number[]>();
+    for (const { partition, owners, others = [] } of sources) {
+      for (const node of isHinted ? others : owners) {
+        if (!byNode.has(node)) byNode.set(node, []);
+        byNode.get(node)!.push(partition);
+      }
+    }
+    const reading = [...byNode].map(async ([node, partitions]) => {
+      const failure = await this.#readOne(node, { ...listing, partitions }, union, isHinted);
+      if (failure?.isUnresponsive === true) this.#unresponsive.add(node);
+      else if (!isHinted) this.#unresponsive.delete(node);
+      return failure ?? [];
+    });
+    return (await Promise.all(reading)).flat();
+  }
+
+  async #readOne(
+    node: NodeId,
+    listing: KeyListing,
+    union: KeyUnion,
+    isHinted: boolean,
+  ): Promise<NodeFailure | undefined> {
+    const { partitions, prefix, withTuples, signal } = listing;
+    const query = { kind: "keys-request", partitions, isHinted, prefix, withTuples } as const;
+    let { from, limit } = listing;
+    const failure = await readReplica(this.#calls, node, {
+      nextRequest: (epoch) => ({ ...query, epoch, position: binaryToBytes(from), limit }),
+      signal,
       onSlice: (slice) => union.add(slice),
-      stopsAfter: ({ records, damaged }) => {
-        const last = records.at(-1)?.key ?? damaged.at(-1);
-        if (last === undefined || isFirstOnly) return false;
-        count += records.length + damaged.length;
-        if (count >= TUPLES_MAX && isOrdered(last)) union.endAt(last);
-        const { after: end } = union.next;
-        return end !== undefined && last >= end;
+      stopsAfter: ({ records, damaged, next }) => {
+        from = bytesToBinary(next);
+        limit -= records.length + damaged.length;
+        if (limit <= 0) union.endAt(from);
+        return from >= union.end;
       },
     });
+    const reached = parseListingPosition(from).partition;
+    return (
+      failure && { ...failure, node, partitions: partitions.filter((each) => each >= reached) }
+    );
   }
 }
 
-function tuplesFromOf({ from, after, withTuples }: KeyRange): string {
-  if (!withTuples || from > 0) return NO_TUPLES;
-  if (after === undefined) return "";
-  return isOrdered(after) ? boundAfter(userKeyOf(after)) : NO_TUPLES;
+/** Whether enough nodes have listed a partition, although these have failed to. */
+function isComplete(
+  layout: Layout,
+  r: Level,
+  { owners, others }: PartitionSources,
+  failures: readonly NodeFailure[],
+): boolean {
+  const ofOwners = failures.filter(({ node }) => owners.includes(node));
+  if (ofOwners.length === 0) return true;
+  const responded = owners.filter((owner) => !ofOwners.some(({ node }) => node === owner));
+  if (r !== "default" && isMet(layout, r, owners, responded)) return true;
+  return (
+    others !== undefined &&
+    ofOwners.every(({ isUnresponsive }) => isUnresponsive) &&
+    failures.length < (owners.length >> 1) + 1 &&
+    (r !== "each-quorum" || layout.regions.length < 2)
+  );
 }
 
 function isMet(
@@ -164,13 +193,8 @@ function isMet(
   });
 }
 
-function failuresOf(responses: readonly (ReadFailure | undefined)[]): readonly ReadFailure[] {
-  return responses.filter((response) => response !== undefined);
-}
-
 function quorumFailure(
-  { partition }: KeyRange,
-  owners: readonly NodeId[],
+  { partition, owners }: PartitionSources,
   failures: readonly ReadFailure[],
 ): ScanFailure {
   const problems = failures.map(({ problem }) => problem).join("; ");

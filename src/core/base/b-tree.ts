@@ -116,6 +116,13 @@ export class BTree<V> {
     return leaf.keys[leaf.keyIndex(key)] === key;
   }
 
+  /** Returns the value of the highest key that is not above `key`. */
+  floor(key: string): V | undefined {
+    const leaf = this.#leafOf(key);
+    const at = leaf.childIndex(key);
+    return at > 0 || leaf.keys[0]! <= key ? leaf.values[at] : this.at(this.rank(key) - 1)?.[1];
+  }
+
   /** Returns true if the key is new. Otherwise replaces its value, unless `keepsOld` is set. */
   set(key: string, value: V, keepsOld = false): boolean {
     const isNew = this.#insert(this.#root, key, value, keepsOld);

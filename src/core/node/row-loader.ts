@@ -25,7 +25,7 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import { batchKeysOf, decodeAtomicBatch } from "../protocol/atomic-batch.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
-import { decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
+import { storedBounds, decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { RowLoads, RowRange } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
@@ -312,6 +312,6 @@ function recordBytes(message: Message): number {
 
 /** One row more than the limit shows whether the range continues. */
 function rowRange(partition: number, prefix: Key, query: RangeQuery): RowRange {
-  const { from, to, reverse, limit } = query;
-  return { partition, from: prefix + from, to: prefix + to, isReverse: reverse, limit: limit + 1 };
+  const { reverse, limit } = query;
+  return { partition, ...storedBounds(prefix, query), isReverse: reverse, limit: limit + 1 };
 }

@@ -3,8 +3,8 @@
  * all checks hold. Transactions, `update` and conditional writes are sent as such batches.
  *
  *     request value   count × check │ count × item │ optional preview or turn
- *       check           kind u8 · key · version u64, and for a range (1) from · to, and for an
- *                       index (2) count u8 · paths · reverse u8 · entries · positions (from · to)
+ *       check           kind u8 · key · version u64, and for a range (1) bounds, and for an
+ *                       index (2) count u8 · paths · reverse u8 · entries · positions (both bounds)
  *       item            operation u8 · key · context blob · ttlMs · value blob
  *       preview         0 u8 · key · query blob
  *       turn            1 u8 · id · isRerun u8 · waitedMs · turnMs
@@ -28,7 +28,8 @@ import {
 import type { IndexSpan } from "../model/ring/index-entry.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import { readBytes } from "./field-codec.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+import { readKey, readKeyOrPrefix, writeKey } from "./key-codec.ts";
+import { readBounds, writeBounds } from "./range.ts";
 
 /** The limit on the items of a batch, and separately on its checks. */
 export const ATOMIC_ITEMS_MAX = 1_000;
@@ -160,7 +161,8 @@ export function encodeAtomicBatch({ checks, items, preview, turn }: AtomicBatch)
 export function decodeAtomicBatch(bytes: Uint8Array): AtomicBatch | undefined {
   const reader = new ByteReader(bytes);
   const checks = readList(reader, (): AtomicCheck => {
-    const [kind, key, version] = [reader.u8(), readKey(reader), readVersion(reader)];
+    const kind = reader.u8();
+    const [key, version] = [readKeyOrPrefix(reader, kind === CHECK.range), readVersion(reader)];
     if (kind === CHECK.range) return { key, version, bounds: readBounds(reader) };
     if (kind === CHECK.index) return { key, version, index: readIndexSpan(reader) };
     if (kind !== CHECK.key) reader.fail();
@@ -258,15 +260,6 @@ function readIndexSpan(reader: ByteReader): IndexSpan {
   const paths = Array.from({ length: reader.u8() }, () => utf8Decode(reader.blob()) ?? "");
   const reverse = readFlag(reader);
   return { paths, reverse, entries: readBounds(reader), positions: readBounds(reader) };
-}
-
-function writeBounds(writer: ByteWriter, { from, to }: KeyBounds): void {
-  writer.binary(from);
-  writer.binary(to);
-}
-
-function readBounds(reader: ByteReader): KeyBounds {
-  return { from: reader.binary(), to: reader.binary() };
 }
 
 function readList<Entry>(reader: ByteReader, readEntry: () => Entry): Entry[] {

@@ -9,6 +9,10 @@ import { ByteReader, ByteWriter, decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import {
   BUCKET_LENGTH_MAX,
+  bucketOf,
+  checkKey,
+  isKeyspace,
+  kindOf,
   isOrderedMark,
   KEY_BYTES_MAX,
   USER_KEY_BYTES_MAX,
@@ -25,16 +29,30 @@ export function writeKey(writer: ByteWriter, key: Key): void {
 
 /** Reads a key of any kind. Invalid bytes fail the reader. */
 export function readKey(reader: ByteReader): Key {
+  return readKeyOrPrefix(reader, false);
+}
+
+/** Like `readKey`. The prefix of a range may also be the keyspace of plain keys or tuple keys. */
+export function readKeyOrPrefix(reader: ByteReader, isPrefix: boolean): Key {
   const length = reader.varint();
   const start = reader.offset;
   const end = start + length;
-  const key = end > reader.end ? undefined : decodeKey(reader.bytes, start, end);
+  const key =
+    end > reader.end ? undefined : (isPrefix ? decodePrefix : decodeKey)(reader.bytes, start, end);
   if (key === undefined) {
     reader.fail();
     return NO_KEY;
   }
   reader.offset = end;
   return key;
+}
+
+function decodePrefix(bytes: Uint8Array, start: number, end: number): Key | undefined {
+  const key = decodeKey(bytes, start, end);
+  if (key !== undefined || end - start > KEY_BYTES_MAX) return key;
+  const name = decodeBinaryString(bytes, start, end);
+  if (!isKeyspace(name) || kindOf(name) === "chunk") return undefined;
+  return checkKey(bucketOf(name), "any") === undefined ? (name as Key) : undefined;
 }
 
 function decodeKey(bytes: Uint8Array, start: number, end: number): Key | undefined {

@@ -1,23 +1,34 @@
 /**
- * The query and the result of a `range` request, which reads one page of tuple keys in order.
+ * The query and the result of a `range` request, which reads one page of keys in order.
  *
- * The request's key is the tuple with which all keys of the range start. Every position is a suffix
- * of that key, so a request cannot leave the partition key for which it was authorized.
+ * The request's key is the prefix with which all keys of the range start. Every position is a
+ * suffix of that key, so a request cannot leave the keys for which it was authorized. The prefix is
+ * a tuple key. In an unsharded bucket, it can also be a plain key, or the keyspace of either kind.
  *
- *     query    │ reverse u8 │ limit │ from │ to │
+ *     query    │ reverse u8 │ limit │ from │ hasTo u8 │ to │
  *     result   │ hasNext u8 │ next │ count │ count × ( suffix · version · valueCount · values ) │
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { boundAfter } from "../model/ring/key.ts";
-import { TUPLE_BYTES_MAX } from "../model/ring/tuple.ts";
+import {
+  boundAfter,
+  bucketOf,
+  isKeyspace,
+  type Key,
+  type KeyBounds,
+  kindOf,
+  prefixBounds,
+  USER_KEY_BYTES_MAX,
+} from "../model/ring/key.ts";
+import type { Partitioner } from "../model/ring/slot.ts";
 import { type KeyVersion, readVersion, writeVersion } from "../model/crdt/key-version.ts";
 
 /** The most rows in a page, including tombstones and expired rows. */
 export const RANGE_ROWS_MAX = 1_024;
 /** A page is larger than this only if it has a single row. */
 export const RANGE_BYTES_MAX: number = 1024 * 1024;
-/** A bound above all suffixes, because each part of a tuple starts with a low type byte. */
-export const RANGE_END = "\xff";
+/** An upper bound above all suffixes, because it is not a byte. */
+export const RANGE_END = "\u0100";
+export const RANGE_BOUND_BYTES_MAX: number = USER_KEY_BYTES_MAX + 1;
 
 export interface RangeQuery {
   /** The lowest suffix to include. */
@@ -53,22 +64,50 @@ export function rangeAfter(query: RangeQuery, suffix: string): RangeQuery {
   return suffix < query.from ? query : { ...query, from: boundAfter(suffix) };
 }
 
+/** Returns an error message if the keys with this prefix are not in one partition. */
+export function checkRangePrefix(partitioner: Partitioner, prefix: Key): string | undefined {
+  if (kindOf(prefix) === "tuple" && !isKeyspace(prefix)) return undefined;
+  if (partitioner.unshardedPartitionOf(prefix) !== undefined) return undefined;
+  const bucket = bucketOf(prefix);
+  return (
+    `bucket ${bucket} is sharded, so a range needs the first part of its tuple keys as a prefix; ` +
+    `to list any keys in order, declare db.bucket("${bucket}").configure({ sharded: false }) ` +
+    "while the bucket is empty, or use a scan, which has no order"
+  );
+}
+
+/** Converts suffixes to the bounds that an engine takes. */
+export function storedBounds(prefix: Key, { from, to }: KeyBounds): KeyBounds {
+  return { from: prefix + from, to: to === RANGE_END ? prefixBounds(prefix).to : prefix + to };
+}
+
+export function writeBounds(writer: ByteWriter, { from, to }: KeyBounds): void {
+  writer.binary(from);
+  writer.u8(to === RANGE_END ? 0 : 1);
+  if (to !== RANGE_END) writer.binary(to);
+}
+
+export function readBounds(reader: ByteReader): KeyBounds {
+  const [from, hasTo] = [reader.binary(), reader.u8()];
+  if (hasTo > 1) reader.fail();
+  return { from, to: hasTo === 0 ? RANGE_END : reader.binary() };
+}
+
 export function encodeRangeQuery({ from, to, reverse, limit }: RangeQuery): Uint8Array {
   const writer = new ByteWriter();
   writer.u8(reverse ? 1 : 0);
   writer.varint(limit);
-  writer.binary(from);
-  writer.binary(to);
+  writeBounds(writer, { from, to });
   return writer.finish();
 }
 
 export function decodeRangeQuery(bytes: Uint8Array): RangeQuery | undefined {
-  if (bytes.length > 3 * TUPLE_BYTES_MAX) return undefined;
+  if (bytes.length > 3 * RANGE_BOUND_BYTES_MAX) return undefined;
   const reader = new ByteReader(bytes);
   const direction = reader.u8();
   const limit = reader.varint();
-  const from = reader.binary();
-  const to = reader.binary();
+  const { from, to } = readBounds(reader);
+  if (Math.max(from.length, to.length) > RANGE_BOUND_BYTES_MAX) return undefined;
   if (!reader.finished || direction > 1 || limit < 1 || limit > RANGE_ROWS_MAX) return undefined;
   return { from, to, reverse: direction === 1, limit };
 }

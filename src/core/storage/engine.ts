@@ -116,15 +116,13 @@ export interface RowReader {
 }
 
 export interface RowScanner {
-  /** Whether plain keyspaces are sorted too. Ordered keyspaces always are. */
-  readonly sortsAllKeys?: true;
   /**
    * Returns about `limit` rows of a partition, in an engine-specific order. A row that exists
    * before the first slice and is not written or removed during the scan is returned exactly once.
    * For a damaged row, only the key is returned. If the key is unreadable too, `hasGap` is set.
    *
    * With a `keyspace`, the scan returns only its rows, and its cost does not depend on other rows.
-   * A position is valid only for the keyspace with which it was returned. In a sorted keyspace,
+   * A position is valid only for the keyspace with which it was returned. In an ordered keyspace,
    * the rows are in key order, and a position is the lower bound of the remaining keys.
    */
   scan(
@@ -141,10 +139,12 @@ export interface RangeReader {
    * then treat the ranges of a partition as damaged until it has repaired that partition.
    */
   readonly hasLostKeys?: boolean;
+  /** True once a range was unreadable and has omitted rows. The engine has failed. */
+  readonly hasRangeFailed?: boolean;
   /**
    * Returns the first `limit` rows with `from <= key < to`, in key order or its reverse. Like
-   * `get`, it sees writes that are not durable yet. Both bounds must be in the same ordered
-   * keyspace. The cost is O(log n + limit).
+   * `get`, it sees writes that are not durable yet. Both bounds must be in the same keyspace.
+   * The cost is O(log n + limit).
    */
   range(
     partition: number,
@@ -194,7 +194,7 @@ export interface IndexReader {
   scanDue(after: DueRow | undefined, limit: number): readonly DueRow[];
 }
 
-/** A part of an ordered keyspace. The fields are the arguments of `RangeReader.range`. */
+/** A part of a keyspace. The fields are the arguments of `RangeReader.range`. */
 export interface RowRange {
   readonly partition: number;
   readonly from: string;

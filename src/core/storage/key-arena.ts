@@ -11,6 +11,7 @@
 import { assert } from "../base/assert.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
+import { areBytesBelow } from "./plain-key-order.ts";
 
 const CHUNK_LOG2 = 20;
 export const CHUNK_BYTES: number = 1 << CHUNK_LOG2;
@@ -84,6 +85,14 @@ export class KeyArena {
       if (chunk[keyAt + i] !== key.charCodeAt(i)) return false;
     }
     return true;
+  }
+
+  /** Whether a key sorts before a bound, with which it shares its first `shared` bytes. */
+  isBelow(start: number, bound: string, shared: number): boolean {
+    const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
+    const at = start & (CHUNK_BYTES - 1);
+    const length = (chunk[at]! << 8) | chunk[at + 1]!;
+    return areBytesBelow(chunk, at + LENGTH_BYTES + shared, length - shared, bound, shared);
   }
 
   #allocate(length: number): number {

@@ -30,8 +30,13 @@ export const NO_KEY_ID = -1;
 export const FIRST_POSITION: ScanPosition = 0;
 
 export class KeyTable {
-  readonly keyspaces: KeyspaceIndex = new KeyspaceIndex();
+  readonly keyspaces: KeyspaceIndex = new KeyspaceIndex({
+    keyOf: (_, keyId) => this.keyOf(keyId),
+    isBelow: ({ name }, keyId, bound) =>
+      this.#arena.isBelow(this.#starts.get(keyId), bound, name.length),
+  });
   readonly #secret: HashSecret;
+  readonly #listsPlainKeys: boolean;
   readonly #partitions: PartitionTable<HashTable> = new PartitionTable();
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
@@ -44,7 +49,9 @@ export class KeyTable {
   #lastPartition = 0;
   #lastKeyId = NO_KEY_ID;
 
-  constructor(secret: HashSecret) {
+  /** Without `listsPlainKeys`, `keyspaces` has only the ordered keys, which saves work. */
+  constructor(secret: HashSecret, { listsPlainKeys = true }: { listsPlainKeys?: boolean } = {}) {
+    this.#listsPlainKeys = listsPlainKeys;
     this.#secret = secret;
   }
 
@@ -80,7 +87,7 @@ export class KeyTable {
         this.#partitions.get(partition) ?? this.#partitions.set(partition, new HashTable());
       table.add(halfSipHash(this.#secret, key), keyId);
     }
-    this.keyspaces.add(partition, key, keyId);
+    if (this.#listsPlainKeys || isOrdered(key)) this.keyspaces.add(partition, key, keyId);
     this.#count++;
     return this.#remember(partition, key, keyId);
   }
@@ -91,7 +98,7 @@ export class KeyTable {
     if (keyId === NO_KEY_ID) return NO_KEY_ID;
     const table = this.#partitions.get(partition);
     if (!isOrdered(key)) table!.removeAt(this.#cellOf(table!, key));
-    this.keyspaces.remove(partition, key, keyId);
+    if (this.#listsPlainKeys || isOrdered(key)) this.keyspaces.remove(partition, key, keyId);
     this.#arena.remove(this.#starts.get(keyId));
     this.#starts.set(keyId, this.#firstFree + 1);
     this.#firstFree = keyId;

@@ -3,6 +3,7 @@
  * not visit the others.
  *
  *     plain keyspace     position → key ID      a typed array; free positions form a list
+ *                        key IDs in key order   `PlainKeyOrder`
  *     ordered keyspace   key → key ID           `OrderedKeys`
  *
  * A key keeps its position until it is removed, so a walk visits each stable key exactly once. A
@@ -15,17 +16,19 @@ import { isOrdered } from "../model/ring/key.ts";
 import type { EngineStats } from "./engine.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { OrderedKeys } from "./ordered-keys.ts";
+import { PlainKeyOrder, type SortableKeyspace, type StoredKeys } from "./plain-key-order.ts";
 
 /** The approximate heap size of the objects of one keyspace in one partition. */
 const KEYSPACE_BYTES = 320;
 const FIRST_CAPACITY = 4;
 const NO_POSITION = -1;
 
-class Keyspace implements KeyspaceTotal {
+class Keyspace implements KeyspaceTotal, SortableKeyspace {
   readonly partition: number;
   readonly name: string;
   keys = 0;
   bytes = 0;
+  blocks: SortableKeyspace["blocks"] = undefined;
   /** A key ID, or for a free position, -2 minus the next free position. */
   keyIds: Int32Array = new Int32Array(FIRST_CAPACITY);
   /** An exclusive upper bound of the positions in use. */
@@ -57,11 +60,28 @@ class Keyspace implements KeyspaceTotal {
   }
 }
 
+type KeysById = Omit<StoredKeys<SortableKeyspace>, "handlesOf">;
+
 export class KeyspaceIndex {
   readonly ordered: OrderedKeys<number> = new OrderedKeys();
   readonly #keyspaces = new KeyspaceTotals((partition, name) => new Keyspace(partition, name));
   /** The positions of plain keys, by key ID. */
   readonly #positions: PagedUint32Array = new PagedUint32Array();
+  readonly #order: PlainKeyOrder<Keyspace>;
+  readonly #stored: KeysById;
+
+  constructor(stored: KeysById) {
+    this.#stored = stored;
+    this.#order = new PlainKeyOrder<Keyspace>({
+      ...stored,
+      handlesOf: ({ keyIds, end }) => [...keyIds.subarray(0, end)].filter((keyId) => keyId >= 0),
+    });
+  }
+
+  /** The memory for the order of plain keys. */
+  get orderBytes(): number {
+    return this.#order.bytes;
+  }
 
   get heapBytes(): number {
     return this.ordered.heapBytes + this.#keyspaces.size * KEYSPACE_BYTES;
@@ -75,7 +95,10 @@ export class KeyspaceIndex {
   add(partition: number, key: Key, keyId: number): void {
     const keyspace = this.#keyspaces.add(partition, key, 1, 0);
     if (isOrdered(key)) this.ordered.add(partition, key, keyId);
-    else this.#positions.set(keyId, keyspace.insert(keyId));
+    else {
+      this.#positions.set(keyId, keyspace.insert(keyId));
+      this.#order.add(keyspace, key, keyId);
+    }
   }
 
   /** Records a change in the size of an existing key's row. */
@@ -87,7 +110,26 @@ export class KeyspaceIndex {
   remove(partition: number, key: Key, keyId: number): void {
     const keyspace = this.#keyspaces.add(partition, key, -1, 0);
     if (isOrdered(key)) this.ordered.remove(partition, key);
-    else keyspace.free(this.#positions.get(keyId));
+    else {
+      keyspace.free(this.#positions.get(keyId));
+      this.#order.remove(keyspace, key, keyId);
+    }
+  }
+
+  /** Returns the keys and their IDs for `RangeReader.range`. */
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): (readonly [Key, number])[] {
+    if (isOrdered(from)) return this.ordered.range(partition, from, to, isReverse, limit);
+    const keyspace = this.#keyspaces.find(partition, from);
+    if (keyspace === undefined) return [];
+    return this.#order
+      .range(keyspace, from, to, isReverse, limit)
+      .map((keyId) => [this.#stored.keyOf(keyspace, keyId) as Key, keyId]);
   }
 
   /**

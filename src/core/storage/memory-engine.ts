@@ -6,6 +6,7 @@
  * of a partition has its own index, so scanning one bucket does not visit the others:
  *
  *     plain keyspace     hash of the key → location      `HashTable`
+ *                        locations in key order          `PlainKeyOrder`
  *     ordered keyspace   key → location                  `OrderedKeys`
  *
  * A lookup of a plain key reads one cell and one entry, and the garbage collector sees no object
@@ -33,10 +34,11 @@ import {
   SMALL_ROW_BYTES,
 } from "./engine.ts";
 import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";
-import { KeyspaceScanner } from "./key-selection.ts";
+import { KeyspaceScanner } from "./keyspace-scanner.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { OrderedKeys, scanOrdered } from "./ordered-keys.ts";
 import { PartitionTable } from "./partition-table.ts";
+import { PlainKeyOrder, type SortableKeyspace } from "./plain-key-order.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
 import {
   isIndexed,
@@ -57,7 +59,7 @@ const PREFETCH_MAX = 128;
 const LOCATIONS = new Int32Array(PREFETCH_MAX);
 
 /** The cells of an ordered keyspace stay empty. */
-class Keyspace extends HashTable implements KeyspaceTotal, HashSecret {
+class Keyspace extends HashTable implements KeyspaceTotal, HashSecret, SortableKeyspace {
   /** The owner of this keyspace's entries in the slabs. */
   readonly id: number;
   readonly partition: number;
@@ -67,6 +69,7 @@ class Keyspace extends HashTable implements KeyspaceTotal, HashSecret {
   readonly low: number;
   keys = 0;
   bytes = 0;
+  blocks: SortableKeyspace["blocks"] = undefined;
 
   constructor(id: number, partition: number, name: string, secret: HashSecret) {
     super();
@@ -88,6 +91,7 @@ export class MemoryEngine implements Engine {
   readonly #scanners: Map<number, KeyspaceScanner> = new Map();
   #keyspaces: KeyspaceTotals<Keyspace> = this.#newKeyspaces();
   #ordered: OrderedKeys<number> = new OrderedKeys();
+  #plainOrder: PlainKeyOrder<Keyspace> = this.#newPlainOrder();
   /** The ID of a key is the sequence of its entry, so that no key moves behind a running scan. */
   #index: RowIndex<number> = new RowIndex();
   #slabs: RowSlabs;
@@ -170,10 +174,7 @@ export class MemoryEngine implements Engine {
     const locations: number[] = [];
     const keyspace = this.#keyspaces.get(partition, name);
     const next = keyspace?.walk(Number(from ?? 0), limit, locations) ?? NO_POSITION;
-    const entries = locations.map((location) => ({
-      key: (name + this.#slabs.keyAt(location)) as Key,
-      row: this.#slabs.rowAt(location),
-    }));
+    const entries = locations.map((location) => this.#entryAt(name, location));
     return { entries, next: next === NO_POSITION ? undefined : next };
   }
 
@@ -184,6 +185,13 @@ export class MemoryEngine implements Engine {
     isReverse: boolean,
     limit: number,
   ): readonly RangeRow[] {
+    if (!isOrdered(from)) {
+      const keyspace = this.#keyspaces.find(partition, from);
+      if (keyspace === undefined) return [];
+      return this.#plainOrder
+        .range(keyspace, from, to, isReverse, limit)
+        .map((location) => this.#entryAt(keyspace.name, location));
+    }
     return this.#ordered
       .range(partition, from, to, isReverse, limit)
       .map(([key, location]) => ({ key, row: this.#slabs.rowAt(location) }));
@@ -224,7 +232,7 @@ export class MemoryEngine implements Engine {
 
   /** Counts only live rows, so that a delete frees its bytes at once. */
   get memoryBytes(): number {
-    return this.#slabs.bytes + this.#keys * CELL_BYTES + this.heapBytes;
+    return this.#slabs.bytes + this.#keys * CELL_BYTES + this.#plainOrder.bytes + this.heapBytes;
   }
 
   get heapBytes(): number {
@@ -237,6 +245,7 @@ export class MemoryEngine implements Engine {
     this.#scanners.clear();
     this.#keyspaces = this.#newKeyspaces();
     this.#ordered = new OrderedKeys();
+    this.#plainOrder = this.#newPlainOrder();
     this.#index = new RowIndex();
     this.#slabs = this.#newSlabs(Infinity);
     this.#keys = 0;
@@ -244,6 +253,10 @@ export class MemoryEngine implements Engine {
     this.#lastKey = undefined;
     this.#expectedCount = 0;
     onClosed();
+  }
+
+  #entryAt(name: string, location: number): RowEntry {
+    return { key: (name + this.#slabs.keyAt(location)) as Key, row: this.#slabs.rowAt(location) };
   }
 
   #scanPartition(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
@@ -328,7 +341,10 @@ export class MemoryEngine implements Engine {
     const keyStart = keyspace.name.length;
     const location = this.#slabs.add(keyspace.id, key, keyStart, row);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, location);
-    else keyspace.add(halfSipHash(keyspace, key, keyStart), location);
+    else {
+      keyspace.add(halfSipHash(keyspace, key, keyStart), location);
+      this.#plainOrder.add(keyspace, key, location);
+    }
     this.#reindex(partition, key, NO_SUMMARY, summaryOf(partition, row), location);
     this.#keys++;
     this.#bytes += key.length + row.length;
@@ -350,6 +366,7 @@ export class MemoryEngine implements Engine {
     this.#reindex(partition, key, before, after, location, this.#lastLocation);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, this.#lastLocation);
     else keyspace.setAt(this.#lastCell, this.#lastLocation);
+    this.#plainOrder.move(keyspace, key, location, this.#lastLocation);
     slabs.remove(location);
     slabs.compact();
   }
@@ -365,6 +382,7 @@ export class MemoryEngine implements Engine {
       this.#freeIds.push(keyspace.id);
       this.#scanners.delete(partition);
     }
+    this.#plainOrder.remove(keyspace, key, location);
     this.#keys--;
     this.#bytes -= bytes;
     this.#lastLocation = NO_LOCATION;
@@ -403,6 +421,20 @@ export class MemoryEngine implements Engine {
     while (cell !== NO_CELL && keyspace.valueAt(cell) !== from) cell = keyspace.next(hash, cell);
     assert(cell !== NO_CELL, "the entry at location {} is not in the index", from);
     keyspace.setAt(cell, to);
+    this.#plainOrder.move(keyspace, key, from, to);
+  }
+
+  #newPlainOrder(): PlainKeyOrder<Keyspace> {
+    return new PlainKeyOrder<Keyspace>({
+      handlesOf: (keyspace) => {
+        const locations: number[] = [];
+        keyspace.walk(0, Infinity, locations);
+        return locations;
+      },
+      // Unlike `+`, a join returns a flat string, which is faster to compare.
+      keyOf: ({ name }, location) => [name, this.#slabs.keyAt(location)].join(""),
+      isBelow: ({ name }, location, bound) => this.#slabs.isKeyBelow(location, bound, name.length),
+    });
   }
 
   #newSlabs(slabBytesMax: number): RowSlabs {

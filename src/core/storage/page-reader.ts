@@ -1,6 +1,5 @@
 /**
- * Reads the rows of a partition page by page, for transfers to peers and for the scans and backups
- * of clients.
+ * Reads the rows of a partition page by page, for transfers to peers and for backups.
  *
  * The node keeps no state between pages. Each page ends with a cursor, which the requester sends
  * back to get the next one, so a repeated request just reads its page again. A cursor is the
@@ -10,9 +9,9 @@
  * Together the pages have the guarantees of `RowScanner.scan`. The caller checks epochs and
  * ownership, and sets the pace.
  */
-import { type Key, keyspaceOf } from "../model/ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
-import { formatPosition, type KeySeeker, KeyspaceScanner, parsePosition } from "./key-selection.ts";
+import { formatPosition, KeyspaceScanner, parsePosition } from "./keyspace-scanner.ts";
 
 /** The cursor with which a scan starts, and the cursor that its last page returns. */
 export const NO_CURSOR = "";
@@ -26,12 +25,8 @@ const SLICE_ROWS_MAX = 32;
 export interface RowFilter {
   /** The keyspaces to read. Without them, the scan reads the whole partition. */
   readonly keyspaces?: readonly string[] | undefined;
-  readonly seekers?: ReadonlyMap<string, KeySeeker> | undefined;
-  readonly matches?: (key: Key) => boolean;
   /** Returns undefined to leave the row out. */
   readonly recordOf: (row: Uint8Array) => Uint8Array | undefined;
-  /** Returns true to skip the rest of the record's keyspace. It requires `keyspaces`. */
-  readonly endsKeyspace?: ((record: Uint8Array) => boolean) | undefined;
 }
 
 /** A page ends at the first limit that it reaches. Rows that the filter leaves out count too. */
@@ -75,8 +70,8 @@ export function readRowPage(engine: RowScanner, request: PageRequest): RowPage |
   const { boot, partition, cursor, filter, limits } = request;
   const tag = `${boot}/${partition}/`;
   if (cursor !== NO_CURSOR && !cursor.startsWith(tag)) return "unknown-cursor";
-  const { keyspaces, seekers, matches = () => true, recordOf, endsKeyspace } = filter;
-  const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces, seekers);
+  const { keyspaces, recordOf } = filter;
+  const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces);
   const records: RowPage["records"][number][] = [];
   const damaged: Key[] = [];
   let position: ScanPosition | undefined = parsePosition(cursor.slice(tag.length));
@@ -93,17 +88,11 @@ export function readRowPage(engine: RowScanner, request: PageRequest): RowPage |
     position = slice.next;
     rows += size.rows;
     bytes = total;
-    let isSkipping = false;
     for (const { key, row } of slice.entries) {
-      const record = matches(key) ? recordOf(row) : undefined;
-      if (record === undefined) continue;
-      records.push({ key, record });
-      isSkipping = endsKeyspace?.(record) === true;
-      if (!isSkipping) continue;
-      position = scanner!.after(keyspaceOf(key));
-      break;
+      const record = recordOf(row);
+      if (record !== undefined) records.push({ key, record });
     }
-    for (const key of slice.damaged ?? []) if (matches(key)) damaged.push(key);
+    damaged.push(...(slice.damaged ?? []));
     if (position === undefined) return { records, damaged, bytes, next: NO_CURSOR };
     const isFull =
       rows >= limits.rows ||
@@ -113,7 +102,7 @@ export function readRowPage(engine: RowScanner, request: PageRequest): RowPage |
       return { records, damaged, bytes, next: tag + formatPosition(position) };
     }
     const fitting = bytes === 0 ? countMax : Math.floor(((limits.bytes - bytes) * rows) / bytes);
-    count = isSkipping ? 1 : Math.max(1, Math.min(countMax, fitting, limits.rows - rows));
+    count = Math.max(1, Math.min(countMax, fitting, limits.rows - rows));
   }
 }
 

@@ -15,6 +15,7 @@
  * sparse slab to the current slab, so no write takes long.
  */
 import { decodeBinaryString } from "../base/bytes.ts";
+import { areBytesBelow } from "./plain-key-order.ts";
 
 export const NO_LOCATION = -1;
 
@@ -145,6 +146,14 @@ export class RowSlabs {
       if (bytes[start + HEADER_BYTES + i] !== key.charCodeAt(keyStart + i)) return false;
     }
     return true;
+  }
+
+  /** Returns whether the entry's key sorts before the part of the bound from `boundStart` on. */
+  isKeyBelow(location: number, bound: string, boundStart: number): boolean {
+    const { bytes, words } = this.#slabOf(location);
+    const start = startOf(location);
+    const length = keyLengthOf(words[(start >> 2) + 1]!);
+    return areBytesBelow(bytes, start + HEADER_BYTES, length, bound, boundStart);
   }
 
   /** Reads the start of an entry into the CPU's cache. The result has no meaning. */

@@ -2,10 +2,15 @@
  * The messages that backup, restore and scan exchange with a node over a client connection. The
  * host responds; the core never sees them. Each message has its own frame kind.
  *
- * The codec does not parse records or positions. Only the node that created a position can read it.
+ * The codec does not parse records or positions.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import {
+  type KeySelection,
+  LISTED_PARTITIONS_MAX,
+  LISTED_ROWS_MAX,
+} from "../storage/key-listing.ts";
 import { CURSOR_BYTES_MAX, DAMAGED_KEYS_MAX } from "../storage/page-reader.ts";
 import {
   type PubSubRequest,
@@ -66,33 +71,15 @@ export interface BulkRowsRequest {
   readonly bucket?: string | undefined;
 }
 
-/**
- * Like `rows-request`, but returns only record metadata, and only for keys that match the prefix.
- */
-export interface BulkKeysRequest {
+/** Lists keys with the metadata of their records. See `key-listing.ts`. */
+export interface BulkKeysRequest extends KeySelection {
   readonly kind: "keys-request";
   readonly id: number;
   readonly epoch: number;
-  readonly partition: number;
   /** Lists the hints that the node stores for other replicas, instead of its own rows. */
   readonly isHinted: boolean;
-  /** Skips the rest of a keyspace after a key that has a value, which suffices to list buckets. */
-  readonly isFirstOnly: boolean;
   readonly position: Uint8Array;
-  /**
-   * A prefix as for `isSelected`; or a prefix of the bucket name; or the `chunkPrefix` of a
-   * collection, which lists its chunks.
-   */
-  readonly prefix: string;
-  /**
-   * The lower bound of the tuple keys, without their keyspace, or `NO_TUPLES`. A bucket's tuple
-   * keys are listed first, in key order.
-   */
-  readonly tuplesFrom: string;
 }
-
-/** Sorts after all tuple keys, because they start with the length of their first part. */
-export const NO_TUPLES = "\xff";
 
 /** Like `rows-request`, but reads only one key. */
 export interface BulkRecordRequest {
@@ -215,12 +202,14 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "keys-request": {
     code: FRAME_KIND.keysRequest,
     fields: {
-      ...partitionHeader,
+      id: u64,
+      epoch: varint,
+      partitions: list(inRange(varint, 1, LISTED_PARTITIONS_MAX), partitionIndex),
       isHinted: firstFlag(2),
-      isFirstOnly: nextFlag(1),
+      withTuples: nextFlag(1),
       position,
       prefix: binary(KEY_BYTES_MAX),
-      tuplesFrom: binary(KEY_BYTES_MAX),
+      limit: inRange(varint, 1, LISTED_ROWS_MAX),
     },
   },
   "record-request": {

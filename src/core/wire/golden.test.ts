@@ -581,14 +581,14 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     "keys-ask",
     {
       kind: "keys-request",
-      isFirstOnly: false,
+      withTuples: false,
       id: ID,
       epoch: 300,
-      partition: 0x3fff,
+      partitions: [0x3fff],
       isHinted: true,
       position: Uint8Array.of(1, 2, 3),
       prefix: "carts/us",
-      tuplesFrom: "",
+      limit: 11,
     },
   ],
   [

@@ -45,7 +45,7 @@ import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { ConditionMessage, Message } from "../node/messages.ts";
 import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { readKey, readKeyOrPrefix, writeKey } from "../protocol/key-codec.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import {
   type AckBatch,
@@ -405,10 +405,10 @@ function decodeRead(reader: ByteReader): ReadMessage | undefined {
 }
 
 function decodeRangeRead(reader: ByteReader): RangeReadMessage | undefined {
-  const fields = readReadFields(reader);
+  const fields = readReadFields(reader, true);
   const wallMs = reader.varint();
   const query = decodeRangeQuery(readRest(reader));
-  if (!reader.finished || query === undefined || kindOf(fields.key) !== "tuple") return undefined;
+  if (!reader.finished || query === undefined || kindOf(fields.key) === "chunk") return undefined;
   return { ...fields, kind: "range-read", wallMs, query };
 }
 
@@ -423,11 +423,11 @@ function decodeIndexRead(reader: ByteReader): IndexReadMessage | undefined {
   return reader.finished ? { kind: "index-read", ...fields } : undefined;
 }
 
-function readReadFields(reader: ByteReader): ReadMessage {
+function readReadFields(reader: ByteReader, isRange = false): ReadMessage {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
-  const key = readKey(reader);
+  const key = readKeyOrPrefix(reader, isRange);
   const digestHigh = reader.u32();
   const digestLow = reader.u32();
   return { kind: "read", id, epoch, remainingMs, key, digestHigh, digestLow };

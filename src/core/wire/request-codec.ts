@@ -22,7 +22,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
 import { readCallId, writeCallId } from "../protocol/call-id.ts";
 import { readBytes, readRest } from "../protocol/field-codec.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { readKeyOrPrefix, writeKey } from "../protocol/key-codec.ts";
 import { isTraceparent } from "../base/trace-context.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
@@ -91,7 +91,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const traceparent = isTraced ? reader.binary() : "";
   const declined = (flags & DECLINED) === 0 ? 0 : reader.varint();
   const call = (flags & HAS_CALL) === 0 ? undefined : readCallId(reader);
-  const key = readKey(reader);
+  const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
   const context = readBytes(reader);
   const value = readRest(reader);
   if (reader.failed || operation === undefined || mode === undefined) return undefined;

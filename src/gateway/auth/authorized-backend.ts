@@ -8,7 +8,6 @@ import type { RequestBackend, OutcomeCallback } from "../../client/request/backe
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
-import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
@@ -70,10 +69,6 @@ export class AuthorizedScanPages implements ScanPages {
   async page(request: KeyPageQuery): Promise<KeyPage> {
     assertReadable(this.#access, request.prefix ?? `${request.bucket}/`);
     return this.#pages.page(request);
-  }
-
-  cursorAt(key: Key): number {
-    return this.#pages.cursorAt(key);
   }
 }
 

@@ -1,5 +1,5 @@
-/** `GET /v1/range/{bucket}`: streams tuple keys in order, in the format of a scan. */
-import { parseTuple } from "../../client/request/tuple-json.ts";
+/** `GET /v1/range/{bucket}`: streams keys in order, in the format of a scan. */
+import { parsePrefix } from "../../client/request/tuple-json.ts";
 import { LISTING, listingResponse } from "./listing.ts";
 import {
   BUCKET,
@@ -17,13 +17,13 @@ export const RANGE_ROUTE: Route = {
   path: "/v1/range/{bucket}",
   auth: "token",
   name: "readRange",
-  description: "Lists tuple keys that have the same first part, and their values, in order",
+  description: "Lists the entries of one first key part, or of an unsharded bucket, in order",
   parameters: [
     BUCKET,
     PATH_ENCODING,
-    query("prefix", "text", 'The first parts of the keys, as a JSON array: ["ada"]'),
-    query("start", "text", "The lowest key to include, as a JSON array"),
-    query("end", "text", "The lowest key to exclude, as a JSON array"),
+    query("prefix", "text", 'The start of plain keys, or first parts as a JSON array: ["ada"]'),
+    query("start", "text", "The lowest key to include, written like the prefix"),
+    query("end", "text", "The lowest key to exclude, written like the prefix"),
     query("reverse", "flag", "Lists the highest key first"),
     query("limit", "number", "Maximum number of entries"),
     query("cursor", "text", "Resumes from the `next` value of an earlier range"),
@@ -37,7 +37,7 @@ export const RANGE_ROUTE: Route = {
     const { values = true, ...rangeOptions }: Record<string, unknown> = { ...options };
     for (const name of ["prefix", "start", "end"]) {
       const text = request.query[name];
-      if (text !== undefined) rangeOptions[name] = parseTuple(String(text), name);
+      if (text !== undefined) rangeOptions[name] = parsePrefix(String(text));
     }
     const range = ctx.bucket(bucketParam(request), mode).range(rangeOptions);
     return listingResponse(range, ({ key, value, version }) => ({

@@ -17,6 +17,7 @@ import type { GatewayOptions } from "../backend/gateway-settings.ts";
 import { acceptTls, announceListener, closeWithin, listenAt } from "../backend/listening.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
+import { ScanCursors } from "./session/scan-cursors.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import { runForPeer } from "./commands/clients.ts";
 import { ListenerStats } from "./session/listener-stats.ts";
@@ -53,6 +54,7 @@ export class RespServer implements RespServerState {
   readonly batches: ProgramBatches;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
+  readonly cursors: ScanCursors;
   readonly members: MemberRows;
   readonly thresholds: Map<string, string> = new Map();
   readonly catalogue: CatalogueClient;
@@ -124,6 +126,7 @@ export class RespServer implements RespServerState {
     });
     this.blocked = new BlockedClients(node.host);
     this.pages = new KeyPages(this.members);
+    this.cursors = new ScanCursors(this.pages, () => this.members.layout());
     this.catalogue = new CatalogueClient(this.members);
     this.tokens = authenticator.file;
     const { valueBytesMax } = node.settings.config;

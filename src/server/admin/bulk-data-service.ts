@@ -24,17 +24,10 @@ import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.ts";
-import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
+import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
-import {
-  bucketOf,
-  type Key,
-  keyspace,
-  keyspaceOf,
-  kindOf,
-  prefixBounds,
-} from "../../core/model/ring/key.ts";
+import { type Key, keyspace } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
@@ -43,19 +36,10 @@ import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
-import { DAMAGED, type EngineReader } from "../../core/storage/engine.ts";
-import {
-  isListed,
-  type KeySeeker,
-  seekWithin,
-  listedKeyspaces,
-} from "../../core/storage/key-selection.ts";
-import {
-  type PageLimits,
-  type PageRequest,
-  readRowPage,
-  type RowFilter,
-} from "../../core/storage/page-reader.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
+import { listRows, parseListingPosition } from "../../core/storage/key-listing.ts";
+import { readRowPage } from "../../core/storage/page-reader.ts";
+import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import {
   type BulkKeysRequest,
   type BulkRecordRequest,
@@ -66,7 +50,7 @@ import {
   type BulkMergeRequest,
   type BulkMergeResult,
   type BulkRowsResponse,
-  NO_TUPLES,
+  type KeyRecord,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
@@ -217,15 +201,21 @@ export class BulkDataService {
   }
 
   #entryBefore(request: QueuedRequest["request"]): AwaitedEntry | undefined {
-    const isRecord = request.kind === "record-request";
-    if (!isRecord && request.position.length > 0) return undefined;
-    if (request.kind === "keys-request" && request.isHinted) return undefined;
-    const partition = isRecord
-      ? this.#host.layout().partitioner.of(request.key)
-      : request.partition;
+    const partition = this.#partitionStartedBy(request);
+    if (partition === undefined) return undefined;
     const now = performance.now();
     const sequence = this.#host.node.logs.unmergedSequence(now, partition);
     return sequence === 0 ? undefined : { partition, sequence, until: now + MERGE_WAIT_MS_MAX };
+  }
+
+  /** Returns the partition whose rows the request starts to read, unless it continues a read. */
+  #partitionStartedBy(request: QueuedRequest["request"]): number | undefined {
+    if (request.kind === "record-request") return this.#host.layout().partitioner.of(request.key);
+    if (request.kind === "rows-request") {
+      return request.position.length > 0 ? undefined : request.partition;
+    }
+    const { first, isContinued } = startOf(request);
+    return request.isHinted || isContinued ? undefined : first;
   }
 
   /** Returns the oldest request that does not wait for a log. */
@@ -262,6 +252,7 @@ export class BulkDataService {
       this.#queue.delete(next);
       const { request, requester } = next;
       if (request.kind === "record-request") this.#readRecord(request, requester);
+      else if (request.kind === "keys-request") this.#list(request, requester);
       else this.#read(request, requester);
       endedAt = performance.now();
     }
@@ -269,34 +260,76 @@ export class BulkDataService {
     this.#schedule();
   };
 
-  #read(request: BulkRowsRequest | BulkKeysRequest, requester: BulkRequester): void {
-    const { epoch, partition, position } = request;
+  /** Returns the reason why the node cannot serve a partition. */
+  #refusalOf(partition: number, epoch: number, isHinted = false): BulkRejectionReason | undefined {
     const layout = this.#host.layout();
+    if (partition >= layout.partitionCount) return "not-owner";
     // Any node may store hints for a partition, even if it is not an owner.
-    const isHinted = request.kind === "keys-request" && request.isHinted;
-    const isKnown = partition < layout.partitionCount;
-    const isOwner = isKnown && (isHinted || layout.isOwner(this.#host.id, partition));
-    if (!isOwner) return this.#reject(request, requester, "not-owner");
-    if (layout.epochOf(partition) > epoch) return this.#reject(request, requester, "stale-epoch");
-    if (!isHinted && this.#host.node.isRefilling(partition)) {
-      return this.#reject(request, requester, "refilling");
+    if (!isHinted && !layout.isOwner(this.#host.id, partition)) return "not-owner";
+    if (layout.epochOf(partition) > epoch) return "stale-epoch";
+    return !isHinted && this.#host.node.isRefilling(partition) ? "refilling" : undefined;
+  }
+
+  /** The page ends before a partition that must be refused or awaited, unless it is the first. */
+  #list(request: BulkKeysRequest, requester: BulkRequester): void {
+    const { id, epoch, isHinted, position } = request;
+    const { rows, node } = this.#host;
+    const { first } = startOf(request);
+    const refusal = first === undefined ? undefined : this.#refusalOf(first, epoch, isHinted);
+    if (refusal !== undefined) return this.#reject(request, requester, refusal);
+    if (rows === undefined) return this.#reject(request, requester, "busy");
+    const [now, wallMs] = [performance.now(), this.#host.wallMs()];
+    const open = (partition: number): number | undefined => {
+      if (this.#refusalOf(partition, epoch, isHinted) !== undefined) return undefined;
+      if (isHinted) return HINT_PARTITIONS + partition;
+      const isMerged = partition === first || node.logs.unmergedSequence(now, partition) === 0;
+      return isMerged ? partition : undefined;
+    };
+    const source = { rows, open, isTimeUp: timeLimit(KEYS_MS_MAX) };
+    const listed = listRows(source, request, bytesToBinary(position));
+    if (rows.hasRangeFailed === true) return this.#reject(request, requester, "damaged");
+    const records: KeyRecord[] = [];
+    const damaged: Key[] = [];
+    for (const { key, row } of listed.rows) {
+      if (row === DAMAGED) {
+        damaged.push(key);
+        continue;
+      }
+      const record = isHinted ? decodeHintRow(row)?.record : recordBytesOf(row);
+      if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
+    const next = binaryToBytes(listed.next);
+    requester.respond({ kind: "rows-response", id, next, damaged, records });
+  }
+
+  #read(request: BulkRowsRequest, requester: BulkRequester): void {
+    const { epoch, partition, position, bucket, bytesMax } = request;
+    const refusal = this.#refusalOf(partition, epoch);
+    if (refusal !== undefined) return this.#reject(request, requester, refusal);
     const { rows } = this.#host;
     if (rows === undefined) return this.#reject(request, requester, "busy");
     const cursor = this.#cursors.open(position);
     if (cursor === undefined) return this.#reject(request, requester, "unknown-position");
+    const kinds = ["plain", "tuple", "chunk"] as const;
+    const keyspaces =
+      bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind));
     const page = readRowPage(rows, {
       boot: this.#host.generation,
       cursor,
-      ...scanOf(request, rows, this.#host.wallMs()),
+      partition,
+      filter: { keyspaces, recordOf: recordBytesOf },
+      limits: {
+        rows: Infinity,
+        bytes: Math.min(bytesMax, PAGE_BYTES_MAX),
+        isTimeUp: timeLimit(ROWS_MS_MAX),
+      },
     });
     if (page === "unknown-cursor") return this.#reject(request, requester, "unknown-position");
     if (page === "gap") return this.#reject(request, requester, "damaged");
     const { damaged, records } = page;
     const next = this.#cursors.seal(page.next);
     const response = { kind: "rows-response", id: request.id, next, damaged, records } as const;
-    if (request.kind === "keys-request") requester.respond(response);
-    else this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
+    this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
   }
 
   /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
@@ -393,77 +426,14 @@ const ROWS_MS_MAX = 4;
 /** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
 const KEYS_MS_MAX = 1;
 
-/**
- * Describes which rows a request reads and which part of each row it returns.
- *
- *     rows-request            the full record                       backups
- *     keys-request            record metadata, filtered by prefix   scans
- *     keys-request, hinted    the same for hints
- */
-function scanOf(
-  request: BulkRowsRequest | BulkKeysRequest,
-  rows: EngineReader,
-  wallMs: number,
-): Pick<PageRequest, "partition" | "filter" | "limits"> {
-  if (request.kind === "rows-request") {
-    const { partition, bucket, bytesMax } = request;
-    const kinds = ["plain", "tuple", "chunk"] as const;
-    const keyspaces =
-      bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind));
-    const limits = limitsOf(Math.min(bytesMax, PAGE_BYTES_MAX), ROWS_MS_MAX);
-    return { partition, filter: { keyspaces, recordOf: recordBytesOf }, limits };
-  }
-  const { isHinted, isFirstOnly } = request;
-  const partition = isHinted ? HINT_PARTITIONS + request.partition : request.partition;
-  const filter = {
-    ...selectKeys(request, rows.sortsAllKeys === true, () => [...rows.keyspaces(partition).keys()]),
-    recordOf: (row: Uint8Array) => (isHinted ? hintMetadata : rowMetadata)(row, wallMs),
-    endsKeyspace: isFirstOnly ? hasValue : undefined,
-  };
-  return { partition, filter, limits: limitsOf(PAGE_BYTES_MAX, KEYS_MS_MAX) };
-}
-
-function limitsOf(bytes: number, msMax: number): PageLimits {
+function timeLimit(msMax: number): () => boolean {
   const endsAt = performance.now() + msMax;
-  return { rows: Infinity, bytes, isTimeUp: () => performance.now() >= endsAt };
+  return () => performance.now() >= endsAt;
 }
 
-function selectKeys(
-  { prefix, tuplesFrom }: BulkKeysRequest,
-  sortsAllKeys: boolean,
-  storedKeyspaces: () => readonly string[],
-): Pick<RowFilter, "keyspaces" | "seekers" | "matches"> {
-  if (kindOf(prefix) === "chunk") {
-    const matches = (key: Key): boolean => key.startsWith(prefix);
-    const seekers = new Map([[keyspaceOf(prefix), seekWithin(prefixBounds(prefix))]]);
-    return { keyspaces: [keyspaceOf(prefix)], seekers, matches };
-  }
-  const matches = (key: Key): boolean => isListed(key, prefix);
-  const isWanted = (name: string): boolean =>
-    kindOf(name) === "plain" || (kindOf(name) === "tuple" && tuplesFrom !== NO_TUPLES);
-  if (!prefix.includes("/")) {
-    const keyspaces = storedKeyspaces().filter((name) => name.startsWith(prefix) && isWanted(name));
-    return { keyspaces, matches };
-  }
-  const tuples = keyspace(bucketOf(prefix), "tuple");
-  const seekRest = seekWithin({ from: tuples + tuplesFrom, to: tuples + NO_TUPLES });
-  const seekMatch = seekWithin(prefixBounds(kindOf(prefix) === "tuple" ? prefix : tuples));
-  const seekers = new Map<string, KeySeeker>();
-  seekers.set(tuples, (bound) => {
-    const rest = seekRest(bound);
-    return rest === undefined ? undefined : seekMatch(rest);
-  });
-  if (sortsAllKeys && kindOf(prefix) === "plain") {
-    seekers.set(keyspaceOf(prefix), seekWithin(prefixBounds(prefix)));
-  }
-  return { keyspaces: listedKeyspaces(prefix).filter(isWanted), seekers, matches };
-}
-
-function rowMetadata(row: Uint8Array, wallMs: number): Uint8Array {
-  return recordMetadataAt(recordBytesOf(row), wallMs);
-}
-
-function hintMetadata(row: Uint8Array, wallMs: number): Uint8Array | undefined {
-  const hint = decodeHintRow(row);
-  return hint === undefined ? undefined : recordMetadataAt(hint.record, wallMs);
+/** Returns the first partition that a listing reads, and whether it has read a part of it. */
+function startOf(request: BulkKeysRequest): { first: number | undefined; isContinued: boolean } {
+  const { partition, bound } = parseListingPosition(bytesToBinary(request.position));
+  const first = request.partitions.find((each) => each >= partition);
+  return { first, isContinued: first === partition && bound !== "" };
 }

@@ -12,7 +12,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { HASH_END, type ListingStart } from "../../../client/scan/key-union.ts";
 import { PartitionKeys } from "../../../client/scan/partition-keys.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
@@ -22,6 +21,8 @@ import { type CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/r
 import { isDead } from "../../../core/model/causality/register.ts";
 import { hasMarker } from "../../../core/model/crdt/data-type.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import { isSelected } from "../../../core/model/ring/tuple.ts";
+import { LISTED_ROWS_MAX, listingPosition } from "../../../core/storage/key-listing.ts";
 import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
 import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -78,33 +79,22 @@ async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise
   const { rows } = snapshot;
   const lister = new PartitionKeys(calls);
   const record = encodeRecord(EMPTY_RECORD);
-  async function* list(partition: number, keyPrefix: string): AsyncGenerator<readonly Key[]> {
-    const range = { partition, keyPrefix, withTuples: true, isFirstOnly: keyPrefix === "" };
-    for (let start: ListingStart = { from: 0 }; start.from < HASH_END;) {
-      const union = await lister.list({ ...range, ...start, r: "default" });
-      yield union.present().map(({ key }) => key);
-      start = union.next;
-    }
-  }
+  const prefix = snapshot.bucket === undefined ? "" : snapshot.prefixIn(snapshot.bucket);
+  const listing = { prefix, withTuples: true, limit: LISTED_ROWS_MAX, r: "default" } as const;
   const addPartition = async (partition: number): Promise<void> => {
-    const buckets = new Set<string>();
-    if (snapshot.bucket !== undefined) buckets.add(snapshot.bucket);
-    else {
-      for await (const keys of list(partition, "")) {
-        for (const key of keys) buckets.add(bucketOf(key));
+    for (let from = ""; from < listingPosition(partition + 1);) {
+      const union = await lister.list({ ...listing, partitions: [partition], from });
+      for (const key of union.present()) {
+        const bucket = bucketOf(key);
+        if (prefix === "" && bucket === CONSUMERS_BUCKET) continue;
+        if (isSelected(key, snapshot.prefixIn(bucket))) rows.add({ key, record });
       }
-      buckets.delete(CONSUMERS_BUCKET);
-    }
-    for (const bucket of buckets) {
-      for await (const keys of list(partition, snapshot.prefixIn(bucket))) {
-        for (const key of keys) rows.add({ key, record });
-        await rows.spillIfFull();
-      }
+      await rows.spillIfFull();
+      from = union.end;
     }
   };
   const { partitionCount } = calls.backend.layout();
   try {
-    // A listing may hold 200,000 keys in memory, so only one runs at a time.
     for (let partition = 0; partition < partitionCount; partition++) await addPartition(partition);
   } catch (error) {
     if (!(error instanceof ScanFailure)) throw error;

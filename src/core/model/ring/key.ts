@@ -11,24 +11,26 @@
  * The text up to and including the first slash is the key's keyspace. A bucket has three:
  *
  *     "orders/"  user key                                   plain keys
- *     "orders,/" length u16 | partition key | sort key      tuple keys (tuple.ts)
+ *     "orders,/" first part | other parts                   tuple keys (tuple.ts)
  *     "orders#/" length u16 | partition key | chunk path    chunks of large collections
  *
- * The last two are ordered: engines return their rows in key order. Only the partition key decides
- * placement, and its length comes first so that the rows of one partition key are adjacent.
+ * The last two are ordered: the rows of one partition key are adjacent, and only the partition key
+ * decides their placement. That of a tuple is the text of its first part.
  *
- * A chunk path is `length u16 | sort key | chunk ID`, with the sort key of the collection, which is
- * empty for a plain key. The length keeps the chunks of `"ada"`, `["ada"]` and `["ada", 1]` apart.
+ * A chunk path is `length u16 | sort key | chunk ID`, with the sort key of the collection: the type
+ * of its first part, and its other parts. That of a plain key is empty. The length keeps the chunks
+ * of `"ada"`, `["ada"]` and `["ada", 1]` apart.
  */
 import { assert } from "../../base/assert.ts";
+import { encodePartText, partEnd, partTextAt } from "./tuple-part.ts";
 
 export type Key = string & { readonly __brand: "Key" };
 
 export const BUCKET_LENGTH_MAX = 64;
 export const USER_KEY_BYTES_MAX = 4096;
 export const CHUNK_ID_BYTES_MAX = 16;
-/** The size of the length that precedes the partition key of an ordered key. */
-export const PARTITION_KEY_LENGTH_BYTES = 2;
+/** The size of the length that precedes the partition key of a chunk. */
+const PARTITION_KEY_LENGTH_BYTES = 2;
 const SORT_KEY_LENGTH_BYTES = 2;
 /** The longest key is a chunk of a collection with the longest bucket name and user key. */
 export const KEY_BYTES_MAX: number =
@@ -99,6 +101,11 @@ export function keyspaceOf(key: string): string {
   return key.slice(0, key.indexOf("/") + 1);
 }
 
+/** Whether the text ends with its first slash. The prefix of a range may, but no key does. */
+export function isKeyspace(text: string): boolean {
+  return text.endsWith("/") && text.indexOf("/") === text.length - 1;
+}
+
 /** Accepts a key, a keyspace, or a prefix that includes the keyspace. */
 export function kindOf(key: string): KeyKind {
   const mark = key.charCodeAt(key.indexOf("/") - 1);
@@ -115,7 +122,7 @@ export function isOrderedMark(code: number): boolean {
   return code === TUPLE_MARK || code === CHUNK_MARK;
 }
 
-/** Returns the text with which all ordered keys of this kind and partition key start. */
+/** Returns the text with which the chunks or ordered system rows of a partition key start. */
 export function orderedPrefix(
   bucket: string,
   kind: "tuple" | "chunk",
@@ -132,8 +139,8 @@ function lengthAt(key: string, at: number): number {
   return (key.charCodeAt(at) << 8) | key.charCodeAt(at + 1);
 }
 
-/** Returns the index at which the sort key of an ordered key starts. */
-export function sortKeyStart(key: string, slash: number = key.indexOf("/")): number {
+/** Returns the index at which the sort key of a chunk starts. */
+function sortKeyStart(key: string, slash: number = key.indexOf("/")): number {
   return slash + 1 + PARTITION_KEY_LENGTH_BYTES + lengthAt(key, slash + 1);
 }
 
@@ -141,6 +148,7 @@ export function sortKeyStart(key: string, slash: number = key.indexOf("/")): num
 export function partitionKeyOf(key: Key): string {
   const slash = key.indexOf("/");
   if (!isOrderedMark(key.charCodeAt(slash - 1))) return key.slice(slash + 1);
+  if (key.charCodeAt(slash - 1) === TUPLE_MARK) return partTextAt(key, slash + 1);
   return key.slice(slash + 1 + PARTITION_KEY_LENGTH_BYTES, sortKeyStart(key, slash));
 }
 
@@ -162,7 +170,10 @@ export function plainKeyOf(key: Key): Key {
 
 /** Returns the text with which the keys of all chunks of a collection start. */
 export function chunkPrefix(collection: Key): string {
-  const sortKey = isOrdered(collection) ? collection.slice(sortKeyStart(collection)) : "";
+  const first = collection.indexOf("/") + 1;
+  const sortKey = isOrdered(collection)
+    ? collection.charAt(first) + collection.slice(partEnd(collection, first))
+    : "";
   return (
     orderedPrefix(bucketOf(collection), "chunk", partitionKeyOf(collection)) + withLength(sortKey)
   );
@@ -200,5 +211,6 @@ export function headerKeyOf(key: Key): Key {
   if (kindOf(key) !== "chunk") return key;
   const sortKey = key.slice(sortKeyStart(key) + SORT_KEY_LENGTH_BYTES, chunkIdStart(key));
   if (sortKey === "") return plainKeyOf(key);
-  return (orderedPrefix(bucketOf(key), "tuple", partitionKeyOf(key)) + sortKey) as Key;
+  const first = encodePartText(sortKey[0]!, partitionKeyOf(key));
+  return (keyspace(bucketOf(key), "tuple") + first + sortKey.slice(1)) as Key;
 }

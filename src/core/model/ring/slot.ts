@@ -20,13 +20,7 @@ import { assert } from "../../base/assert.ts";
 import { crc16, crc16OfString } from "../../base/crc16.ts";
 import { Catalogue, databaseOf, DATABASES } from "./catalogue.ts";
 import type { Key } from "./key.ts";
-import {
-  bucketOf,
-  isOrderedMark,
-  PARTITION_KEY_LENGTH_BYTES,
-  sortKeyStart,
-  keyspaceOf,
-} from "./key.ts";
+import { bucketOf, isOrderedMark, partitionKeyOf, keyspaceOf } from "./key.ts";
 
 export const SLOT_COUNT = 16_384;
 export const PARTITION_COUNT_MIN = 16;
@@ -95,21 +89,19 @@ export class Partitioner {
 /** Also accepts a prefix of an ordered key, if it includes the whole partition key. */
 export function slotOf(key: Key): number {
   const slash = key.indexOf("/");
-  let start = slash + 1;
-  let end = key.length;
-  if (isOrderedMark(key.charCodeAt(slash - 1))) {
-    start += PARTITION_KEY_LENGTH_BYTES;
-    end = sortKeyStart(key, slash);
-  }
-  const open = key.indexOf("{", start);
-  if (open >= 0) {
-    const close = key.indexOf("}", open + 1);
-    if (close > open + 1 && close < end) {
-      start = open + 1;
-      end = close;
-    }
-  }
-  return crc16OfString(key, start, end) & (SLOT_COUNT - 1);
+  return isOrderedMark(key.charCodeAt(slash - 1))
+    ? slotOfText(partitionKeyOf(key), 0)
+    : slotOfText(key, slash + 1);
+}
+
+function slotOfText(text: string, start: number): number {
+  const open = text.indexOf("{", start);
+  const close = open < 0 ? -1 : text.indexOf("}", open + 1);
+  const crc =
+    close > open + 1
+      ? crc16OfString(text, open + 1, close)
+      : crc16OfString(text, start, text.length);
+  return crc & (SLOT_COUNT - 1);
 }
 
 /** Like `slotOf`, for a plain key without its bucket. */

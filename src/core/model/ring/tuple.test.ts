@@ -27,7 +27,10 @@ const part: fc.Arbitrary<TuplePart> = fc.oneof(
   }),
   fc.array(fc.constantFrom(0, 1, 2, 255), { maxLength: 3 }).map((bytes) => Uint8Array.from(bytes)),
 );
-const tuple = fc.array(part, { maxLength: 3 }).map((rest): Tuple => ["ada", ...rest]);
+const tuple = fc
+  .tuple(fc.oneof(fc.constant("ada"), part), fc.array(part, { maxLength: 3 }))
+  .map(([first, rest]): Tuple => [first, ...rest])
+  .filter((parts) => checkTuple("b", parts) === undefined);
 
 function compareParts(left: TuplePart, right: TuplePart): number {
   const rank = (each: TuplePart): number => ["number", "string", "object"].indexOf(typeof each);
@@ -70,14 +73,14 @@ test("tuple: every part keeps its type and value", () => {
 test("tuple: the encoding is stable", () => {
   assert.equal(
     tupleKeyOf("orders", ["ada", 17, "a\x00", Uint8Array.of(1)]),
-    "orders,/\x00\x03ada\x02\x01\xc0\x31\x00\x00\x00\x00\x00\x00\x02a\x01\x01\x00\x03\x01\x02\x00",
+    "orders,/\x02ada\x00\x01\xc0\x31\x00\x00\x00\x00\x00\x00\x02a\x01\x01\x00\x03\x01\x02\x00",
   );
   assert.equal(chunkKeyOf(keyOf("b", "top"), "\x07"), "b#/\x00\x03top\x00\x00\x07");
   assert.equal(chunkKeyOf(tupleKeyOf("b", ["top"]), "\x07"), "b#/\x00\x03top\x00\x01\x02\x07");
 });
 
 test("tuple: tuples and chunks have the slot of their partition key", () => {
-  for (const name of ["ada", "x{ada}y", "{ada", "17", "k".repeat(0x7b)]) {
+  for (const name of ["ada", "x{ada}y", "{ada", "17", "a\x00\x01", "k".repeat(0x7b)]) {
     const plain = keyOf("b", name);
     for (const key of [tupleKeyOf("b", [name, "}{z}"]), chunkKeyOf(plain, "}")]) {
       assert.equal(slotOf(key), slotOf(plain));
@@ -115,20 +118,15 @@ test("tuple: invalid tuples and keys are rejected", () => {
   assert.match(checkTuple("b", ["a", "\ud800"])!, /lone surrogate/);
   assert.match(checkTuple("b", ["a", "x".repeat(1024)])!, /at most 1024/);
   assert.match(checkTuple("b/", ["a"])!, /bucket name/);
-  const sortKeys = [
-    "",
-    "\x04",
-    "\x01",
-    "\x02\x02a",
-    "\x02\x01\x80",
-    "\x02\x02\x01\x00",
-    "\x02\x02\xff\x00",
-  ];
-  for (const sortKey of sortKeys) assert.ok(!isValidKey(`b,/\x00\x01a${sortKey}`));
+  for (const bad of ["\x04", "\x01", "\x02a", "\x01\x80", "\x02\x01\x00", "\x02\xff\x00"]) {
+    assert.ok(!isValidKey(`b,/${bad}`) && !isValidKey(`b,/\x02a\x00${bad}`));
+  }
   for (const key of [
     "b",
     "b,/",
-    ",/\x00\x01a\x02",
+    ",/\x02a\x00",
+    "b,/\x02\x00",
+    "b#/\x00\x031.0\x00\x01\x01i",
     "b#/\x00\x01a",
     "b#/\x00\x09ab",
     "b#/\x00\x00a",

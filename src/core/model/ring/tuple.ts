@@ -1,17 +1,11 @@
 /**
  * Tuple keys. The first part of a tuple is the partition key, and the others form the sort key:
  *
- *     ["ada", 17, "a"]     "orders,/" 00 03 "ada" | 02 | 01 c0 31 00 00 00 00 00 00 | 02 "a" 00
+ *     ["ada", 17, "a"]     "orders,/" 02 "ada" 00 | 01 c0 31 00 00 00 00 00 00 | 02 "a" 00
  *
- * The sort key starts with the type of the first part. A number in the first part is placed like
- * its decimal text. Each further part is a type byte and a value:
- *
- *     01 number    IEEE 754, big-endian, with the sign bit flipped, or all bits if it is negative
- *     02 string    UTF-8, then 00. The bytes 00 and 01 are written as 01 01 and 01 02.
- *     03 bytes     like a string
- *
- * Byte order is therefore value order, with numbers before strings before bytes, and one tuple is a
- * prefix of another exactly when its key is. Each tuple has one encoding.
+ * All parts have the encoding of `tuple-part.ts`. Byte order is therefore value order, and one
+ * tuple is a prefix of another exactly when its key is. Each tuple has one encoding. A number in
+ * the first part is placed like its decimal text.
  */
 import { assert } from "../../base/assert.ts";
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../base/utf8.ts";
@@ -22,13 +16,23 @@ import {
   CHUNK_ID_BYTES_MAX,
   keyspaceOf,
   kindOf,
-  orderedPrefix,
+  keyspace,
   partitionKeyOf,
   chunkIdOf,
   headerKeyOf,
-  sortKeyStart,
+  chunkPrefix,
   userKeyOf,
 } from "./key.ts";
+import {
+  BYTES,
+  encodeNumberPart,
+  encodePartText,
+  NUMBER,
+  numberPartAt,
+  partEnd,
+  partTextAt,
+  STRING,
+} from "./tuple-part.ts";
 
 export type TuplePart = string | number | Uint8Array;
 export type Tuple = readonly TuplePart[];
@@ -36,17 +40,7 @@ export type Tuple = readonly TuplePart[];
 /** The limit on the encoded tuple, which excludes the keyspace. */
 export const TUPLE_BYTES_MAX = 1024;
 
-const NUMBER = "\x01";
-const STRING = "\x02";
-const BYTES = "\x03";
-const END = "\x00";
-const NUMBER_BYTES = 8;
 const LONE_SURROGATE = /\p{Surrogate}/u;
-const NEEDS_ESCAPE = /[\x00\x01]/g;
-const ESCAPED = /\x01(.?)/gs;
-
-const numberBytes = new Uint8Array(NUMBER_BYTES);
-const numberView = new DataView(numberBytes.buffer);
 
 /**
  * Builds the key of a tuple that was already validated. The key is also the prefix of the keys of
@@ -92,7 +86,9 @@ export function isValidKey(text: string): text is Key {
   if (kind === "plain") return true;
   if (kind === "chunk") {
     const { length } = chunkIdOf(key);
-    return length >= 1 && length <= CHUNK_ID_BYTES_MAX && isValidKey(headerKeyOf(key));
+    if (length < 1 || length > CHUNK_ID_BYTES_MAX) return false;
+    const header = headerKeyOf(key);
+    return isValidKey(header) && key.startsWith(chunkPrefix(header));
   }
   if (userKeyOf(key).length > TUPLE_BYTES_MAX) return false;
   const tuple = decode(key);
@@ -148,16 +144,17 @@ function checkPart(part: unknown): string | undefined {
 }
 
 function encode(bucket: string, tuple: Tuple): Key {
-  const first = tuple[0]!;
-  const partitionKey = typeof first === "number" ? String(first) : binaryOf(first);
-  let key = orderedPrefix(bucket, "tuple", partitionKey) + typeOf(first);
-  for (let index = 1; index < tuple.length; index++) key += encodePart(tuple[index]!);
+  let key = keyspace(bucket, "tuple");
+  for (const part of tuple) key += encodePart(part);
   return key as Key;
 }
 
-/** Encodes a part other than the first, as its type byte and its value. */
+/** Encodes a part as its type byte and its value. */
 export function encodePart(part: TuplePart): string {
-  return typeOf(part) + (typeof part === "number" ? encodeNumber(part) : encodeText(part));
+  if (typeof part === "number") return encodeNumberPart(part);
+  return typeof part === "string"
+    ? encodePartText(STRING, toBinary(part))
+    : encodePartText(BYTES, bytesToBinary(part));
 }
 
 /** Returns the bounds of the parts that have the type of the one at the start of `rest`. */
@@ -165,66 +162,16 @@ export function partTypeBoundsOf(rest: string): KeyBounds {
   return { from: rest[0]!, to: String.fromCharCode(rest.charCodeAt(0) + 1) };
 }
 
-function typeOf(part: TuplePart): string {
-  if (typeof part === "number") return NUMBER;
-  return typeof part === "string" ? STRING : BYTES;
-}
-
-function binaryOf(part: string | Uint8Array): string {
-  return typeof part === "string" ? toBinary(part) : bytesToBinary(part);
-}
-
-function encodeText(part: string | Uint8Array): string {
-  return (
-    binaryOf(part).replace(NEEDS_ESCAPE, (byte) => (byte === END ? "\x01\x01" : "\x01\x02")) + END
-  );
-}
-
-function encodeNumber(value: number): string {
-  // Adding zero turns -0 into 0.
-  numberView.setFloat64(0, value + 0);
-  flipBits(value < 0);
-  return bytesToBinary(numberBytes);
-}
-
-function decodeNumber(key: string, start: number): number {
-  for (let index = 0; index < NUMBER_BYTES; index++) {
-    numberBytes[index] = key.charCodeAt(start + index);
-  }
-  flipBits(numberBytes[0]! < 0x80);
-  return numberView.getFloat64(0);
-}
-
-function flipBits(isNegative: boolean): void {
-  if (!isNegative) numberBytes[0]! ^= 0x80;
-  else for (let index = 0; index < NUMBER_BYTES; index++) numberBytes[index]! ^= 0xff;
-}
-
 /** Accepts some text that `encode` never returns. `isValidKey` detects it by encoding again. */
 function decode(key: Key): TuplePart[] | undefined {
-  let at = sortKeyStart(key);
-  if (at >= key.length) return undefined;
-  const partitionKey = partitionKeyOf(key);
-  const firstType = key[at++]!;
-  const tuple = [firstType === NUMBER ? Number(partitionKey) : textOf(firstType, partitionKey)];
-  while (at < key.length) {
-    const type = key[at++]!;
-    if (type === NUMBER) {
-      tuple.push(decodeNumber(key, at));
-      at += NUMBER_BYTES;
-      continue;
-    }
-    const end = key.indexOf(END, at);
-    if (end < 0) return undefined;
-    const binary = key
-      .slice(at, end)
-      .replace(ESCAPED, (_, next) => (next === "\x01" ? END : "\x01"));
-    tuple.push(textOf(type, binary));
-    at = end + 1;
+  const tuple: TuplePart[] = [];
+  for (let at = key.indexOf("/") + 1; at < key.length; at = partEnd(key, at)) {
+    const type = key[at]!;
+    const part = type === NUMBER ? numberPartAt(key, at) : textOf(type, partTextAt(key, at));
+    if (typeof part === "number" && !Number.isFinite(part)) return undefined;
+    tuple.push(part);
   }
-  return tuple.every((part) => typeof part !== "number" || Number.isFinite(part))
-    ? tuple
-    : undefined;
+  return tuple;
 }
 
 function textOf(type: string, binary: string): TuplePart {

@@ -6,7 +6,7 @@ import { TTL_MS_MAX } from "../../model/ring/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../../model/ring/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatUserKey, TUPLE_BYTES_MAX } from "../../model/ring/tuple.ts";
+import { formatUserKey } from "../../model/ring/tuple.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
@@ -16,6 +16,7 @@ import {
   needsLinearizable,
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../../protocol/range.ts";
 import type { BucketMode } from "../../protocol/requests.ts";
 import { CONSUMERS_BUCKET } from "../journal/reads.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -48,7 +49,7 @@ export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): Opene
       `the atomic batch cannot be decoded, or has more than ${ATOMIC_ITEMS_MAX} items or checks`,
     );
   }
-  const problem = checkKeys(env, admitted, batch) ?? checkRanges(batch, request.mode);
+  const problem = checkRanges(env, batch, request.mode) ?? checkKeys(env, admitted, batch);
   if (problem !== undefined) return problem;
   const operations = new Map<Key, AtomicItem["operation"]>();
   const items: OpenedItem[] = [];
@@ -129,7 +130,11 @@ function checkTogether(
   );
 }
 
-function checkRanges({ checks }: AtomicBatch, mode: BucketMode): Failed | undefined {
+function checkRanges(
+  env: CoordinatorEnv,
+  { checks }: AtomicBatch,
+  mode: BucketMode,
+): Failed | undefined {
   for (const { key, bounds, index } of checks) {
     if (index && mode !== "linearizable") return invalid(needsLinearizable(bucketOf(key)));
     const { from = "", to = "" } = index?.positions ?? {};
@@ -137,8 +142,9 @@ function checkRanges({ checks }: AtomicBatch, mode: BucketMode): Failed | undefi
       return invalid("the bounds of an index check are not positions in ascending order");
     }
     if (bounds === undefined) continue;
-    if (kindOf(key) !== "tuple") return invalid("a range needs a tuple as its prefix");
-    if (Math.max(bounds.from.length, bounds.to.length) <= TUPLE_BYTES_MAX + 1) continue;
+    const problem = checkRangePrefix(env.layout().partitioner, key);
+    if (problem !== undefined) return invalid(problem);
+    if (Math.max(bounds.from.length, bounds.to.length) <= RANGE_BOUND_BYTES_MAX) continue;
     return invalid("a bound of a range is longer than any key");
   }
   return undefined;

@@ -82,8 +82,8 @@ import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
-import { kindOf } from "../../model/ring/key.ts";
-import { decodeRangeQuery } from "../../protocol/range.ts";
+import { isKeyspace, kindOf } from "../../model/ring/key.ts";
+import { checkRangePrefix, decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
@@ -966,7 +966,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
     return (
-      checkKeyKind(request) ??
+      checkKeyKind(this.layout(), request) ??
       checkTtl(request) ??
       this.#checkCallId(request) ??
       (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
@@ -1076,16 +1076,20 @@ function checkLevel(name: string, level: Level): Failed | undefined {
 }
 
 /** Rejects an operation that this kind of key does not allow. */
-function checkKeyKind(request: ClientRequest): Failed | undefined {
-  const problem = problemOf(request);
+function checkKeyKind(layout: Layout, request: ClientRequest): Failed | undefined {
+  const problem = problemOf(layout, request);
   return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
 }
 
-function problemOf({ operation, key, value, session }: ClientRequest): string | undefined {
+function problemOf(
+  { partitioner }: Layout,
+  { operation, key, value, session }: ClientRequest,
+): string | undefined {
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
-  if (operation !== "range") return undefined;
-  if (kind !== "tuple") return "a range needs a tuple as its prefix";
+  const isPrefix = operation === "range" || (operation === "batch" && isKeyspace(key));
+  const problem = isPrefix ? checkRangePrefix(partitioner, key) : undefined;
+  if (problem !== undefined || operation !== "range") return problem;
   if (session) return "a range does not support session; use quorum reads and writes";
   return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
 }

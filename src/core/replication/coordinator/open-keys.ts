@@ -6,7 +6,7 @@
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
 import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
-import { bucketOf, kindOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
+import { bucketOf, headerKeyOf, type Key, type KeyBounds } from "../../model/ring/key.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 
@@ -25,7 +25,7 @@ export class OpenKey {
   unstoredCommits = 0;
 }
 
-/** A range of tuple keys that an open write reads. */
+/** A range of keys that an open write reads. */
 export class OpenRange {
   /** Like `OpenKey.known`, for each key of the range. */
   readonly known: Map<Key, CausalRecord> = new Map();
@@ -104,7 +104,7 @@ export class OpenKeys {
     for (const { key, delta } of changes) {
       const open = this.#keys.get(key);
       if (open !== undefined) open.known = open.known.join(delta);
-      if (kindOf(key) === "tuple") for (const range of this.#ranges) range.merge(key, delta);
+      if (this.#ranges.size > 0) for (const range of this.#ranges) range.merge(key, delta);
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * A range of tuple keys that a write reads. Prepare reads it from a quorum, page by page. The plan
+ * A range of keys that a write reads. Prepare reads it from a quorum, page by page. The plan
  * then sees those rows merged with the local ones, which may have changed in the meantime.
  */
 import type { Instant } from "../../base/instant.ts";
@@ -20,7 +20,7 @@ import { damagedRow } from "./local-rows.ts";
 /** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */
 const RANGES_ROWS_MAX = 10_000;
 
-/** The tuple keys that start with `key`, and whose suffixes are within the bounds. */
+/** The keys that start with `key`, and whose suffixes are within the bounds. */
 export interface DeclaredRange {
   readonly key: Key;
   readonly bounds: KeyBounds;

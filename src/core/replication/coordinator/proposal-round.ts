@@ -8,6 +8,7 @@
  * coordinator simply stores it.
  */
 import type { Instant } from "../../base/instant.ts";
+import { bucketOf, isKeyspace, type Key, keyOf } from "../../model/ring/key.ts";
 import { agedBy } from "../../protocol/call-id.ts";
 import {
   inlineFirst,
@@ -154,7 +155,9 @@ export class ProposalRound {
     const { id, epoch, gcEpoch, rowId, replicas, startedAt } = this.#admitted;
     const { rows, stamp } = this.proposal;
     const { key, delta, more } =
-      rows.length > 0 ? inlineFirst(rows) : { key: rowId.key, delta: EMPTY_BYTES, more: NO_ROWS };
+      rows.length > 0
+        ? inlineFirst(rows)
+        : { key: keyBeside(rowId.key), delta: EMPTY_BYTES, more: NO_ROWS };
     const leftMs = remainingMs(this.#admitted, now);
     const sent = { ...terms, call: terms.call && agedBy(terms.call, now - startedAt) };
     const message = write(id, epoch, gcEpoch, leftMs, key, delta, more, sent, stamp);
@@ -165,4 +168,12 @@ export class ProposalRound {
       this.#env.effects.send(replicas[at]!, message);
     }
   }
+}
+
+/**
+ * A proposal without rows names its partition by a key. A batch that only checks a range may have
+ * the keyspace of an unsharded bucket instead, for which any key of the bucket can stand.
+ */
+function keyBeside(key: Key): Key {
+  return isKeyspace(key) ? keyOf(bucketOf(key), "any") : key;
 }

@@ -10,6 +10,7 @@ import { isDead } from "../../model/causality/register.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { type LocalPage, type PageRow, RangePage } from "../../protocol/range-page.ts";
 import {
+  storedBounds,
   RANGE_BYTES_MAX,
   RANGE_ROWS_MAX,
   rangeAfter,
@@ -36,7 +37,8 @@ export function readPage(
   let [live, bytes, largest] = [0, 0, 0];
   let count = Math.min(BATCH_ROWS.first, limit + 1);
   for (let rest = query; rest.from < rest.to; rest = rangeAfter(rest, rows.at(-1)!.suffix)) {
-    const batch = engine.range(partition, prefix + rest.from, prefix + rest.to, reverse, count);
+    const { from, to } = storedBounds(prefix, rest);
+    const batch = engine.range(partition, from, to, reverse, count);
     for (const { key, row } of batch) {
       const size = key.length + (row === DAMAGED ? 0 : recordBytesOf(row).length);
       bytes += size;

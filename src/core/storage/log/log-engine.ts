@@ -234,10 +234,10 @@ export class LogEngine implements Engine {
     { partition, from, to, isReverse, limit }: RowRange,
     token: number | undefined,
   ): boolean {
-    const { ordered } = this.#index.keys.keyspaces;
+    const { keyspaces } = this.#index.keys;
     const rowToken = --this.#lastRangeToken;
     let [left, bytes] = [0, 0];
-    for (const [key, number] of ordered.range(partition, from, to, isReverse, limit)) {
+    for (const [key, number] of keyspaces.range(partition, from, to, isReverse, limit)) {
       if (this.loadRow(partition, key, token === undefined ? token : rowToken)) left++;
       if ((bytes += this.#index.lengthOf(number)) > RANGE_LOAD_BYTES_MAX) break;
     }
@@ -386,7 +386,7 @@ export class LogEngine implements Engine {
     isReverse: boolean,
     limit: number,
   ): readonly RangeRow[] {
-    const found = this.#index.keys.keyspaces.ordered.range(partition, from, to, isReverse, limit);
+    const found = this.#index.keys.keyspaces.range(partition, from, to, isReverse, limit);
     const numbers = found.map(([, number]) => number);
     const records = new NearbyRecords(this.#disk, this.#index, numbers);
     return found.map(([key, number]) => ({
@@ -408,8 +408,8 @@ export class LogEngine implements Engine {
   }
 
   get memoryBytes(): number {
-    const { count, keyBytes } = this.#index.keys;
-    return keyBytes + count * INDEX_ENTRY_BYTES + this.heapBytes;
+    const { count, keyBytes, keyspaces } = this.#index.keys;
+    return keyBytes + count * INDEX_ENTRY_BYTES + keyspaces.orderBytes + this.heapBytes;
   }
 
   rowLength(partition: number, key: Key): number {

@@ -1,5 +1,5 @@
 /** Commands that list, count or delete all keys of a database, across the whole cluster. */
-import { redisKey, redisNameOf } from "../session/redis-key.ts";
+import { redisNameOf } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -25,7 +25,7 @@ const PAGE = 1_000;
 /** Enough deletes in flight to fill the batches of the network and the disk. */
 const FLUSH_CONCURRENCY = 256;
 
-type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCoordinator" | "r">;
+type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "includes" | "r">;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
   concurrencyNote:
@@ -56,7 +56,7 @@ export const SCANNING_COMMANDS: readonly RedisCommand[] = [
     "readonly",
     "dbsize",
     1,
-    "Returns the number of keys, which is an estimate above about 20,000.",
+    "Returns the number of keys. For a sharded bucket, it is an estimate above about 20,000.",
     count,
     {
       ...EXCLUSIVE,
@@ -91,12 +91,11 @@ export const SCANNING_COMMANDS: readonly RedisCommand[] = [
 async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const cursor = parseCursor(args[1]!);
   const { glob, count: requested, type } = parseScanOptions(args, 2);
-  const { pages } = session.server;
   const part = await listing(session, session.bucket, glob?.prefix, cursor);
-  const page = await pages.page({ ...part, cursor, count: requested });
+  const page = await session.server.cursors.page(part, cursor, requested);
   const matching = page.keys.filter((key) => glob?.matches(redisNameOf(key)) !== false);
   const found = type === "" ? matching : await ofType(session, matching, type);
-  return [String(page.next), found.map(keyReply)];
+  return [String(page.cursor), found.map(keyReply)];
 }
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
@@ -118,22 +117,12 @@ async function keys(session: RedisSession, args: CommandArgs): Promise<RespReply
 }
 
 async function count(session: RedisSession): Promise<RespReply> {
-  return (await session.server.pages.count(await listing(session, session.bucket))).count;
+  return session.server.pages.count(await listing(session, session.bucket));
 }
 
 async function randomKey(session: RedisSession): Promise<RespReply> {
-  const { pages } = session.server;
-  const part = await listing(session, session.bucket);
-  // Start at a random cursor, and wrap around to the beginning if no key follows it.
-  const startKey = redisKey(session.bucket, crypto.getRandomValues(new Uint8Array(16)));
-  for (let cursor of [pages.cursorAt(startKey), 0]) {
-    do {
-      const page = await pages.page({ ...part, cursor, count: 1 });
-      if (page.keys.length > 0) return keyReply(page.keys[0]!);
-      cursor = page.next;
-    } while (cursor !== 0);
-  }
-  return null;
+  const key = await session.server.cursors.randomKey(await listing(session, session.bucket));
+  return key === undefined ? null : keyReply(key);
 }
 
 async function flush(session: RedisSession, args: CommandArgs): Promise<RespReply> {
@@ -166,15 +155,15 @@ async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
 
 /** Reads each page while the caller processes the previous one. */
 async function* allPages(session: RedisSession, part: Listing): AsyncGenerator<readonly Key[]> {
-  const read = (cursor: number): Promise<KeyPage> => {
-    const page = session.server.pages.page({ ...part, cursor, count: PAGE });
+  const read = (start?: Key): Promise<KeyPage> => {
+    const page = session.server.pages.page({ ...part, start, count: PAGE });
     // A failure is thrown when the page is awaited, and is irrelevant if the caller stops earlier.
     page.catch(() => {});
     return page;
   };
-  for (let reading: Promise<KeyPage> | undefined = read(0); reading !== undefined;) {
+  for (let reading: Promise<KeyPage> | undefined = read(); reading !== undefined;) {
     const page: KeyPage = await reading;
-    reading = page.next === 0 ? undefined : read(page.next);
+    reading = page.next === undefined ? undefined : read(page.next);
     yield page.keys;
   }
 }
@@ -206,7 +195,7 @@ async function listing(
         ? "local-quorum"
         : "default",
     ...(slots !== undefined && {
-      isCoordinator: await slots.preferredCoordinatorRule(cursor === 0),
+      includes: await slots.preferredCoordinatorRule(cursor === 0),
     }),
   };
 }

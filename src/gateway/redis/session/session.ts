@@ -11,6 +11,7 @@ import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
+import type { ScanCursors } from "./scan-cursors.ts";
 import {
   type CommandResult,
   type Invocation,
@@ -76,6 +77,7 @@ export interface RespServerState {
   readonly batches: ProgramBatches;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
+  readonly cursors: ScanCursors;
   readonly members: AdminBackend;
   /** The bucket of each database. */
   readonly databases: readonly string[];

@@ -14,7 +14,7 @@
  * With a published address, the map has only this node, which serves all slots at that address.
  */
 import type { MemberRows } from "../../../client/remote/member-rows.ts";
-import type { CoordinatorFilter } from "../../../client/scan/key-pages.ts";
+import type { PartitionFilter } from "../../../client/scan/key-pages.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { SLOT_COUNT } from "../../../core/model/ring/slot.ts";
 import { type Address, parseAddress } from "../../../net/tcp/address.ts";
@@ -86,7 +86,7 @@ export class SlotMap {
    * Returns the filter that selects the keys that this node lists. The first page of a listing
    * refreshes the set of reachable nodes.
    */
-  async preferredCoordinatorRule(isFirstPage: boolean): Promise<CoordinatorFilter> {
+  async preferredCoordinatorRule(isFirstPage: boolean): Promise<PartitionFilter> {
     if (isFirstPage) this.#refreshedAt = Number.NEGATIVE_INFINITY;
     await this.#refresh();
     const [reachable, own] = [this.#owners, this.#node.host.id];

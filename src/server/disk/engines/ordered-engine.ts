@@ -59,7 +59,6 @@ const REMEMBERED_DAMAGED_MAX = 65_536;
 const SEEK_ENTRIES = 16;
 
 export class OrderedEngine implements Engine {
-  readonly sortsAllKeys = true;
   readonly keepsOnlyKeys = true;
   readonly store: OrderedStore;
   readonly #events: EngineEvents;
@@ -71,7 +70,7 @@ export class OrderedEngine implements Engine {
   #damagedCount = 0;
   #newlyDamaged: RowAddress[] = [];
   #hasReadFailed = false;
-  #hasRangeFailed = false;
+  hasRangeFailed = false;
 
   constructor(store: OrderedStore, events: EngineEvents, rowCacheBytes: number) {
     this.store = store;
@@ -177,7 +176,7 @@ export class OrderedEngine implements Engine {
   ): ScanSlice {
     assert(limit > 0, "scan limit must be positive (got {})", limit);
     const slice = scanOrdered(this, partition, from, limit, keyspace);
-    return this.#hasRangeFailed ? { ...slice, hasGap: true } : slice;
+    return this.hasRangeFailed ? { ...slice, hasGap: true } : slice;
   }
 
   range(
@@ -290,7 +289,7 @@ export class OrderedEngine implements Engine {
   }
 
   #failRange(error: unknown): void {
-    this.#hasRangeFailed = true;
+    this.hasRangeFailed = true;
     this.#committer.fail(
       `a range of rows is unreadable (${errorMessage(error)}): check the disk, and save the ` +
         "other rows with gramme convert --skip-damaged",

@@ -1,0 +1,116 @@
+/**
+ * The cursors of `SCAN`. A listing continues at a key, but Redis clients need a number, which some
+ * of them store as a double.
+ *
+ *     cursor = hash of the key · partition count + partition of the key
+ *
+ * The key is the first one of the next page, so a client that deletes the keys that it gets does
+ * not affect it. A gateway remembers the keys of its recent cursors, and searches the partition for
+ * the key of any other. If that key is gone, the partition is listed again, because Redis allows a
+ * scan to repeat keys. A cursor therefore never expires, and works at every gateway.
+ */
+import { createHash } from "node:crypto";
+import type { KeyPages, KeyQuery } from "../../../client/scan/key-pages.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import type { Layout } from "../../../core/model/ring/layout.ts";
+
+/** A cursor, the latest cursor of a listing, or the position of `RANDOMKEY`. */
+type StartName = number | "latest" | "random";
+
+interface RememberedStart {
+  readonly key: Key;
+  /** The number of scans that have got this cursor, and have not used it yet. */
+  scans: number;
+}
+
+const REMEMBERED_MAX = 1_024;
+const SEARCH_KEYS = { first: 32, max: 2_048 };
+/** `RANDOMKEY` chooses among this many keys. */
+const RANDOM_KEYS = 256;
+
+export class ScanCursors {
+  readonly #pages: KeyPages;
+  readonly #layout: () => Layout;
+  /** The keys at which listings continue, from oldest to newest. */
+  readonly #starts: Map<string, RememberedStart> = new Map();
+
+  constructor(pages: KeyPages, layout: () => Layout) {
+    this.#pages = pages;
+    this.#layout = layout;
+  }
+
+  /** Cursor 0 marks both the start and the end. */
+  async page(
+    query: KeyQuery,
+    cursor: number,
+    count: number,
+  ): Promise<{ readonly keys: readonly Key[]; readonly cursor: number }> {
+    const partition = cursor % this.#layout().partitionCount;
+    const start =
+      cursor === 0
+        ? undefined
+        : (this.#take(query, cursor) ?? (await this.#search(query, cursor, partition)));
+    const rest = restricted(query, (each) => each >= partition);
+    const { keys, next } = await this.#pages.page({ ...rest, start, count });
+    if (next === undefined) return { keys, cursor: 0 };
+    const nextCursor = this.#cursorOf(next);
+    this.#remember(query, nextCursor, next);
+    this.#remember(query, "latest", next);
+    return { keys, cursor: nextCursor };
+  }
+
+  /** Chooses from the page after that of the previous call, so that it reaches all keys in turn. */
+  async randomKey(query: KeyQuery): Promise<Key | undefined> {
+    for (const start of new Set([this.#take(query, "random"), undefined])) {
+      const { keys, next } = await this.#pages.page({ ...query, start, count: RANDOM_KEYS });
+      if (next !== undefined) this.#remember(query, "random", next);
+      if (keys.length > 0) return keys[Math.floor(Math.random() * keys.length)];
+    }
+    return undefined;
+  }
+
+  /** If a client takes turns between gateways, its key is soon after the latest one here. */
+  async #search(query: KeyQuery, cursor: number, partition: number): Promise<Key | undefined> {
+    const within = restricted(query, (each) => each === partition);
+    for (let start of new Set([this.#take(query, "latest"), undefined])) {
+      let count = SEARCH_KEYS.first;
+      do {
+        const { keys, next } = await this.#pages.page({ ...within, start, count });
+        const found = keys.find((key) => this.#cursorOf(key) === cursor);
+        if (found !== undefined) return found;
+        start = next;
+        count = Math.min(2 * count, SEARCH_KEYS.max);
+      } while (start !== undefined);
+    }
+    return undefined;
+  }
+
+  #cursorOf(key: Key): number {
+    const { partitioner, partitionCount } = this.#layout();
+    const hash = createHash("sha256").update(key, "latin1").digest().readUIntBE(0, 6);
+    return (1 + (hash % (2 ** 53 / partitionCount - 1))) * partitionCount + partitioner.of(key);
+  }
+
+  #remember({ prefix }: KeyQuery, name: StartName, key: Key): void {
+    const id = `${name} ${prefix}`;
+    const others = typeof name === "number" ? (this.#starts.get(id)?.scans ?? 0) : 0;
+    this.#starts.delete(id);
+    this.#starts.set(id, { key, scans: others + 1 });
+    if (this.#starts.size > REMEMBERED_MAX) this.#starts.delete(this.#starts.keys().next().value!);
+  }
+
+  #take({ prefix }: KeyQuery, name: StartName): Key | undefined {
+    const id = `${name} ${prefix}`;
+    const start = this.#starts.get(id);
+    if (start !== undefined && --start.scans === 0) this.#starts.delete(id);
+    return start?.key;
+  }
+}
+
+function restricted(query: KeyQuery, isWanted: (partition: number) => boolean): KeyQuery {
+  const { includes } = query;
+  return {
+    ...query,
+    includes: (layout, partition) => isWanted(partition) && includes?.(layout, partition) !== false,
+  };
+}
