@@ -23,6 +23,7 @@ import {
 } from "./server/config/shared-options.ts";
 import { hasIdentityFile } from "./server/disk/data-directory.ts";
 import { DirectoryError, DirectoryLockedError } from "./server/disk/directory-error.ts";
+import { storedEngines } from "./server/disk/stored-engines.ts";
 import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import {
@@ -183,7 +184,12 @@ export class SharedDirectory {
   #nextSettings(): StoreSettings {
     if (this.#settings === undefined) {
       const access = readAccess(this.path);
-      return typeof access === "object" ? fromSharedOptions(access.options) : {};
+      const options = typeof access === "object" ? access.options : {};
+      // `gramme convert` may have changed the engine to one that the options do not suit.
+      const [engine] = storedEngines(this.path);
+      return fromSharedOptions(
+        options["storage.engine"] === engine ? options : { "storage.engine": engine },
+      );
     }
     if (this.holder === undefined) return this.#settings;
     const engine = this.#settings.storage?.engine;

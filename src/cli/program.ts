@@ -128,6 +128,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "Show the replicas of a key and compare their copies",
       load: async () => (await import("./kv/locate.ts")).defineLocate,
     },
+    {
+      name: "console",
+      summary: "Serve the web console for an embedded store",
+      load: async () => (await import("./dev/console.ts")).defineConsole,
+    },
   ],
   "Cluster administration": [
     {

@@ -154,6 +154,13 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
   }
 });
 
+test("flags: --data-dir replaces the connection to a node in every command", async () => {
+  for (const path of CLUSTER_COMMANDS.filter((each) => !/^(bench|kademlia)/.test(each))) {
+    const error = await failureOf(path, ["--data-dir", join(tmpdir(), "gramme-no-store")]);
+    assert.match(error.message, /it holds no store/, path);
+  }
+});
+
 test("flags: every command presents its client certificate and its token", async (t) => {
   const certificates = new Certificates();
   t.after(() => certificates.remove());

@@ -89,7 +89,7 @@ export function defineRestore(command: Command): void {
     if (flags.json) printJson({ location, ...toDocument(restored, flags), elapsedMs });
     else {
       if (flags.dryRun) printDifference(restored);
-      const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
+      const target = `cluster ${clusterId} at ${flags.dataDir ?? nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
       const asOf =
         snapshot.momentMs === undefined ? "" : ` as of ${momentField(snapshot.momentMs)}`;

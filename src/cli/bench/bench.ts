@@ -13,7 +13,7 @@ import { freePorts, LocalCluster, localMembers } from "../node/local-cluster.ts"
 import { connectToCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
-  clusterFlags,
+  networkFlags,
   addExamples,
   durationOption,
   integerIn,
@@ -54,7 +54,7 @@ const IDLE_TIMEOUT_MS = 10_000;
 const VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
 export function defineBench(command: Command): void {
-  clusterFlags(command)
+  networkFlags(command)
     .addOption(
       new Option("-o, --operation <name>", "workload; mixed is half puts and half gets")
         .choices(["put", "get", "mixed"])

@@ -8,18 +8,11 @@
  *     /nodes/n2/…   all of the above, but forwarded to n2
  */
 import { once } from "node:events";
-import {
-  createServer,
-  type IncomingMessage,
-  type Server,
-  type ServerResponse,
-  request as send,
-} from "node:http";
-import { pipeline } from "node:stream";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { consoleFile } from "../../gateway/http/console-routes.ts";
-import { errorResponse, HttpError } from "../../gateway/http/http-error.ts";
+import { HttpError } from "../../gateway/http/http-error.ts";
 import { parseJsonBody } from "../../gateway/http/json-body.ts";
 import { type HttpResponse, jsonResponse } from "../../gateway/http/response.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
@@ -29,21 +22,11 @@ import type { DevAction } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { mediaTypeOf, readPlaygroundFiles } from "../sim/playground-files.ts";
 import type { DevCluster } from "./dev-cluster.ts";
-
-interface ForwardTarget {
-  readonly port: number;
-  readonly path: string;
-  readonly signal: AbortSignal;
-}
-
-/** A node's responses can have long `Gramme-Context` headers. */
-const RESPONSE_HEADER_BYTES_MAX = 256 * 1024;
+import { createProxy, forward } from "./proxy.ts";
 
 const STARTUP_WAIT_MS = 4_000;
 const STARTUP_POLL_MS = 50;
 const ACTION_BYTES_MAX = 64 * 1024;
-/** The limit of a node's gateway, which a long key and its context need. */
-const HEADER_BYTES_MAX = 64 * 1024;
 const LINKS = v.array(v.strictTuple([v.string(), v.string()]));
 const ACTION: v.GenericSchema<unknown, DevAction> = v.variant("kind", [
   v.strictObject({
@@ -74,11 +57,7 @@ export class DevServer {
   private constructor(port: number, cluster: DevCluster) {
     this.url = `http://${DEV_HOST}:${port}/`;
     this.#cluster = cluster;
-    this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX }, (request, response) => {
-      void this.#handle(request, response)
-        .catch(failureResponse)
-        .then((result) => result && write(response, result));
-    });
+    this.#server = createProxy((request, response) => this.#handle(request, response));
   }
 
   close(): void {
@@ -130,7 +109,8 @@ export class DevServer {
     if (chosen === undefined) await this.#waitForStartup();
     for (const node of chosen === undefined ? this.#cluster.liveNodes() : [chosen]) {
       if (node.state === "paused") continue;
-      const target = { port: this.#cluster.httpPortOf(node), path, signal: node.interrupted };
+      const port = this.#cluster.httpPortOf(node);
+      const target = { host: DEV_HOST, port, agent: false, path, signal: node.interrupted };
       const result = await forward(request, response, target);
       if (result === "responded") return;
       if (request.method === "GET") continue;
@@ -179,52 +159,4 @@ async function readAction(request: IncomingMessage): Promise<DevAction> {
     throw new HttpError("VALUE_TOO_LARGE", "the action is too large", "Send fewer links");
   }
   return parseJsonBody(body, ACTION);
-}
-
-function failureResponse(error: unknown): HttpResponse {
-  return errorResponse(error) ?? errorResponse(new HttpError("INTERNAL", String(error), ""))!;
-}
-
-function write(response: ServerResponse, { status, headers, type, body }: HttpResponse): void {
-  response.writeHead(status, {
-    "x-content-type-options": "nosniff",
-    "cache-control": "no-store",
-    ...headers,
-    ...(type && { "content-type": type }),
-  });
-  response.end(body);
-}
-
-/**
- * Forwards one HTTP request to a node of `gramme dev`, and streams the response back.
- *
- * Resolves when the node has started to respond, or has failed to. A "refused" request had no
- * effect, but a "lost" one may have. Connections are not reused, because that would blur the two.
- */
-function forward(
-  request: IncomingMessage,
-  response: ServerResponse,
-  target: ForwardTarget,
-): Promise<"responded" | "refused" | "lost"> {
-  return new Promise((resolve) => {
-    const { method } = request;
-    // Trailers are not forwarded, and Node.js throws if a body that is not chunked declares any.
-    const { trailer: _trailer, ...forwarded } = request.headers;
-    const headers = { ...forwarded, connection: "close" };
-    const options = { host: DEV_HOST, agent: false, maxHeaderSize: RESPONSE_HEADER_BYTES_MAX };
-    const upstream = send({ ...options, ...target, method, headers }, (reply) => {
-      const { connection: _, ...replyHeaders } = reply.headers;
-      response.writeHead(reply.statusCode!, replyHeaders);
-      // Newer versions of Node.js throw in `pipeline` if the client has already disconnected.
-      if (response.destroyed) reply.destroy();
-      else pipeline(reply, response, () => {});
-      resolve("responded");
-    });
-    upstream.on("error", ({ code }: NodeJS.ErrnoException) => {
-      resolve(code === "ECONNREFUSED" ? "refused" : "lost");
-    });
-    if (method === "GET") upstream.end();
-    else request.pipe(upstream);
-    request.once("error", () => upstream.destroy());
-  });
 }

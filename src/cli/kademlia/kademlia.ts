@@ -8,7 +8,7 @@ import { EXIT } from "../shared/exit-codes.ts";
 import {
   addExamples,
   type AdminFlags,
-  adminFlags,
+  networkFlags,
   nodesOf,
   tlsOf,
   tokenOf,
@@ -23,6 +23,7 @@ interface KeyFlags extends AdminFlags {
 }
 
 const TIMEOUT_MS = 5_000;
+const TIMEOUT_HELP = "time to wait for each node";
 const EXTRA_HELP = `
 These commands need nodes that were started with --kademlia. All other commands work there too.
 An overlay record is only in memory, and expires after 24 hours by default. Use gramme put for data
@@ -42,7 +43,7 @@ export function defineKademlia(command: Command): void {
 }
 
 function defineLookup(command: Command): void {
-  bucketFlag(adminFlags(keyArgument(command), TIMEOUT_MS));
+  bucketFlag(networkFlags(keyArgument(command), TIMEOUT_HELP, TIMEOUT_MS));
   addExamples(command, [["gramme kademlia lookup user:1 --node 127.0.0.1:7403", ""]]);
   command.action(async (text: string, flags: KeyFlags) => {
     const key = parseKey(text, flags);
@@ -66,7 +67,9 @@ function defineLookup(command: Command): void {
 
 function defineStore(command: Command): void {
   command.argument("<key>").argument("<value>", "the value, or - to read it from stdin");
-  addExamples(adminFlags(command, TIMEOUT_MS), [["gramme kademlia store printer 10.0.0.7", ""]]);
+  addExamples(networkFlags(command, TIMEOUT_HELP, TIMEOUT_MS), [
+    ["gramme kademlia store printer 10.0.0.7", ""],
+  ]);
   command.action(async (key: string, text: string, flags: AdminFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
     await using db = await connect(flags);
@@ -77,7 +80,7 @@ function defineStore(command: Command): void {
 }
 
 function defineFindValue(command: Command): void {
-  adminFlags(command.argument("<key>"), TIMEOUT_MS);
+  networkFlags(command.argument("<key>"), TIMEOUT_HELP, TIMEOUT_MS);
   addExamples(command, [["gramme kademlia find-value printer", ""]]);
   command.action(async (key: string, flags: AdminFlags) => {
     await using db = await connect(flags);

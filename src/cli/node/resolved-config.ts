@@ -34,6 +34,8 @@ import {
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { checkWorkers } from "../../server/config/worker-settings.ts";
+import { hasIdentityFile } from "../../server/disk/data-directory.ts";
+import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { groupFlags } from "../shared/help.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -93,10 +95,20 @@ export async function readStartConfig(command: Command): Promise<ResolvedConfig>
     const problem = `--config ${file}: every worker reads it, so it must be a regular file`;
     throw new CommandError(EXIT.usage, problem);
   }
+  addStoredEngine(configured);
   const id = configured.get("id")?.value ?? defaultIdOf(configured);
   if (typeof id !== "string") return checkSettings(configured);
   if (isMemory || configured.has("dataDir")) return checkSettings(configured, { id });
   return checkSettings(configured, { id, dataDir: join(".gramme", `node-${id}`) });
+}
+
+/** A directory that is named explicitly keeps its engine, unless the settings specify one. */
+function addStoredEngine(configured: Map<string, SourcedValue>): void {
+  const dataDir = configured.get("dataDir")?.value;
+  if (typeof dataDir !== "string" || configured.has("storage.engine")) return;
+  const stored = hasIdentityFile(dataDir) ? storedEngines(dataDir)[0] : undefined;
+  if (stored !== "lmdb" && stored !== "rocksdb") return;
+  configured.set("storage.engine", { value: stored, source: dataDir });
 }
 
 /** With another default, a node could take the place of an existing member. */

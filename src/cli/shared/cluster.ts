@@ -19,12 +19,23 @@ export async function withCluster<T>(
   flags: ClusterFlags,
   use: (client: RemoteClient) => Promise<T>,
 ): Promise<T> {
+  if (flags.dataDir !== undefined) {
+    const { withDataDir } = await import("./data-dir.ts");
+    return withDataDir(flags.dataDir, async (store) => withClient(await store.createClient(), use));
+  }
   const client = await connectToCluster(
     nodesOf(flags),
     flags.timeout,
     tlsOf(flags),
     tokenOf(flags),
   );
+  return withClient(client, use);
+}
+
+async function withClient<T>(
+  client: RemoteClient,
+  use: (client: RemoteClient) => Promise<T>,
+): Promise<T> {
   try {
     return await use(client);
   } finally {

@@ -12,6 +12,7 @@ import { parseAddress } from "../../net/tcp/address.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { DURATION, formatQuantity, parseQuantity } from "../../server/config/quantity.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
+import { rejectFlags } from "./ignored-input.ts";
 import { isNamedLevel, NAMED_LEVELS_TEXT } from "../../core/model/ring/level.ts";
 
 export const BASE_PORT_DEFAULT = 7400;
@@ -83,6 +84,7 @@ export function assertDialable(address: string): void {
 /** The flags of every command that connects to a cluster. */
 export interface ClusterFlags extends TlsFlags {
   readonly node?: readonly string[];
+  readonly dataDir?: string;
   readonly timeout?: number;
   readonly tokenFile?: string;
   readonly json?: true;
@@ -96,7 +98,19 @@ export interface AdminFlags extends ClusterFlags {
 const ADMIN_TIMEOUT_MS = 1_000;
 export const CONNECTION_GROUP = "Connection options:";
 
-export function clusterFlags(
+/** `--data-dir` ignores GRAMME_DATA_DIR, which names the directory of a server in its container. */
+export function clusterFlags(command: Command, timeoutHelp?: string, timeoutMs?: number): Command {
+  const dataDir = new Option("--data-dir <path>", "embedded store to use instead of a node");
+  networkFlags(command, timeoutHelp, timeoutMs).addOption(dataDir.helpGroup(CONNECTION_GROUP));
+  return command.hook("preAction", () => {
+    if (command.getOptionValue("dataDir") === undefined) return;
+    const unused = ["--node", "--token-file", "--tls-ca", "--tls-cert", "--tls-key"];
+    rejectFlags(command, unused, "has no effect with --data-dir");
+  });
+}
+
+/** Cluster flags for a command that cannot use an embedded store. */
+export function networkFlags(
   command: Command,
   timeoutHelp = "request timeout (default: the node's request timeout)",
   timeoutMs?: number,

@@ -220,7 +220,7 @@ function truncateLayoutReport(report: LayoutReport): LayoutReport {
   return { ...report, waits, transfers: report.transfers.slice(0, RESULT_ITEMS_MAX) };
 }
 
-function rejection(problem: string): LayoutRejection {
+export function rejection(problem: string): LayoutRejection {
   return { kind: "rejected", problem: problem.slice(0, PROBLEM_LENGTH_MAX) };
 }
 

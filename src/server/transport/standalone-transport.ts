@@ -14,7 +14,7 @@ import { FrameSocket, type SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER, Handshake, type HandshakeDelegate } from "../../net/tcp/handshake.ts";
 import type { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
-import { createAdminHandlers } from "../admin/admin-handlers.ts";
+import { createAdminHandlers, rejection } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, BulkDataService, type BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
@@ -31,6 +31,7 @@ export interface LocalHttp {
 }
 
 const ADDRESS = formatAddress(LOCAL_ADDRESS);
+const NO_MEMBERS = "an embedded store has no other members; run it with gramme start --data-dir";
 
 export class StandaloneTransport implements Transport, ClientConnectionDelegate {
   static readonly #listening = new Set<StandaloneTransport>();
@@ -48,12 +49,16 @@ export class StandaloneTransport implements Transport, ClientConnectionDelegate 
   constructor(
     host: Host,
     tick: Tick,
-    { limits, config }: ResolvedSettings,
+    { limits, config, storage }: ResolvedSettings,
     status: () => NodeStatus,
   ) {
     // An idle client must still receive the changes of bucket settings.
     this.limits = { ...limits, clientIdleMs: 0 };
-    this.admin = createAdminHandlers(host);
+    this.admin = {
+      ...createAdminHandlers(host),
+      // A stored layout with other members would keep the directory from opening again.
+      ...(storage && { "layout.change": () => rejection(NO_MEMBERS) }),
+    };
     this.#host = host;
     this.#timeoutMsMax = config.requestTimeoutMsMax;
     this.#socketEnv = { tick, pool: new WriterPool() };
@@ -172,7 +177,7 @@ export class StandaloneTransport implements Transport, ClientConnectionDelegate 
   }
 
   reserveRelay(): ConnectionRejection {
-    return { code: UNREACHABLE, message: "an embedded store has no other members" };
+    return { code: UNREACHABLE, message: NO_MEMBERS };
   }
 
   onClientClosed(connection: ClientConnection): void {
