@@ -88,6 +88,12 @@ export type {
   IndexDefinition,
   IndexDefinitions,
 } from "../core/model/ring/index-definition.ts";
+export type { DeadLetter, DeadLetters } from "./api/handlers/dead-letters.ts";
+export type {
+  ConsumeFailure,
+  ConsumeOptions,
+  HandledChange,
+} from "./api/handlers/handler-contract.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";

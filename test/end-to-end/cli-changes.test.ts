@@ -1,6 +1,7 @@
 /** Tests `gramme changes` and `gramme watch`. */
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
+import { connect } from "gramme/client";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { Dev, RunningProcess } from "../support/cli.ts";
@@ -63,7 +64,14 @@ test("consumer: a standby takes over from a killed process, and the name can be 
   assert.equal(await standby.stop("SIGINT"), 0);
 
   await dev.run(["put", "-b", "jobs", "a", "3"]);
-  const next = await dev.run(["changes", "-b", "jobs", "--consumer", "worker", "--count", "1"]);
+  const next = await dev.run([
+    "changes",
+    "-b",
+    "jobs",
+    "--consumer",
+    "worker",
+    "--until-caught-up",
+  ]);
   assert.equal(next.stdout, "put\ta\t3\n");
   const removal = await dev.json(["changes", "-b", "jobs", "--remove-consumer", "worker"]);
   assert.deepEqual(removal, { existed: true });
@@ -100,4 +108,23 @@ test("status: shows the journals, the lag of their consumers and the age of the 
   const { stdout } = await dev.run(["status", "--details"]);
   assert.match(stdout, /^backup +can restore up to 1 h \d+ min ago$/m);
   assert.match(stdout, /^lagging +\d+ B +indexer +1 h \d+ min$/m);
+});
+
+test("changes: lists, replays and discards dead letters", async () => {
+  await using db = await connect(dev.addresses);
+  const tasks = db.bucket("tasks");
+  await tasks.configure({ journal: { retentionMs: 600_000 } });
+  for (const key of "ab") await tasks.put(key, 1);
+  const options = { snapshot: true, untilCaughtUp: true, retries: 0, onError: () => {} };
+  await tasks.consume("worker", () => assert.fail("no luck"), options);
+
+  const command = ["changes", "-b", "tasks", "--dead-letters", "worker"];
+  const [, id] = /^(\w+)\t\S+Z\ta\t"no luck"$/m.exec((await dev.run(command)).stdout)!;
+  assert.deepEqual(await dev.json([...command, "--discard", id!]), { existed: true });
+  const other = String((await dev.json(command))["id"]);
+  assert.equal((await dev.run(["changes", "--replay", other])).code, 2);
+  assert.match((await dev.run([...command, "--replay", other])).stdout, /^queued dead letter/);
+  const keys: unknown[] = [];
+  await tasks.consume("worker", ({ key }) => keys.push(key), options);
+  assert.deepEqual(keys, ["b"]);
 });

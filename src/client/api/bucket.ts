@@ -92,6 +92,10 @@ import type {
   IndexValues,
 } from "./indexes/index-contract.ts";
 import { SecondaryIndex } from "./indexes/secondary-index.ts";
+import type { ConsumerRecords } from "./consumer-records.ts";
+import type { ValueDecoding } from "./change.ts";
+import { DeadLetters, type StoredLetter } from "./handlers/dead-letters.ts";
+import type { ConsumeOptions, HandledChange } from "./handlers/handler-contract.ts";
 import { Changes } from "./changes.ts";
 import type { ChangesOptions, ChangesSource, WatchOptions } from "./feed-contract.ts";
 import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
@@ -176,6 +180,7 @@ const CHANGES_OPTIONS: ReadonlySet<string> = new Set<keyof ChangesOptions>([
   "snapshot",
   "consumer",
   "autoCommit",
+  "untilCaughtUp",
   "prefix",
   "signal",
 ]);
@@ -929,7 +934,52 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
         hint: "Pass either cursor or consumer",
       });
     }
-    return this.#changes(options, 0);
+    return this.#changes(options, 0, consumer === undefined ? undefined : this.#consumer(consumer));
+  }
+
+  /**
+   * Runs a named consumer that passes each change to `handler`, until the signal is aborted or the
+   * store is closed. The handler's writes through `tx` take effect once, and its other effects at
+   * least once. A change at which it keeps failing becomes a dead letter, and so does a gap.
+   *
+   * @example
+   * ```ts
+   * await orders.consume("totals", (change, tx) => {
+   *   if (change.type === "put") tx.in(totals).counter(change.value.status).add(1);
+   * });
+   * ```
+   */
+  async consume(
+    name: string,
+    handler: (change: HandledChange<V, K>, tx: Transaction<V, K, Input>) => unknown,
+    options: ConsumeOptions<K> = {},
+  ): Promise<void> {
+    const [consumer, { rows }] = [this.#consumer(name), this.#journals()];
+    const rules = { ...this.#decoding, encodings: new WeakMap() };
+    const { consume } = await import("./handlers/consume.ts");
+    return consume<V>(
+      {
+        bucket: this.#untyped,
+        consumer,
+        rules,
+        handler: handler as never,
+        layout: () => rows.layout(),
+        isClosed: () => this.#scope.isClosed,
+        records: () => consumerRecords(this.#scope),
+        changes: (selected) => this.#changes(selected, 0, consumer, rules),
+      },
+      options as ConsumeOptions,
+    );
+  }
+
+  /** Returns a handle to the dead letters of a {@link Bucket.consume}. It sends no request. */
+  deadLetters(consumer: string): DeadLetters<V, K> {
+    const letters = consumerRecords<StoredLetter>(this.#scope);
+    return new DeadLetters(letters, this.#consumer(consumer), this.#decoding);
+  }
+
+  get #decoding(): ValueDecoding<V> {
+    return { codec: this.#codec, merge: this.#merge, isLww: this.mode === "lww" };
   }
 
   /**
@@ -943,8 +993,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /**
-   * Removes the cursor and the lag of a named consumer, and returns whether it existed. It fails
-   * with `CONFLICT` while the consumer is running.
+   * Removes a named consumer with its cursor, lag, markers and dead letters, and returns whether it
+   * existed. It fails with `CONFLICT` while the consumer is running.
    */
   async removeConsumer(consumer: string): Promise<boolean> {
     return this.#consumer(consumer).remove();
@@ -962,20 +1012,24 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const { rows } = this.#journals();
     // A store that is closing still commits the cursors of its consumers.
     const scope = { ...this.#scope, isClosed: false };
-    const states = new Bucket(scope, CONSUMERS_BUCKET, json<ConsumerState>(), {
-      mode: "linearizable",
-    });
+    const states = consumerRecords<ConsumerState>(scope);
     return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.name, name);
   }
 
-  #changes<Keys extends UserKey>(options: ChangesOptions, leaseMs: number): Changes<V, Keys> {
-    const { cursor = "", snapshot = false } = options;
+  #changes<Keys extends UserKey>(
+    options: ChangesOptions,
+    leaseMs: number,
+    consumer?: NamedConsumer,
+    rules: ValueDecoding<V> = this.#decoding,
+  ): Changes<V, Keys> {
+    const { cursor = "", snapshot = false, untilCaughtUp = false } = options;
+    if (typeof untilCaughtUp !== "boolean") {
+      throw invalidOption("untilCaughtUp", "a boolean", untilCaughtUp);
+    }
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
     checkScanOptions({ signal: options.signal });
     const journals = this.#journals();
-    const consumer = options.consumer === undefined ? undefined : this.#consumer(options.consumer);
-    const rules = { codec: this.#codec, merge: this.#merge, isLww: this.mode === "lww" };
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
     };
@@ -994,10 +1048,12 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const query = { operation: "query", value: RECORD_QUERY } as const;
     const listed = this.#scan({ prefix, signal }, async (key) => {
       const ref = this.#ref(toUserKey(key));
-      return { key, ref, record: await sendRequest(ref, query, { signal }, storedRecordOf) };
+      return sendRequest(ref, query, { signal }, (done) => {
+        return { key, ref, record: storedRecordOf(done), readAt: fencingTokenOf(done) };
+      });
     });
-    for await (const { key, ref, record } of listed) {
-      yield* snapshotOf(key, record, (dataType) => requestHandle(ref, dataType), { signal });
+    for await (const { key, ref, ...read } of listed) {
+      yield* snapshotOf(key, read, (dataType) => requestHandle(ref, dataType), { signal });
     }
   }
 
@@ -1153,6 +1209,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     if (siblings.length < 2 || this.#merge === undefined) return siblings[0];
     return resolveWith(this.#merge, siblings, key);
   }
+}
+
+function consumerRecords<Value>(scope: StoreScope): ConsumerRecords<Value> {
+  return new Bucket<Value>(scope, CONSUMERS_BUCKET, json<Value>(), { mode: "linearizable" });
 }
 
 function readStored(outcome: SuccessOutcome): PutResult {

@@ -58,6 +58,14 @@ export class ChangeReader<V> {
     return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
   }
 
+  /** Returns a test for whether a cursor is past all writes that have been acknowledged so far. */
+  async caughtUpTest(): Promise<(cursor: string) => boolean> {
+    const reader = await this.#open(undefined);
+    reader.close();
+    const now = Math.max(...reader.start.members.values());
+    return (cursor) => !cursor.startsWith(SNAPSHOT_MARK) && this.timeOf(cursor) >= now;
+  }
+
   timeOf(cursor: string): number {
     return timeOfCursor(cursor, this.#source.bucket);
   }

@@ -109,11 +109,19 @@ export type Change<V, K extends UserKey = UserKey> =
   | MembersChange<V, K>
   | Gap;
 
+/** A change before it is decoded. */
+export type EncodedChange = KeyChange & {
+  /** In the snapshot of a linearizable bucket, the fencing token of the read. */
+  readonly readAt?: number | undefined;
+};
+
 export interface ValueDecoding<V> {
   readonly codec: Codec<V>;
   readonly merge: Resolver<V> | undefined;
   /** Whether older siblings are hidden. */
   readonly isLww: boolean;
+  /** Receives the origin of each change, for the markers and dead letters of a handler. */
+  readonly encodings?: WeakMap<object, EncodedChange>;
 }
 
 export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapshot" | "position"> {
@@ -138,6 +146,7 @@ export function toChange<V>(
       return cursor();
     },
   } as const;
+  rules.encodings?.set(common, change);
   if (change.kind === "removal") {
     return isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
   }

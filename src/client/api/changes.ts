@@ -61,7 +61,12 @@ export class Changes<V, K extends UserKey = UserKey>
       const changes = await this.#reader();
       const batches =
         consumer === undefined ? changes.follow(cursor) : this.#consume(consumer, changes);
-      yield* batches as AsyncGenerator<ChangeBatch<V, K>, void>;
+      const isCaughtUp = this.#options.untilCaughtUp ? await changes.caughtUpTest() : undefined;
+      for await (const batch of batches) {
+        yield batch as ChangeBatch<V, K>;
+        this.#lease?.markDone(batch);
+        if (isCaughtUp?.(batch.cursor) && this.#lease?.isValid !== false) break;
+      }
     } catch (error) {
       if (!this.#stop.signal.aborted) throw error;
     } finally {
@@ -145,7 +150,6 @@ export class Changes<V, K extends UserKey = UserKey>
         for await (const batch of changes.follow(lease.cursor, reportLag)) {
           if (!(await lease.confirm())) break;
           yield { ...batch, lease: lease.id };
-          lease.markDone(batch);
         }
       } finally {
         await lease.release();

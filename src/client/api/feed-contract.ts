@@ -26,6 +26,11 @@ export interface ChangesOptions<K extends UserKey = UserKey> {
    * false, call {@link Bucket.commitCursor} at least every 30 seconds instead.
    */
   readonly autoCommit?: boolean | undefined;
+  /**
+   * Ends the feed once it has delivered the writes that were acknowledged before its loop began. A
+   * standby ends once the owner has committed them.
+   */
+  readonly untilCaughtUp?: boolean | undefined;
   /** Ends the feed. */
   readonly signal?: AbortSignal | undefined;
 }

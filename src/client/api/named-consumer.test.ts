@@ -9,14 +9,15 @@ import {
   type Lease,
   NamedConsumer,
 } from "./named-consumer.ts";
-import type { PutResult } from "./single-key.ts";
+import type { AtomicBatchResult } from "./atomic-batch.ts";
 
 type Fault = "none" | "unreachable" | "no-response";
 
-/** One linearizable key, and a clock that the test advances. */
+/** The keys of one consumer, and a clock that the test advances. */
 class World {
   state: ConsumerState | undefined = undefined;
   now = 0;
+  heldUntil = 0;
   #version = 0;
   readonly #timers: Set<{ readonly at: number; readonly action: () => void }> = new Set();
 
@@ -39,14 +40,19 @@ class World {
         reach();
         return { value: this.state, version: `${this.#version}`, fencingToken: undefined };
       },
-      put: async (_key, state, options) => {
+      has: async () => this.now < this.heldUntil,
+      atomicBatch: async ([state, held], options) => {
         reach();
-        if (options?.ifVersion !== `${this.#version}`) throw new GrammeError("CONFLICT", "");
-        this.state = state;
+        const check = options!.checks![0]!;
+        assert.ok(state?.type === "put" && "ifVersion" in check);
+        if (check.ifVersion !== `${this.#version}`) throw new GrammeError("CONFLICT", "");
+        this.state = state.value as ConsumerState;
+        if (held !== undefined) this.heldUntil = held.type === "put" ? this.now + held.ttlMs! : 0;
         this.#version++;
         if (faultOf() === "no-response") throw new GrammeError("OUTCOME_UNKNOWN", "");
-        return { version: `${this.#version}` } as PutResult;
+        return [{ type: "put", version: `${this.#version}` } as AtomicBatchResult];
       },
+      clear: () => assert.fail("the consumer was removed"),
       delete: () => assert.fail("the consumer was removed"),
     };
     const clock: Pick<ClientClock, "now" | "after"> = {
@@ -100,7 +106,7 @@ test("consumer: an owner that is cut off stops before a standby takes over", asy
   await world.advance(1_000);
   assert.equal(await confirming, false);
   await lease.release();
-  assert.deepEqual([world.state!.cursor, world.state!.isHeld], ["committed", true]);
+  assert.deepEqual([world.state!.cursor, world.now < world.heldUntil], ["committed", true]);
 });
 
 test("consumer: an owner continues after an outage and after lost responses", async () => {
@@ -131,5 +137,16 @@ test("consumer: a client that commits its own cursors loses the lease when it st
   await world.advance(15_000);
   await assert.rejects(lease.confirm(), { code: "TIMED_OUT" });
   await lease.release();
-  assert.deepEqual([world.state!.cursor, world.state!.isHeld], ["processed", false]);
+  assert.deepEqual([world.state!.cursor, world.now < world.heldUntil], ["processed", false]);
+});
+
+test("consumer: a process that starts long after a crash gets the lease at once", async () => {
+  const world = new World();
+  const crashed = new Process(world);
+  await world.advance(1_000);
+  crashed.fault = "unreachable";
+  await world.advance(60_000);
+  const next = new Process(world);
+  await world.advance(250);
+  assert.ok(next.lease?.isValid);
 });

@@ -1,13 +1,13 @@
 /**
- * A named consumer of a change feed. Its cursor and its lease are one key of a linearizable bucket,
- * which only conditional writes change.
+ * A named consumer of a change feed. Its cursor and the ID of its lease are one key of a
+ * linearizable bucket, which only conditional writes change.
  *
- *     standby ── the lease is released, or has not changed for 10 s ──▶ owner ◀─┐ renews, commits
+ *     standby ──────────── the lease is released, or has expired ─────▶ owner ◀─┐ renews, commits
  *        ▲                                                                │ └───┘ every second
  *        └──────────────────── another process has the lease ◀────────────┘
  *
- * No wall clock is involved. A standby counts from the first response that showed a renewal, and
- * the owner from before it sent that renewal, so the owner stops delivering first.
+ * Each renewal also writes a second key with a TTL, so a lease expires while no process is running.
+ * The owner counts from before it sent that renewal, so it stops delivering first.
  */
 import { checkNodeName } from "../../core/model/ring/node-id.ts";
 import { BACKUP_CONSUMER, FROM_NOW } from "../../core/replication/journal/reads.ts";
@@ -15,7 +15,8 @@ import type { ClientClock } from "../request/clock.ts";
 import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
-import type { SingleKeyOps, Versioned } from "./single-key.ts";
+import type { AtomicBatchItem } from "./atomic-batch.ts";
+import type { ConsumerRecords } from "./consumer-records.ts";
 
 export interface ConsumerState {
   /** The prefix of the feed with the bucket, or empty. The cursor is valid only for it. */
@@ -23,16 +24,16 @@ export interface ConsumerState {
   readonly cursor: string;
   /** The ID of the latest lease. It stays after a release, so that a last commit still works. */
   readonly lease: string;
-  readonly isHeld: boolean;
-  /** Grows with every write. */
-  readonly renewals: number;
+  /** Tells the markers and dead letters from those of a removed consumer with the same name. */
+  readonly generation: string;
 }
 
 export interface ConsumerDeps {
   /** The bucket `CONSUMERS_BUCKET`. */
-  readonly states: Pick<SingleKeyOps<ConsumerState>, "put" | "delete"> & {
-    getVersioned(key: string): Promise<Versioned<ConsumerState>>;
-  };
+  readonly states: Pick<
+    ConsumerRecords<ConsumerState>,
+    "atomicBatch" | "clear" | "delete" | "getVersioned" | "has"
+  >;
   readonly rows: RowBackend;
   readonly clock: ClientClock;
 }
@@ -42,8 +43,8 @@ interface Stored {
   readonly version: string;
 }
 
-/** The owner's time is shorter, which allows for clocks that run at different rates. */
-const LEASE_MS = { standby: 10_000, owner: 8_000 };
+/** The owner's time is shorter, which allows for clocks that differ. */
+const LEASE_MS = { stored: 10_000, owner: 8_000 };
 const RENEW_MS = 1_000;
 /** A gateway cannot tell a dead client from a silent one, except by its commits. */
 const COMMIT_WITHIN_MS = 30_000;
@@ -52,9 +53,13 @@ const REPORT_TIMEOUT_MS = 2_000;
 export class NamedConsumer {
   readonly name: string;
   readonly clock: ClientClock;
+  /** The lease that this object has acquired last. */
+  lease: Lease | undefined = undefined;
   readonly #deps: ConsumerDeps;
   readonly #bucket: string;
   readonly #key: string;
+  /** It exists while the lease is held. Its hash tag puts it into the partition of `#key`. */
+  readonly #heldKey: string;
 
   constructor(deps: ConsumerDeps, bucket: string, name: string) {
     if (typeof name !== "string" || checkNodeName(name) !== undefined) {
@@ -68,6 +73,12 @@ export class NamedConsumer {
     this.#deps = deps;
     this.#bucket = bucket;
     this.#key = `${bucket}/${name}`;
+    this.#heldKey = `${this.#key}/held/{${this.#key}}`;
+  }
+
+  /** Returns the text with which the keys of the markers and dead letters start. */
+  prefixOf({ generation }: ConsumerState): string {
+    return `${this.#key}/${generation}/`;
   }
 
   /** Creates the consumer unless it exists, and returns its cursor. */
@@ -80,7 +91,8 @@ export class NamedConsumer {
           hint: "Pass the prefix with which it was created, or remove the consumer",
         });
       }
-      const state = { prefix, cursor: await firstCursor(), lease: "", isHeld: false, renewals: 0 };
+      const generation = crypto.randomUUID().slice(0, 8);
+      const state = { prefix, cursor: await firstCursor(), lease: "", generation };
       if ((await this.write({ state, version }, {})) !== undefined) return state.cursor;
     }
   }
@@ -88,17 +100,18 @@ export class NamedConsumer {
   /** Yields the committed cursor every second, until it returns the lease. */
   async *acquire(signal: AbortSignal, commitsItself: boolean): AsyncGenerator<string, Lease> {
     const id = crypto.randomUUID();
-    const expiry = new LeaseExpiry(this.clock);
     for (let cursor: string | undefined; ; await pause(this.clock, RENEW_MS, signal)) {
       signal.throwIfAborted();
       try {
         const stored = await this.read();
         cursor = stored.state.cursor;
         // An earlier attempt may have succeeded without a response.
-        if (expiry.isFree(stored.state) || stored.state.lease === id) {
+        if (stored.state.lease === id || !(await this.#deps.states.has(this.#heldKey))) {
           const sentAt = this.clock.now();
-          const taken = await this.write(stored, { lease: id, isHeld: true });
-          if (taken !== undefined) return new Lease(this, taken, { sentAt, signal, commitsItself });
+          const taken = await this.write(stored, { lease: id }, true);
+          if (taken !== undefined) {
+            return (this.lease = new Lease(this, taken, { sentAt, signal, commitsItself }));
+          }
         }
       } catch (error) {
         if (!isTemporary(error)) throw error;
@@ -122,21 +135,22 @@ export class NamedConsumer {
   /** Returns false if the consumer did not exist. It waits for the lease of a dead owner. */
   async remove(): Promise<boolean> {
     const { states } = this.#deps;
-    const expiry = new LeaseExpiry(this.clock);
-    let first: ConsumerState | undefined;
+    let first: Stored | undefined;
     for (;;) {
       const { value, version } = await states.getVersioned(this.#key);
       if (value === undefined) break;
-      first ??= value;
-      if (expiry.isFree(value)) {
+      first ??= { state: value, version };
+      if (!(await states.has(this.#heldKey))) {
         await states.delete(this.#key, { ifVersion: version }).catch(ignoreConflict);
-      } else if (value.renewals === first.renewals) await pause(this.clock, RENEW_MS);
+      } else if (version === first.version) await pause(this.clock, RENEW_MS);
       else {
         throw new GrammeError("CONFLICT", `consumer ${this.name} is running`, {
           hint: "Stop all of its processes first",
         });
       }
     }
+    // Without a state, this finishes a removal that has failed.
+    await states.clear({ prefix: first ? this.prefixOf(first.state) : `${this.#key}/` });
     await this.#removeLag();
     return first !== undefined;
   }
@@ -153,12 +167,22 @@ export class NamedConsumer {
     );
   }
 
-  /** Returns undefined if the state has changed since it was read. */
-  async write(before: Stored, change: Partial<ConsumerState>): Promise<Stored | undefined> {
-    const state = { ...before.state, ...change, renewals: before.state.renewals + 1 };
-    const put = this.#deps.states.put(this.#key, state, { ifVersion: before.version });
-    const result = await put.catch(ignoreConflict);
-    return result && { state, version: result.version! };
+  /** Returns undefined if the state has changed since it was read. `isHeld` renews or releases. */
+  async write(
+    before: Stored,
+    change: Partial<ConsumerState>,
+    isHeld?: boolean,
+  ): Promise<Stored | undefined> {
+    const state = { ...before.state, ...change };
+    const items: AtomicBatchItem<unknown, string>[] = [
+      { type: "put", key: this.#key, value: state },
+    ];
+    const key = this.#heldKey;
+    if (isHeld === true) items.push({ type: "put", key, value: true, ttlMs: LEASE_MS.stored });
+    if (isHeld === false) items.push({ type: "delete", key });
+    const checks = [{ key: this.#key, ifVersion: before.version }];
+    const results = await this.#deps.states.atomicBatch(items, { checks }).catch(ignoreConflict);
+    return results?.[0]?.type === "put" ? { state, version: results[0].version! } : undefined;
   }
 
   async #removeLag(): Promise<void> {
@@ -180,25 +204,6 @@ export class NamedConsumer {
   }
 }
 
-/** Tells a process without the lease whether it is free, from successive reads. */
-class LeaseExpiry {
-  readonly #clock: ClientClock;
-  #seen: ConsumerState | undefined = undefined;
-  #seenAt = 0;
-
-  constructor(clock: ClientClock) {
-    this.#clock = clock;
-  }
-
-  isFree(state: ConsumerState): boolean {
-    if (state.lease !== this.#seen?.lease || state.renewals !== this.#seen.renewals) {
-      this.#seen = state;
-      this.#seenAt = this.#clock.now();
-    }
-    return !state.isHeld || this.#clock.now() - this.#seenAt >= LEASE_MS.standby;
-  }
-}
-
 interface LeaseOptions {
   readonly sentAt: number;
   /** Ends the renewals. */
@@ -210,6 +215,8 @@ interface LeaseOptions {
 /** The right to deliver the changes of a consumer. It renews itself until it ends. */
 export class Lease {
   readonly id: string;
+  /** See `NamedConsumer.prefixOf`. */
+  readonly prefix: string;
   /** Called after each renewal, with the committed cursor. */
   onRenewed: (cursor: string) => void = () => {};
   readonly #consumer: NamedConsumer;
@@ -226,6 +233,7 @@ export class Lease {
 
   constructor(consumer: NamedConsumer, stored: Stored, options: LeaseOptions) {
     this.id = stored.state.lease;
+    this.prefix = consumer.prefixOf(stored.state);
     this.#consumer = consumer;
     this.#options = options;
     this.#stored = stored;
@@ -253,6 +261,11 @@ export class Lease {
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
     return true;
+  }
+
+  /** Resolves early if the lease ends. */
+  pause(ms: number): Promise<void> {
+    return pause(this.#consumer.clock, ms, this.#ended.signal);
   }
 
   /** The next renewal commits the cursor of this change or batch. */
@@ -303,7 +316,7 @@ export class Lease {
     while (this.#stored.state.lease === this.id) {
       const sentAt = consumer.clock.now();
       const cursor = this.#done?.cursor ?? this.cursor;
-      const written = await consumer.write(this.#stored, { isHeld, cursor });
+      const written = await consumer.write(this.#stored, { cursor }, isHeld);
       this.#stored = written ?? (await consumer.read());
       if (written === undefined) {
         this.#committedAt = consumer.clock.now();
@@ -317,7 +330,7 @@ export class Lease {
   }
 }
 
-function isTemporary(error: unknown): boolean {
+export function isTemporary(error: unknown): boolean {
   return GrammeError.is(error) && (error.retryable || error.code === "OUTCOME_UNKNOWN");
 }
 
@@ -326,7 +339,7 @@ function ignoreConflict(error: unknown): undefined {
 }
 
 /** Resolves early if the signal is aborted. */
-function pause(clock: ClientClock, ms: number, signal?: AbortSignal): Promise<void> {
+export function pause(clock: ClientClock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const finish = (): void => {
       cancel();

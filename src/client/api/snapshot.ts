@@ -8,24 +8,26 @@ import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored
 import type { Key } from "../../core/model/ring/key.ts";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import type { EncodedChange } from "./change.ts";
 import type { CollectionHandle } from "./collections/collection-handle.ts";
 
 /** A large collection arrives in changes with this many members. */
 const MEMBERS_PER_CHANGE = 1_000;
 
-/** `record` is the live part of the key's own row. */
+/** `record` is the live part of the key's own row, and `readAt` the fencing token of its read. */
 export async function* snapshotOf(
   key: Key,
-  record: CausalRecord,
+  { record, readAt }: { readonly record: CausalRecord; readonly readAt: number | undefined },
   handleFor: (dataType: DataType) => CollectionHandle,
   options: GetOptions,
-): AsyncGenerator<readonly KeyChange[], void> {
+): AsyncGenerator<readonly EncodedChange[], void> {
   const dataType = dataTypeOf(record, NO_EXPIRY_CHECK);
   if (dataType === undefined) return;
   const id = digestOf(encodeRecord(record));
   if (dataType === "text" || !hasMarker(record)) {
     const paths = [...new Set(record.dots.map(({ path }) => path))];
-    return yield keyChangesOf([{ key, id, record, paths, isWhole: true, needsRead: false }]);
+    const changes = keyChangesOf([{ key, id, record, paths, isWhole: true, needsRead: false }]);
+    return yield changes.map((change) => ({ ...change, readAt }));
   }
   const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   let parts = new Map<string, Uint8Array>();

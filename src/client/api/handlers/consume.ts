@@ -1,0 +1,369 @@
+/**
+ * Implements `Bucket.consume`, which passes the changes of a named consumer to a handler.
+ *
+ *     change ─▶ has a marker? ── no ─▶ handler ── returns ─▶ commit its writes with the marker
+ *                    ▲                    │ throws
+ *                    └───── backoff ──────┴── no retry left ─▶ commit a dead letter with the marker
+ */
+import { createHash } from "node:crypto";
+import { inspect } from "node:util";
+import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import type { Layout } from "../../../core/model/ring/layout.ts";
+import type { BucketMode } from "../../../core/protocol/requests.ts";
+import { checkNames, invalidOption } from "../../request/call-options.ts";
+import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
+import { toFullKey } from "../../request/user-key.ts";
+import type { ConsumerRecords } from "../consumer-records.ts";
+import type { Change, EncodedChange, Gap, ValueDecoding } from "../change.ts";
+import type { Changes } from "../changes.ts";
+import type { ChangesOptions } from "../feed-contract.ts";
+import { isTemporary, type Lease, type NamedConsumer, pause } from "../named-consumer.ts";
+import type { Transaction } from "../transaction.ts";
+import {
+  letterKey,
+  replaysKey,
+  restoreChange,
+  storeChange,
+  type StoredLetter,
+} from "./dead-letters.ts";
+import type { ConsumeFailure, ConsumeOptions, HandledChange } from "./handler-contract.ts";
+import { type MarkedChange, MarkerConflict, Markers } from "./markers.ts";
+
+/** What a handler needs of its bucket and its store. */
+export interface HandlerSource<V> {
+  readonly bucket: {
+    readonly name: string;
+    readonly mode: BucketMode;
+    transaction(body: (tx: Transaction<V>) => Promise<void>): Promise<void>;
+  };
+  readonly consumer: NamedConsumer;
+  readonly rules: Required<ValueDecoding<V>>;
+  readonly handler: (change: HandledChange<V>, tx: Transaction<V>) => unknown;
+  layout(): Layout;
+  isClosed(): boolean;
+  /** Returns the bucket `_consumers`. */
+  records<Value>(): ConsumerRecords<Value>;
+  changes(options: ChangesOptions): Changes<V>;
+}
+
+type Failure = Pick<StoredLetter, "error" | "attempts" | "failedAt">;
+
+const OPTIONS: ReadonlySet<string> = new Set<keyof ConsumeOptions>([
+  "prefix",
+  "signal",
+  "snapshot",
+  "untilCaughtUp",
+  "retries",
+  "backoffMs",
+  "onError",
+]);
+const DEFAULTS = { retries: 5, backoffMs: 500 };
+const BACKOFF_MS_MAX = 3_600_000;
+const DOUBLINGS_MAX = 6;
+const OUTAGE_PAUSE_MS = 1_000;
+const REPLAY_POLL_MS = 1_000;
+/** A journal drops its entries some time after its retention. */
+const RETENTION_MARGIN_MS = 3_600_000;
+const MESSAGE_LENGTH_MAX = 1_000;
+/** These say nothing about a change, although a client does not retry them by itself. */
+const OUTAGE_CODES: readonly ErrorCode[] = [
+  "TIMED_OUT",
+  "DISK_FULL",
+  "OUT_OF_MEMORY",
+  "INDEX_NOT_READY",
+];
+
+/** Ends `consume`, because every change would fail in the same way. */
+class UnsupportedHandler extends GrammeError {}
+
+export async function consume<V>(source: HandlerSource<V>, options: ConsumeOptions): Promise<void> {
+  checkConsumeOptions(source.handler, options);
+  const { prefix, signal, snapshot, untilCaughtUp } = options;
+  const { consumer } = source;
+  while (!source.isClosed()) {
+    let owner: Owner<V> | undefined;
+    try {
+      const feed = source.changes({ prefix, signal, snapshot, untilCaughtUp });
+      for await (const { changes, lease } of feed.batches()) {
+        if (lease === undefined) continue;
+        if (owner?.lease.id !== lease) owner = new Owner(source, options, consumer.lease!);
+        await owner.process(changes);
+      }
+      return;
+    } catch (error) {
+      if (error instanceof StoppedByCallback) throw error.cause;
+      if (source.isClosed()) return;
+      if (!isOutage(error)) throw error;
+      await (options.onError ?? warnFor(source))({ type: "outage", error, key: undefined });
+      await pause(consumer.clock, OUTAGE_PAUSE_MS, signal);
+    }
+  }
+}
+
+/** Its cause is what `onError` has thrown, which must not be taken for an outage. */
+class StoppedByCallback extends Error {}
+
+class LeaseEnded extends Error {}
+
+/** Runs the handler under one lease. */
+class Owner<V> {
+  readonly lease: Lease;
+  readonly #source: HandlerSource<V>;
+  readonly #options: ConsumeOptions;
+  readonly #markers: Markers;
+  readonly #letters: ConsumerRecords<StoredLetter>;
+  #pollAt = Number.NEGATIVE_INFINITY;
+
+  constructor(source: HandlerSource<V>, options: ConsumeOptions, lease: Lease) {
+    this.lease = lease;
+    this.#source = source;
+    this.#options = options;
+    this.#markers = new Markers(source.records(), lease.prefix, source.layout().partitioner);
+    this.#letters = source.records();
+  }
+
+  async process(changes: readonly Change<V>[]): Promise<void> {
+    try {
+      await this.#untilDone(() => this.#replayQueued());
+      for (const change of changes) {
+        await this.#untilDone(() =>
+          change.type === "gap" ? this.#recordGap(change) : this.#deliver(change),
+        );
+        this.lease.markDone(change);
+      }
+    } catch (error) {
+      if (!(error instanceof LeaseEnded)) throw error;
+      // After this, the feed can no longer commit the cursor of the unfinished batch.
+      await this.lease.release();
+    }
+  }
+
+  /** Repeats a step through outages, for as long as the lease lasts. */
+  async #untilDone(step: () => Promise<void>): Promise<void> {
+    for (;;) {
+      await this.#confirmLease();
+      try {
+        return await step();
+      } catch (error) {
+        if (error instanceof MarkerConflict) continue;
+        if (error instanceof StoppedByCallback || !isOutage(error)) throw error;
+        await this.#report({ type: "outage", error, key: undefined });
+        await this.lease.pause(OUTAGE_PAUSE_MS);
+      }
+    }
+  }
+
+  async #confirmLease(): Promise<void> {
+    if (!(await this.lease.confirm())) throw new LeaseEnded();
+  }
+
+  async #deliver(change: HandledChange<V>): Promise<void> {
+    const encoded = this.#source.rules.encodings.get(change)!;
+    const { key } = encoded;
+    const { position } = change;
+    const id = idOf(key, change.type, change.id, position);
+    if (position !== undefined) {
+      const inSnapshot = await this.#markers.find(this.#inSnapshot(encoded));
+      if (position.sequence <= (inSnapshot?.readAt ?? -1)) return;
+    }
+    const marked = this.#marked(id, change, encoded);
+    const failure = await this.#runWithRetries(id, change, marked);
+    if (failure === undefined) return;
+    const letter = { id, key, ...failure };
+    try {
+      await this.#store({ ...letter, change: storeChange(change, encoded) }, marked);
+    } catch (error) {
+      if (!GrammeError.is(error, "VALUE_TOO_LARGE")) throw error;
+      await this.#store(letter, marked);
+    }
+  }
+
+  #marked(id: string, { position }: HandledChange<V>, encoded: EncodedChange): MarkedChange {
+    if (position !== undefined) {
+      const { partition, sequence, index } = position;
+      return { name: `partition/${partition}`, partition, position: [sequence, index] };
+    }
+    if (encoded.readAt !== undefined) return this.#inSnapshot(encoded);
+    return { name: `change/${id}`, partition: this.#partitionOf(encoded.key), ttlMs: this.#ttlMs };
+  }
+
+  /** A snapshot that starts again skips a key even if it has changed, because the log has that. */
+  #inSnapshot({ key, readAt }: EncodedChange): MarkedChange {
+    const partition = this.#partitionOf(key);
+    return { name: `snapshot/${idOf(key)}`, partition, readAt, ttlMs: this.#ttlMs };
+  }
+
+  get #ttlMs(): number {
+    const settings = this.#source.layout().catalogue.get(this.#source.bucket.name);
+    return (settings?.journal?.retentionMs ?? 0) + RETENTION_MARGIN_MS;
+  }
+
+  #partitionOf(key: Key): number {
+    return this.#source.layout().partitioner.of(key);
+  }
+
+  #store(letter: StoredLetter, marked: MarkedChange): Promise<void> {
+    const key = letterKey(this.lease.prefix, letter.id);
+    return this.#letters.transaction(async (tx) => {
+      tx.put(key, letter);
+      await this.#markers.add(tx, marked, this.#partitionOf(toFullKey(this.#letters.name, key)));
+    });
+  }
+
+  async #recordGap({ cursor }: Gap): Promise<void> {
+    const error = new Error("the journal lost changes before the consumer could read them");
+    await this.#report({ type: "gap", error, key: undefined });
+    const id = idOf(cursor);
+    await this.#letters.put(letterKey(this.lease.prefix, id), { id, ...failureOf(error, 0) });
+  }
+
+  async #replayQueued(): Promise<void> {
+    const { clock } = this.#source.consumer;
+    if (clock.now() < this.#pollAt) return;
+    for await (const id of this.#letters.memberSet(replaysKey(this.lease.prefix)).scan()) {
+      await this.#replay(id);
+    }
+    this.#pollAt = clock.now() + REPLAY_POLL_MS;
+  }
+
+  async #replay(id: string): Promise<void> {
+    const key = letterKey(this.lease.prefix, id);
+    const letter = await this.#letters.get(key);
+    let failure: Failure | undefined;
+    if (letter?.change !== undefined) {
+      const change = restoreChange(letter.change, this.#source.rules);
+      const marked = { name: `replay/${id}`, partition: this.#partitionOf(letter.key!) };
+      failure = await this.#runWithRetries(`${id}/${letter.attempts}`, change, marked);
+    }
+    await this.#letters.transaction(async (tx) => {
+      const current = await tx.get(key);
+      tx.memberSet(replaysKey(this.lease.prefix)).delete(id);
+      if (current === undefined || failure === undefined) tx.delete(key);
+      else tx.put(key, { ...current, ...failure, attempts: current.attempts + failure.attempts });
+    });
+  }
+
+  /** Returns undefined once the change is done. It throws for an outage. */
+  async #runWithRetries(
+    id: string,
+    change: HandledChange<V>,
+    marked: MarkedChange,
+  ): Promise<Failure | undefined> {
+    const { retries = DEFAULTS.retries, backoffMs = DEFAULTS.backoffMs } = this.#options;
+    while ((await this.#markers.find(marked)) === undefined) {
+      await this.#confirmLease();
+      try {
+        await this.#run(change, marked);
+        break;
+      } catch (error) {
+        if (!isCausedByChange(error)) throw error;
+        // A handler may fail because its process is stopping.
+        await this.#confirmLease();
+        // The cluster keeps the count, because a process may end before its last retry.
+        const counter = this.#source.records().counter(`${this.lease.prefix}attempts/${id}`);
+        const attempts = await counter.add(1, { ttlMs: this.#ttlMs });
+        const isLast = attempts > retries || GrammeError.is(error, "CODEC_FAILED");
+        await this.#report({ type: isLast ? "dead-letter" : "retry", error, key: change.key });
+        if (isLast) return failureOf(error, attempts);
+        await this.lease.pause(backoffMs * 2 ** Math.min(attempts - 1, DOUBLINGS_MAX));
+      }
+    }
+    return undefined;
+  }
+
+  #run(change: HandledChange<V>, marked: MarkedChange): Promise<void> {
+    const { bucket, handler } = this.#source;
+    return bucket.transaction(async (tx) => {
+      const attempt = tx.in({ "~join": (own) => own });
+      try {
+        await handler(change, tx);
+      } catch (error) {
+        // The handler may have replaced the error of a read with its own.
+        const failed = await attempt.end();
+        throw isOutage(failed?.error) ? failed!.error : error;
+      }
+      const written = attempt.batch.items[0]?.key;
+      if (written === undefined) return;
+      if (attempt.bucket.mode !== "linearizable") {
+        throw needsLinearizable("a handler writes", bucketOf(written));
+      }
+      if (change.isSnapshot) {
+        if (bucket.mode !== "linearizable") {
+          throw needsLinearizable("a handler that writes has a snapshot of", bucket.name);
+        }
+        // The next owner's snapshot may lack this key, and then leaves no marker for it.
+        await this.#confirmLease();
+      }
+      await this.#markers.add(tx, marked, this.#partitionOf(written));
+    });
+  }
+
+  async #report(failure: ConsumeFailure): Promise<void> {
+    try {
+      await (this.#options.onError ?? warnFor(this.#source))(failure);
+    } catch (cause) {
+      throw new StoppedByCallback("onError has thrown", { cause });
+    }
+  }
+}
+
+function checkConsumeOptions(handler: unknown, options: ConsumeOptions): void {
+  if (typeof handler !== "function") throw invalidOption("the handler", "a function", handler);
+  checkNames("consume", options, OPTIONS);
+  const { retries = 0, backoffMs = 0, onError = handler } = options;
+  if (!(Number.isInteger(retries) || retries === Infinity) || retries < 0) {
+    throw invalidOption("retries", "an integer from 0, or Infinity", retries);
+  }
+  if (!Number.isFinite(backoffMs) || backoffMs < 0 || backoffMs > BACKOFF_MS_MAX) {
+    throw invalidOption("backoffMs", `a number from 0 to ${BACKOFF_MS_MAX}`, backoffMs);
+  }
+  if (typeof onError !== "function") throw invalidOption("onError", "a function", onError);
+}
+
+/** A warning has no key, because warnings end up in logs. */
+function warnFor<V>({ bucket, consumer }: HandlerSource<V>): (failure: ConsumeFailure) => void {
+  return ({ type, error }) => {
+    const command = `gramme changes -b ${bucket.name} --dead-letters ${consumer.name}`;
+    const isRetried = type === "retry" || type === "outage";
+    const action = isRetried ? "will try again" : `stores a dead letter (see ${command})`;
+    process.emitWarning(
+      `consumer ${consumer.name} of ${bucket.name} ${action}: ${messageOf(error)}`,
+    );
+  };
+}
+
+function isOutage(error: unknown): boolean {
+  const seen = new Set<unknown>();
+  for (let each = error; each instanceof Error && !seen.has(each); each = each.cause) {
+    if (isTemporary(each) || (GrammeError.is(each) && OUTAGE_CODES.includes(each.code))) {
+      return true;
+    }
+    seen.add(each);
+  }
+  return false;
+}
+
+function isCausedByChange(error: unknown): boolean {
+  const isOwn = [MarkerConflict, LeaseEnded, UnsupportedHandler].some(
+    (type) => error instanceof type,
+  );
+  return !isOwn && !isOutage(error) && !GrammeError.is(error, "FORBIDDEN");
+}
+
+function needsLinearizable(use: string, bucket: string): GrammeError {
+  const problem = `${use} bucket ${bucket}, which is not linearizable, so a write could repeat`;
+  const hint = 'Configure it with { mode: "linearizable" }, or accept repeats with tx.outside';
+  return new UnsupportedHandler("INVALID_ARGUMENT", problem, { hint });
+}
+
+function failureOf(error: unknown, attempts: number): Failure {
+  return { error: messageOf(error), attempts, failedAt: Date.now() };
+}
+
+function messageOf(error: unknown): string {
+  return (error instanceof Error ? error.message : inspect(error)).slice(0, MESSAGE_LENGTH_MAX);
+}
+
+function idOf(...parts: readonly unknown[]): string {
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 24);
+}
