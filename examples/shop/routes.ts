@@ -6,7 +6,7 @@ import * as v from "valibot";
 import { Email, Name, type Shop, Status } from "./data.ts";
 
 /** The compiled module is in dist/examples/shop. */
-const PAGE = fileURLToPath(new URL("../../../examples/shop/index.html", import.meta.url));
+const PUBLIC = fileURLToPath(new URL("../../../examples/shop/public", import.meta.url));
 
 class HttpError extends Error {
   readonly status: number;
@@ -19,7 +19,7 @@ class HttpError extends Error {
 
 /** `listeners` receives the responses that are open for server-sent events. */
 export function createApp(shop: Shop, listeners: Set<Response>): Express {
-  const app = express().use(express.json());
+  const app = express().use(express.json(), express.static(PUBLIC));
 
   async function signIn(response: Response, userId: string) {
     const token = await shop.startSession(userId);
@@ -30,7 +30,12 @@ export function createApp(shop: Shop, listeners: Set<Response>): Express {
     return (await shop.userIdOf(tokenOf(request))) ?? fail(401, "Sign in to continue.");
   }
 
-  app.get("/", (_request, response) => response.sendFile(PAGE, { dotfiles: "allow" }));
+  async function productsWithStock(category: string) {
+    const products = (await shop.productsIn(category)).map(async ({ key: sku, value }) => {
+      return { ...value, sku, stock: await shop.stockOf(sku, value.supply) };
+    });
+    return Promise.all(products);
+  }
 
   app.post("/users", async (request, response) => {
     const user = v.parse(v.object({ name: Name, email: Email }), request.body);
@@ -53,29 +58,41 @@ export function createApp(shop: Shop, listeners: Set<Response>): Express {
       v.object({ category: Name, status: Status }),
       request.query,
     );
-    const [user, points, products, mine, warehouse] = await Promise.all([
+    const [user, products, cart, messages, mine, warehouse] = await Promise.all([
       shop.user(userId),
-      shop.pointsOf(userId),
-      shop.productsIn(category),
-      shop.ordersOf(userId),
-      shop.ordersIn(status),
+      productsWithStock(category),
+      shop.cartOf(userId),
+      shop.messagesOf(userId),
+      shop.ordersOf(userId).then(withoutInvalidValues),
+      shop.ordersIn(status).then(withoutInvalidValues),
     ]);
-    response.json({ user, points, products, mine, warehouse });
+    response.json({ user, products, cart, messages, mine, warehouse });
+  });
+
+  app.put("/cart/:sku", async (request, response) => {
+    const isReserved = await shop.reserve(
+      await authenticate(request),
+      v.parse(Name, request.params.sku),
+    );
+    if (!isReserved) fail(409, "Sorry, this item is no longer available.");
+    response.status(204).end();
+  });
+
+  app.delete("/cart/:sku", async (request, response) => {
+    await shop.release(await authenticate(request), v.parse(Name, request.params.sku));
+    response.status(204).end();
   });
 
   app.post("/orders", async (request, response) => {
     const { sku } = v.parse(v.object({ sku: Name }), request.body);
-    const orderId = await shop.placeOrder(await authenticate(request), sku);
-    response.status(201).json({ orderId: orderId ?? fail(404, "There is no such product.") });
+    const orderId = await shop.pay(await authenticate(request), sku);
+    response.status(201).json({ orderId: orderId ?? fail(409, "Your reservation has ended.") });
   });
 
-  app.put("/orders/:userId/:orderId/status", async (request, response) => {
+  app.put("/orders/:userId/:orderId/shipment", async (request, response) => {
+    await authenticate(request);
     const { userId, orderId } = request.params;
-    const { status } = v.parse(v.object({ status: v.picklist(["paid", "shipped"]) }), request.body);
-    const isOwner = (await authenticate(request)) === userId;
-    if (status === "paid" && !isOwner) fail(403, "Only its customer can pay for an order.");
-    const now = (await shop.advance([userId, orderId], status)) ?? fail(404, "No such order.");
-    if (now !== status) fail(409, `The order is ${now}.`);
+    if (!(await shop.ship([userId, orderId]))) fail(404, "There is no such order.");
     response.status(204).end();
   });
 
@@ -85,6 +102,18 @@ export function createApp(shop: Shop, listeners: Set<Response>): Express {
   });
 
   return app.use(sendError);
+}
+
+/** Reading a value that fails its schema throws. Such an order is listed with only its key. */
+function withoutInvalidValues(entries: readonly { key: unknown; value: unknown }[]) {
+  return entries.map((entry) => {
+    try {
+      return { key: entry.key, value: entry.value };
+    } catch (error) {
+      if (!GrammeError.is(error, "CODEC_FAILED")) throw error;
+      return { key: entry.key };
+    }
+  });
 }
 
 function tokenOf(request: Request): string {

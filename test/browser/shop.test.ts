@@ -4,13 +4,14 @@
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { connect, json, text } from "gramme/client";
-import type { Page } from "playwright-core";
+import type { Locator, Page, Route } from "playwright-core";
 import { readSource } from "../../scripts/tidy/source-text.ts";
 import { Dev, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
@@ -33,14 +34,9 @@ after(async () => {
 });
 
 const users = db.bucket("users").withKeys<string>();
-const orders = db.bucket("orders", json<{ status: string }>()).withKeys<[string, string]>();
+const orders = db.bucket("orders", json<typeof PAID>()).withKeys<[string, string]>();
+const reservations = db.bucket("reservations");
 const PAID = { item: "Teapot", cents: 3_400, status: "paid", createdAt: 0 };
-
-// The worker's cursor is older than an order that no journal has, so its feed begins with a gap.
-await orders.configure({ mode: "linearizable", journal: { retentionMs: 60_000 } });
-await orders.changes({ consumer: "points" }).start();
-await orders.configure({ journal: null });
-await orders.put(["early", "order"], PAID);
 
 const shops = [await startShop(), await startShop()] as const;
 
@@ -80,7 +76,7 @@ function untilRows(page: Page, table: string, expected: readonly string[]): Prom
   return eventually(
     `the rows of ${table}`,
     async () => {
-      const rows = await page.locator(`#${table} tr`).allInnerTexts();
+      const rows = await page.locator(`#${table} li`).allInnerTexts();
       assert.deepEqual(
         rows.map((row) => row.trim().replaceAll(/\s+/g, " ")),
         expected,
@@ -90,42 +86,58 @@ function untilRows(page: Page, table: string, expected: readonly string[]): Prom
   );
 }
 
-/** The records of the awards show that the worker is done, so the total can no longer grow. */
-async function assertPoints(userId: string, awards: number, total: number): Promise<void> {
-  const points = db.bucket("points");
+function messagesOf(userId: string): Promise<string[]> {
+  return db.bucket("messages", text).valueList(userId).values();
+}
+
+/** Returns the user's messages once the worker has processed all earlier orders. */
+async function finalMessagesOf(userId: string): Promise<string[]> {
+  const last = randomUUID();
+  await orders.put([last, "order"], PAID);
   await eventually(
-    "the awards",
-    async () => {
-      const entries = await points.range({ prefix: [userId] }).toArray();
-      assert.equal(entries.filter(({ key }) => key.length === 2).length, awards);
-    },
+    "the worker",
+    async () => assert.equal((await messagesOf(last)).length, 1),
     WITHIN_MS,
   );
-  assert.equal(await points.counter([userId]).value(), total);
+  await orders.delete([last, "order"]);
+  return messagesOf(userId);
+}
+
+async function signUp(page: Page, shop: string, name: string): Promise<void> {
+  await page.goto(shop);
+  await submit(page, "Sign up", `${name}@example.com`, name);
+  await page.getByText(`Hello, ${name}`).waitFor();
+}
+
+function productOf(page: Page, name: string): Locator {
+  return page.locator("#products li", { hasText: name });
 }
 
 async function idOf(email: string): Promise<string> {
   return (await users.index("byEmail").find([email]))!.key;
 }
 
-/** Returns the process of the node that orders the writes to a user's orders. */
-async function leaderPidOf(userId: string): Promise<number> {
-  return (await dev.pids()).get(orders.ownersOf([userId, "any"])[0]!)!;
+/** Returns the process of the node that orders the writes to stock, reservations and orders. */
+async function leaderPid(): Promise<number> {
+  return (await dev.pids()).get(orders.ownersOf(["any", "any"])[0]!)!;
 }
 
-test("shop: it has no casts, and its data layer has at most 150 lines and five buckets", () => {
+test("shop: it has no casts, and its data layer has under 150 lines and no loop", () => {
   for (const name of readdirSync(SOURCES).filter((each) => each.endsWith(".ts"))) {
     const { code, comments } = readSource(name, readFileSync(SOURCES + name, "utf8"));
     const statements = code.replaceAll(/^import [^;]*;/gm, "");
     assert.equal(/.*(\bas\b|\bany\b|[\w)\]]!).*/.exec(statements)?.[0], undefined, name);
     assert.doesNotMatch(comments, /@ts-|lint-disable/, name);
     if (name !== "data.ts") assert.doesNotMatch(code, /\.bucket\b/, name);
-    else assert.ok(code.trimEnd().split("\n").length <= 150);
+    else {
+      assert.ok(code.trimEnd().split("\n").length < 150);
+      assert.doesNotMatch(code, /\b(for|while|catch|let|globalThis)\b/);
+    }
   }
   // An index, a lock or an outbox would need another bucket, or more keys than later tests count.
   const data = readFileSync(`${SOURCES}data.ts`, "utf8");
-  const buckets = [...data.matchAll(/\bdb\.\w+\(("\w+")?/g)].map(([, name]) => name).join();
-  assert.equal(buckets, '"users","orders","products","points","sessions"');
+  const buckets = [...data.matchAll(/\bdb\.bucket\(("\w+")?/g)].map(([, name]) => name).join();
+  assert.equal(buckets, '"users","sessions","products","sold","reservations","orders","messages"');
 });
 
 test("shop: the code samples of its guide are part of its data layer", () => {
@@ -140,12 +152,9 @@ test("shop: the code samples of its guide are part of its data layer", () => {
   );
 });
 
-test("shop: after a gap in its feed, the worker awards the orders that it has missed", async () => {
-  await assertPoints("early", 1, 34);
-  await orders.delete(["early", "order"]);
-});
-
 test("shop: concurrent requests make each change once, while a node is killed", async () => {
+  // An order that is in the worker's snapshot gets only one message.
+  await finalMessagesOf("nobody");
   const signUps = await Promise.all(
     [...shops, ...shops, ...shops].map((shop) => {
       return send(`${shop}/users`, "POST", { name: "Eve", email: "eve@example.com" });
@@ -157,47 +166,36 @@ test("shop: concurrent requests make each change once, while a node is killed", 
   );
   const cookie = signUps.find(({ ok }) => ok)!.headers.get("set-cookie")!;
   const eve = await idOf("eve@example.com");
-  const victim = await leaderPidOf(eve);
-  using feed = await orders.watch();
+  const victim = await leaderPid();
 
-  const [clients, rounds] = [4, 5];
+  const skus = ["assam", "sencha", "espresso", "mocha"];
+  const rounds = 5;
   let placed = 0;
-  async function buy(): Promise<void> {
-    const created = await send(`${shops[0]}/orders`, "POST", { sku: "sencha" }, cookie);
-    assert.equal(created.status, 201);
-    const { orderId } = (await created.json()) as { orderId: string };
-    const move = async (shop: string, status: string): Promise<number> => {
-      const url = `${shop}/orders/${eve}/${orderId}/status`;
-      return (await send(url, "PUT", { status }, cookie)).status;
+  async function buy(sku: string): Promise<void> {
+    const sendToAll = (path: string, method: string): Promise<Response[]> => {
+      return Promise.all(shops.map((shop) => send(shop + path, method, { sku }, cookie)));
     };
-    assert.equal(await move(shops[1], "shipped"), 409);
-    const walks = shops.map(async (shop) => {
-      // The other process may have shipped the order already.
-      assert.ok([204, 409].includes(await move(shop, "paid")));
-      assert.equal(await move(shop, "shipped"), 204);
-    });
-    await Promise.race(walks);
-    if (++placed === clients + 1) process.kill(victim, "SIGKILL");
-    await Promise.all(walks);
-    assert.equal(await move(shops[0], "paid"), 409);
+    for (const { status } of await sendToAll(`/cart/${sku}`, "PUT")) assert.equal(status, 204);
+    const payments = await sendToAll("/orders", "POST");
+    assert.deepEqual(new Set(payments.map(({ status }) => status)), new Set([201, 409]));
+    const { orderId } = (await payments.find(({ ok }) => ok)!.json()) as { orderId: string };
+    if (++placed === skus.length + 1) process.kill(victim, "SIGKILL");
+    const shipments = await sendToAll(`/orders/${eve}/${orderId}/shipment`, "PUT");
+    for (const { status } of shipments) assert.equal(status, 204);
   }
   await Promise.all(
-    Array.from({ length: clients }, async () => {
-      for (let round = 0; round < rounds; round++) await buy();
+    skus.map(async (sku) => {
+      for (let round = 0; round < rounds; round++) await buy(sku);
+      assert.equal(await db.bucket("sold").counter(sku).value(), rounds);
     }),
   );
 
-  // A change may arrive twice, but then with the same ID.
-  const writes = new Map<string, Map<string, string>>();
-  for await (const change of feed) {
-    assert.ok(change.type === "put");
-    const [, orderId] = change.key;
-    writes.set(orderId, (writes.get(orderId) ?? new Map()).set(change.id, change.value.status));
-    const shipped = [...writes.values()].filter((each) => [...each.values()].includes("shipped"));
-    if (shipped.length === placed) break;
-  }
-  for (const each of writes.values()) assert.equal([...each.values()].join(), "open,paid,shipped");
-  await assertPoints(eve, placed, placed * 12);
+  const messages = await finalMessagesOf(eve);
+  assert.equal(messages.length, 2 * placed);
+  assert.equal(
+    messages.filter((message) => message.includes("Assam")).join(""),
+    "Your order of Assam is paid.Your order of Assam is shipped.".repeat(rounds),
+  );
   assert.deepEqual([await users.count(), await orders.count()], [1, placed]);
 
   const command = /^ +node .* (start --id .*)$/m.exec(dev.running.stderr)![1]!;
@@ -206,12 +204,12 @@ test("shop: concurrent requests make each change once, while a node is killed", 
 });
 
 browserTest(
-  "shop: a customer orders and pays, and a second page follows, while a node is killed",
+  "shop: a customer reserves and pays, and a second page follows",
   async (ada) => {
     const name = "<img src=x> Ada";
     await ada.goto(shops[0]);
     await submit(ada, "Sign up", "ada@example.com", name);
-    await ada.getByText(`${name} has 0 points.`).waitFor();
+    await ada.getByText(`Hello, ${name}`).waitFor();
 
     // The cookies of another host name are separate.
     const bob = await ada.context().newPage();
@@ -219,39 +217,43 @@ browserTest(
     await submit(bob, "Sign up", "ADA@example.com", "Bob");
     await bob.getByText("This email is already in use.").waitFor();
     await submit(bob, "Sign up", "bob@example.com", "Bob");
-    await bob.getByText("Bob has 0 points.").waitFor();
+    await bob.getByText("Hello, Bob").waitFor();
 
-    await untilRows(ada, "products", [
-      "Assam $6.50 Order",
-      "Earl Grey $7.90 Order",
-      "Sencha $12.00 Order",
+    assert.deepEqual(await ada.locator("#products h3").allInnerTexts(), [
+      "Assam",
+      "Earl Grey",
+      "Sencha",
     ]);
-    await ada.getByLabel("Category").selectOption("coffee");
-    await untilRows(ada, "products", [
-      "Espresso blend $11.00 Order",
-      "Mocha, whole beans $14.50 Order",
-    ]);
-
-    const mocha = "Mocha, whole beans $14.50";
-    await bob.getByLabel("Status").selectOption("open");
-    await ada.getByRole("button", { name: "Order" }).last().click();
-    await untilRows(bob, "warehouse", [`${mocha} open`]);
     const adaId = await idOf("ada@example.com");
-    const victim = await leaderPidOf(adaId);
-    const paying = ada.waitForRequest(/status$/).then(() => process.kill(victim, "SIGKILL"));
-    await ada.getByRole("button", { name: "Pay" }).click();
-    await paying;
-    await untilRows(bob, "warehouse", []);
-    await ada.getByText(`${name} has 14 points.`).waitFor();
-    await bob.getByLabel("Status").selectOption("paid");
+    const add = productOf(ada, "Earl Grey").getByRole("button", { name: "Add to cart" });
+    const untilStock = (count: number): Promise<void> =>
+      productOf(bob, "Earl Grey").getByText(`${count} left`).waitFor();
+    await add.click();
+    await untilStock(2);
+    await ada.getByRole("button", { name: "Remove" }).click();
+    await untilStock(3);
+
+    await add.click();
+    await untilStock(2);
+    assert.ok((await reservations.ttl(["earl-grey", adaId]))! <= 2 * 60_000);
+    await reservations.touch(["earl-grey", adaId], 1);
+    await untilStock(3);
+    await untilRows(ada, "cart", []);
+    const late = await ada.request.post(`${shops[0]}/orders`, { data: { sku: "earl-grey" } });
+    assert.equal(late.status(), 409);
+
+    await add.click();
+    await ada.getByRole("button", { name: "Pay $7.90" }).click();
+    await untilRows(ada, "messages", ["Your order of Earl Grey is paid."]);
+    await untilStock(2);
     await bob.getByRole("button", { name: "Ship" }).click();
-    await untilRows(ada, "mine", [`${mocha} shipped`]);
+    await untilRows(ada, "mine", ["Earl Grey $7.90 shipped"]);
     await untilRows(bob, "mine", []);
     await assertAccessible(ada);
 
     await ada.getByRole("button", { name: "Sign out" }).click();
     await submit(ada, "Sign in", "ada@example.com");
-    await ada.getByText(`${name} has 14 points.`).waitFor();
+    await ada.getByText(`Hello, ${name}`).waitFor();
 
     const sessions = db.bucket("sessions", text);
     const own = (await sessions.scan().toArray()).filter(({ value }) => value === adaId);
@@ -265,11 +267,65 @@ browserTest(
   { expectedFailures: /^401 .*\/view\?|^409 .*\/users$/ },
 );
 
-test("shop: after a crash, the worker resumes from its cursor", async () => {
-  await stopShops();
+browserTest(
+  "shop: one of four sessions gets the last item, while a node is killed",
+  async (first) => {
+    const browser = first.context().browser()!;
+    const others = await Promise.all([1, 2, 3].map(() => browser.newPage()));
+    const pages = [first, ...others];
+    const held: Route[] = [];
+    for (const [index, page] of pages.entries()) {
+      await signUp(page, shops[index % 2]!, `buyer${index}`);
+      await page.getByLabel("Category").selectOption("equipment");
+      await productOf(page, "Teapot").getByText("1 left").waitFor();
+      await page.route("**/cart/teapot", (route) => void held.push(route));
+      await productOf(page, "Teapot").getByRole("button").click();
+    }
+    await eventually("all requests", async () => assert.equal(held.length, pages.length));
+    const victim = await leaderPid();
+    const responses = pages.map((page) => page.waitForResponse("**/cart/teapot"));
+    await Promise.all(held.map((route) => route.continue()));
+    process.kill(victim, "SIGKILL");
+    const statuses = (await Promise.all(responses)).map((response) => response.status());
+    assert.deepEqual(
+      statuses.toSorted((a, b) => a - b),
+      [204, 409, 409, 409],
+    );
+
+    const winner = pages[statuses.indexOf(204)]!;
+    await winner.getByRole("button", { name: "Pay" }).click();
+    await untilRows(winner, "messages", ["Your order of Teapot is paid."]);
+    for (const page of pages) {
+      await untilRows(page, "warehouse", ["Teapot $34.00 paid Ship"]);
+      await productOf(page, "Teapot").getByText("Sold out").waitFor();
+      if (page !== winner) await page.getByText("no longer available").waitFor();
+    }
+    assert.equal(await db.bucket("sold").counter("teapot").value(), 1);
+    for (const page of others) await page.close();
+  },
+  { expectedFailures: /^401 .*\/view\?|^409 .*\/cart\/teapot$/ },
+);
+
+test("shop: after a crash, the worker resumes, and passes an order with an invalid status", async () => {
   const eve = await idOf("eve@example.com");
-  const awards = await orders.count({ prefix: [eve] });
+  const before = await finalMessagesOf(eve);
+  await stopShops();
+  await orders.put([eve, "edited"], { ...PAID, status: "payed", createdAt: Date.now() });
   await orders.put([eve, "late"], PAID);
-  await startShop();
-  await assertPoints(eve, awards + 1, awards * 12 + 34);
+  const shop = await startShop();
+  assert.deepEqual(await finalMessagesOf(eve), [...before, "Your order of Teapot is paid."]);
+  const letters = await orders.deadLetters("messages").toArray();
+  assert.deepEqual(
+    letters.map(({ key }) => key),
+    [[eve, "edited"]],
+  );
+
+  const session = await send(`${shop}/session`, "POST", { email: "eve@example.com" });
+  const headers = { cookie: session.headers.get("set-cookie")! };
+  const view = await fetch(`${shop}/view?category=tea&status=paid`, { headers });
+  const { mine } = (await view.json()) as { mine: unknown[] };
+  assert.deepEqual(mine[0], { key: [eve, "edited"] });
+
+  await orders.put([eve, "edited"], PAID);
+  assert.equal((await finalMessagesOf(eve)).length, before.length + 2);
 });
