@@ -83,7 +83,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "export",
-      summary: "Write the values of a bucket to an NDJSON or CSV file",
+      summary: "Write the contents of a bucket to an NDJSON or CSV file",
       load: async () => (await import("./transfer/export.ts")).defineExport,
     },
     {

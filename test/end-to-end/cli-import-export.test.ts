@@ -141,15 +141,61 @@ test("export: both formats import again to the same keys, values and expiry time
   assert.match(stderr, /unknown field "ttl"/);
 });
 
+for (const [format, mode] of [
+  ["ndjson", "overwrite"],
+  ["csv", "linearizable"],
+] as const) {
+  test(`export: ${format} restores counters and collections in mode ${mode}`, async () => {
+    const [source, copy] = [db.bucket(`all-${format}`), db.bucket(`copy-${format}`)];
+    for (const bucket of [source, copy]) await bucket.configure({ mode });
+    const numbers = Array.from({ length: 2_100 }, (_, n) => n);
+    const entries = [
+      '{"key":"big","counter":9007199254740993}',
+      '{"key":"zero","counter":0}',
+      '{"key":"ranks","sorted-set":[[{"base64":"/w=="},"-inf"],["a",1.5]]}',
+    ];
+    const input = [...entries, `{"key":"list","list":${JSON.stringify(numbers.map(String))}}`];
+    const seeded = await dev.run(["import", "-b", source.name, "-"], { input: input.join("\n") });
+    assert.equal(seeded.code, 0, seeded.stderr);
+    await source.memberSet(["ada", "tags"]).add("red");
+    await source.touch(["ada", "tags"], 3_600_000);
+    await source.fieldMap("map").set("name", "Ada");
+    await source.stream("events").append({ n: 1 });
+    await copy.memberSet("list").add("another type");
+    await copy.fieldMap("map").set("stale", 1);
+    const file = join(dir, `all.${format}`);
+    assert.equal((await dev.run(["export", "-b", source.name, file])).stdout, "exported 7 keys\n");
+    // A repeated or resumed import adds nothing twice.
+    const lines = linesOf(file);
+    const resumed = lines.filter((line) => /[:,][12]000\b/.test(line));
+    appendFileSync(file, [...lines.slice(format === "csv" ? 1 : 0), ...resumed].join("\n"));
+    assert.equal((await dev.run(["import", "-b", copy.name, file])).stdout, "stored 20 rows\n");
+    assert.deepEqual(await copy.valueList("list").values(), numbers);
+    assert.deepEqual(await copy.fieldMap("map").entries(), new Map([["name", "Ada"]]));
+    assert.equal(await copy.memberSet(["ada", "tags"]).has("red"), true);
+    assert.ok((await copy.ttl(["ada", "tags"]))! < 2 * 3_600_000);
+    assert.deepEqual(
+      await copy.stream("events").entries(),
+      await source.stream("events").entries(),
+    );
+    const { stdout } = await dev.run(["export", "-b", copy.name, "-"]);
+    for (const entry of entries) assert.ok(stdout.includes(entry), entry);
+  });
+}
+
+test("import: an invalid counter or collection is rejected", async () => {
+  const contents = ['"counter":"1"', '"set":[1]', '"stream":[{"id":"x"}]', '"value":1,"offset":1'];
+  const input = contents.map((content) => `{"key":"k",${content}}`).join("\n");
+  assert.match((await dev.run(["import", "-"], { input })).stdout, /^stored 0 rows, rejected 4/);
+});
+
 test("export: it lists what it cannot represent", async () => {
   const mixed = db.bucket("mixed", json(), { mode: "siblings" });
   for (const total of [1, 2]) await mixed.put(["ada", 1], { total });
-  await mixed.memberSet("tags").add("red");
   const [file, rejects] = [join(dir, "mixed"), join(dir, "mixed-keys")];
   const done = await dev.run(["export", "--bucket", "mixed", "--rejects", rejects, "--json", file]);
-  assert.deepEqual([done.code, JSON.parse(done.stdout)], [9, { exported: 1, rejected: 2 }]);
+  assert.deepEqual([done.code, JSON.parse(done.stdout)], [9, { exported: 1, rejected: 1 }]);
   assert.deepEqual(linesOf(rejects).sort(), [
-    '{"key":"tags","error":"it holds a set, which only gramme backup can copy"}',
     '{"tuple":["ada",1],"error":"only the newest of 2 siblings was exported"}',
   ]);
   const flags = ["--prefix", '["ada"]', "--mode", "lww", "--format", "csv"];

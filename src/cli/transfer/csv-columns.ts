@@ -8,7 +8,14 @@
  */
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { isJson, rawFields, unquote } from "../../gateway/http/json-text.ts";
-import { ENTRY_FIELDS, type Fields, isNumber, objectText, RowError } from "./entry.ts";
+import {
+  CONTENT_FIELDS,
+  ENTRY_FIELDS,
+  type Fields,
+  isNumber,
+  objectText,
+  RowError,
+} from "./entry.ts";
 
 export type ColumnType = "string" | "number" | "json";
 
@@ -55,10 +62,10 @@ export function nest(row: Fields): Fields {
     if (ENTRY_COLUMNS.has(name)) entry.set(name.slice(1), json);
     else value.set(name, json);
   }
-  const isWhole = entry.has("value") || entry.has("text") || entry.has("base64");
-  if (!isWhole) return entry.set("value", objectText(value));
+  const whole = CONTENT_FIELDS.find((name) => entry.has(name));
+  if (whole === undefined) return entry.set("value", objectText(value));
   if (value.size === 0) return entry;
-  throw new RowError("a row with _value, _text or _base64 can have no fields of a value");
+  throw new RowError(`a row with _${whole} can have no fields of a value`);
 }
 
 /** The columns of an export. They grow until every entry that was added fits. */

@@ -3,19 +3,29 @@
  * format of an HTTP listing, or, with `--key`, a record that is stored whole.
  *
  *     {"tuple":["ada",17],"value":{"total":3},"expiresAt":1767225600000}
+ *     {"key":"tags","set":["new","red"]}
  *     {"customer":"ada","id":17,"total":3}
  *
  * Values stay JSON text throughout, so that numbers keep their digits.
  */
+import type { CollectionType } from "../../client/api/collections/collection-reader.ts";
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
+import { parseDecimal } from "../../core/base/decimal.ts";
+import type { CrdtMutation } from "../../core/model/crdt/mutation.ts";
 import { isJson, unquote } from "../../gateway/http/json-text.ts";
 import { keyFields, textOrBase64 } from "../../gateway/http/response.ts";
+import { dataTypeFor, memberSteps } from "./members.ts";
 
 export interface Entry {
   readonly key: UserKey;
+  /** Undefined for a plain value. */
+  readonly type?: "counter" | CollectionType | undefined;
+  /** The stored bytes, the total of a counter, or a JSON array of members. */
   readonly value: Uint8Array;
+  /** The number of members in the earlier entries of a large collection. */
+  readonly offset?: number | undefined;
   /** Unix milliseconds. */
   readonly expiresAt?: number | undefined;
 }
@@ -30,12 +40,14 @@ export class RowError extends Error {
 
 /** The length of the longest row. It bounds the memory that a file without line breaks takes. */
 export const ROW_LENGTH_MAX: number = 128 * 2 ** 20;
+const TYPES = ["counter", "set", "map", "sorted-set", "list", "stream"] as const;
+/** An entry has exactly one of these. */
+export const CONTENT_FIELDS: readonly string[] = ["value", "text", "base64", ...TYPES];
 export const ENTRY_FIELDS: readonly string[] = [
   "key",
   "tuple",
-  "value",
-  "text",
-  "base64",
+  ...CONTENT_FIELDS,
+  "offset",
   "expiresAt",
 ];
 
@@ -44,15 +56,16 @@ export function objectText(fields: Fields): string {
 }
 
 /** JSON with line breaks or surrounding space becomes `text`, so that no byte is lost. */
-export function fieldsOfEntry({ key, value, expiresAt }: Entry): Fields {
+export function fieldsOfEntry({ key, type, value, offset = 0, expiresAt }: Entry): Fields {
   const stored = textOrBase64(value);
   const fields = new Map<string, string>();
   const add = (document: object): void => {
     for (const [name, each] of Object.entries(document)) fields.set(name, JSON.stringify(each));
   };
   add(keyFields(key));
-  if ("text" in stored && isOneLineOfJson(stored.text)) fields.set("value", stored.text);
+  if ("text" in stored && isOneLineOfJson(stored.text)) fields.set(type ?? "value", stored.text);
   else add(stored);
+  if (offset > 0) add({ offset });
   if (expiresAt !== undefined) add({ expiresAt });
   return fields;
 }
@@ -68,16 +81,40 @@ export function entryOfFields(fields: Fields): Entry {
     throw new RowError(`unknown field ${field}; to import records, name their key with --key`);
   }
   const [keyName, key] = oneOf(fields, ["key", "tuple"]);
-  const [valueName, value] = oneOf(fields, ["value", "text", "base64"]);
+  const [valueName, value] = oneOf(fields, CONTENT_FIELDS);
+  const type = TYPES.find((each) => each === valueName);
+  const offset = Number(fields.get("offset") ?? 0);
+  const isCollection = type !== undefined && type !== "counter";
+  if (offset !== 0 && !(isCollection && Number.isSafeInteger(offset) && offset > 0)) {
+    throw new RowError("offset must be the number of earlier members of a collection");
+  }
   const expiresAt = fields.has("expiresAt") ? Number(fields.get("expiresAt")) : undefined;
   if (expiresAt !== undefined && !Number.isSafeInteger(expiresAt)) {
     throw new RowError("expiresAt must be a time in Unix milliseconds");
   }
   return {
     key: keyName === "tuple" ? tupleFromJson(JSON.parse(key), "tuple") : plainKeyOf(key),
-    value: valueName === "value" ? Buffer.from(value) : bytesOf(valueName, value),
+    type,
+    offset,
+    value: valueName === (type ?? "value") ? Buffer.from(value) : bytesOf(valueName, value),
     expiresAt,
   };
+}
+
+/** Returns the mutation that stores a counter or a collection, or undefined for a plain value. */
+export function mutationOf({ type, value, offset = 0 }: Entry): CrdtMutation | undefined {
+  if (type === undefined) return undefined;
+  if (type === "counter") {
+    const amount = parseDecimal(value);
+    if (amount === undefined) throw new RowError("counter must be a number");
+    const add = { kind: "add", path: "", amount, arithmetic: "exact" } as const;
+    return { dataType: undefined, steps: [{ kind: "clear" }, add] };
+  }
+  const steps = memberSteps(type, JSON.parse(Buffer.from(value).toString()), offset);
+  if (steps === undefined) {
+    throw new RowError(`${type} must be an array of members, in the form that an export has`);
+  }
+  return { dataType: offset === 0 ? undefined : dataTypeFor(type), steps };
 }
 
 /** One field makes a plain key, and several make a tuple key. */

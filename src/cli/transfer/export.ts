@@ -1,5 +1,5 @@
 /**
- * `gramme export`: writes the values of a bucket as entries that `gramme import` accepts.
+ * `gramme export`: writes the contents of a bucket as entries that `gramme import` accepts.
  *
  * A first scan counts the keys for the progress bar. For CSV it also reads the values, because the
  * header must name every column.
@@ -7,13 +7,21 @@
 import type { Command } from "commander";
 import { stringify } from "csv-stringify/sync";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
-import { RECORD_QUERY, storedRecordOf } from "../../client/api/collections/collection-handle.ts";
+import {
+  RECORD_QUERY,
+  requestHandle,
+  storedRecordOf,
+} from "../../client/api/collections/collection-handle.ts";
+import type { CollectionType } from "../../client/api/collections/collection-reader.ts";
 import { type KeyRef, sendRequest } from "../../client/api/key-request.ts";
 import { type ListedRead, NEVER_SEEN, readListedValue } from "../../client/api/listed-value.ts";
 import { GONE, Scan } from "../../client/api/scan.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { SuccessOutcome } from "../../client/request/call.ts";
+import type { GetOptions } from "../../client/request/call-options.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
+import { parseDecimal } from "../../core/base/decimal.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import { keyTypeOf } from "../../core/model/crdt/data-type.ts";
@@ -31,6 +39,7 @@ import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type Column, ExportColumns, formatColumn } from "./csv-columns.ts";
 import { type Entry, fieldsOfEntry, objectText, ROW_LENGTH_MAX, RowError } from "./entry.ts";
+import { dataTypeFor, memberJson } from "./members.ts";
 import {
   checkIsRegular,
   Checkpoint,
@@ -64,9 +73,8 @@ interface ExportState extends ExportPlan {
 
 interface ReadKey {
   readonly key: UserKey;
-  readonly entry?: Entry;
-  /** What the entry lacks, or why there is none. */
-  readonly problem?: string | undefined;
+  /** An error says what the entries lack. A collection is read during the iteration. */
+  readonly entries: readonly (Entry | RowError)[] | AsyncIterable<Entry | RowError>;
 }
 
 interface ExportRun {
@@ -79,6 +87,8 @@ interface ExportRun {
 }
 
 const CHUNK_LENGTH = 64 * 1024;
+/** An import stores the members of an entry in one write. */
+const ENTRY_MEMBERS = { count: 1_000, length: 64 * 1024 };
 
 export function defineExport(command: Command): void {
   bucketFlag(clusterFlags(command)).argument("<file>", "the file to write, or - for stdout");
@@ -140,8 +150,10 @@ async function plan(client: RemoteClient, flags: ExportFlags, csv: boolean): Pro
   const count = (): void => progress.advanceTo(++keys);
   try {
     if (csv) {
-      for await (const { entry } of scanKeys(client, flags)) {
-        if (entry !== undefined) columns.add(fieldsOfEntry(entry));
+      for await (const { entries } of scanKeys(client, flags)) {
+        for await (const entry of entries) {
+          if (!(entry instanceof RowError)) columns.add(fieldsOfEntry(entry));
+        }
         count();
       }
       return { keys, columns: columns.list };
@@ -153,7 +165,7 @@ async function plan(client: RemoteClient, flags: ExportFlags, csv: boolean): Pro
   }
 }
 
-/** Returns the number of entries in the file. */
+/** Returns the number of keys in the file. */
 async function writeEntries(run: ExportRun, start: ExportState): Promise<number> {
   const { scan, output, checkpoint, rejects, progress } = run;
   const lineOf = lineFormat(start.columns);
@@ -173,13 +185,18 @@ async function writeEntries(run: ExportRun, start: ExportState): Promise<number>
     checkpoint.save(saved);
   };
   try {
-    for await (const { key, entry, problem } of scan) {
-      const line = entry && lineOf(entry);
-      if (typeof line === "string") [chunk, exported] = [chunk + line, exported + 1];
-      const error = line instanceof RowError ? line.message : problem;
-      if (error !== undefined) rejects.add(nameOf(key), error, keyFields(key));
+    for await (const { key, entries } of scan) {
+      let hasLine = false;
+      let error: RowError | undefined;
+      for await (const entry of entries) {
+        const line = entry instanceof RowError ? entry : lineOf(entry);
+        if (line instanceof RowError) error ??= line;
+        else [chunk, hasLine] = [chunk + line, true];
+        if (chunk.length >= CHUNK_LENGTH) await flush();
+      }
+      if (hasLine) exported++;
+      if (error !== undefined) rejects.add(nameOf(key), error.message, keyFields(key));
       progress.step();
-      if (chunk.length >= CHUNK_LENGTH) await flush();
       if (checkpoint.isDue || run.isStopped()) await save();
       if (run.isStopped()) throw new CommandError(EXIT.incomplete, "the export was interrupted");
     }
@@ -227,25 +244,57 @@ function scanKeys(client: RemoteClient, flags: ExportFlags, cursor?: string): Sc
   const read = (key: Key): Promise<ReadKey | typeof GONE> => {
     const ref = { scope, mode, key };
     return readListedValue({ timeoutMs: flags.timeout }, (options) => {
-      return sendRequest(ref, query, options, (done) => readKeyOf(ref, done));
+      return sendRequest(ref, query, options, (done) => readKeyOf(ref, done, options));
     });
   };
   const deps = { pages: scope.pages!, bucket: flags.bucket, read, assertOpen: () => {} };
   return new Scan(deps, { prefix: flags.prefix, cursor });
 }
 
-function readKeyOf(ref: KeyRef, done: SuccessOutcome): ListedRead<ReadKey> {
+function readKeyOf(ref: KeyRef, done: SuccessOutcome, options: GetOptions): ListedRead<ReadKey> {
   const record = storedRecordOf(done);
   const [key, type] = [toUserKey(ref.key), keyTypeOf(record, NO_EXPIRY_CHECK)];
   if (type === undefined) {
     return ref.mode !== "linearizable" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
   }
+  const expiresAt = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
+  const common = { key, ...(expiresAt !== Infinity && { expiresAt }) };
   if (type !== "value" && type !== "counter") {
-    return { key, problem: `it holds a ${type}, which only gramme backup can copy` };
+    return { key, entries: collectionEntries(ref, { ...common, type }, options) };
   }
   const [newest, ...older] = siblingsOf(record, NO_EXPIRY_CHECK);
-  const expiresAt = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
-  const entry = { key, value: newest!.value, ...(expiresAt !== Infinity && { expiresAt }) };
-  if (older.length === 0 || ref.mode === "lww") return { key, entry };
-  return { key, entry, problem: `only the newest of ${older.length + 1} siblings was exported` };
+  const { value } = newest!;
+  // A concurrent put of another value hides the increments.
+  const isCounter = type === "counter" && parseDecimal(value) !== undefined;
+  const entry = { ...common, value, ...(isCounter && { type }) };
+  if (older.length === 0 || ref.mode === "lww") return { key, entries: [entry] };
+  const problem = `only the newest of ${older.length + 1} siblings was exported`;
+  return { key, entries: [entry, new RowError(problem)] };
+}
+
+async function* collectionEntries(
+  ref: KeyRef,
+  common: Omit<Entry, "value"> & { readonly type: CollectionType },
+  options: GetOptions,
+): AsyncGenerator<Entry | RowError, void> {
+  const handle = requestHandle(ref, dataTypeFor(common.type));
+  let members: string[] = [];
+  let [offset, length] = [0, 0];
+  const take = (): Entry => {
+    const entry = { ...common, offset, value: Buffer.from(`[${members.join()}]`) };
+    [offset, length, members] = [offset + members.length, 0, []];
+    return entry;
+  };
+  try {
+    for await (const json of handle.scan({}, options, (part) => memberJson(common.type, part))) {
+      const isTooLong = length > 0 && length + json.length > ENTRY_MEMBERS.length;
+      if (isTooLong || members.length === ENTRY_MEMBERS.count) yield take();
+      members.push(json);
+      length += json.length;
+    }
+    if (members.length > 0) yield take();
+  } catch (error) {
+    if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+    yield new RowError("its type changed during the export");
+  }
 }

@@ -7,8 +7,13 @@
 import { createReadStream, statSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
+import { OpenStoreScope } from "../../client/api/buckets.ts";
+import { expiryStep, requestHandle } from "../../client/api/collections/collection-handle.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { PutOptions } from "../../client/request/call-options.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { isPartStep, type MutationStep, NAMED_PARTS_MAX } from "../../core/model/crdt/mutation.ts";
 import { type RequestFlags, requestFlags } from "../kv/request-flags.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { limitYoungGeneration } from "../node/young-generation.ts";
@@ -20,7 +25,7 @@ import { formatCount, print, printJson } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type Column, parseColumn } from "./csv-columns.ts";
-import { type Entry, RowError } from "./entry.ts";
+import { type Entry, mutationOf, RowError } from "./entry.ts";
 import { csvRows, ndjsonRows, type InputRow, type RowFormat } from "./read-rows.ts";
 import {
   checkIsRegular,
@@ -103,7 +108,7 @@ function parseTypes(list: string): readonly Column[] {
 
 async function importFile(file: string, isRegular: boolean, flags: ImportFlags): Promise<void> {
   const { size = Infinity, mtimeMs } = isRegular ? withFileErrors(() => statSync(file)) : {};
-  const { key, types, format, consistency, w, pw, session, timeout: timeoutMs } = flags;
+  const { key, types, format } = flags;
   const rejectsPath = flags.rejects ?? (isRegular ? `${file}.rejects` : undefined);
   await withCluster(flags, async (client) => {
     const target = { cluster: client.layout().clusterId, bucket: flags.bucket };
@@ -113,8 +118,7 @@ async function importFile(file: string, isRegular: boolean, flags: ImportFlags):
     if (start === undefined) checkpoint.remove();
     const progress = new Progress(Math.ceil(size / MIB), "MiB");
     using rejects = new Rejects(rejectsPath, start?.rejects ?? NO_REJECTS, progress);
-    const options = { consistency, w, pw, session, timeoutMs };
-    const writer = new RowWriter(bucketOf(client, flags), options, rejects, start);
+    const writer = new RowWriter(client, flags, rejects, start);
     // A pipe cannot be resumed, so a signal may end the process at once.
     let isStopped = false;
     if (isRegular) void waitForStopSignal().then(() => (isStopped = true));
@@ -167,6 +171,7 @@ function report({ stored, expired }: Counts, rejects: Rejects, { json }: ImportF
 class RowWriter {
   readonly counts: Counts;
   readonly #bucket: Bucket<Uint8Array>;
+  readonly #scope: OpenStoreScope;
   readonly #options: PutOptions;
   readonly #rejects: Rejects;
   readonly #pending: PendingRow[] = [];
@@ -174,9 +179,11 @@ class RowWriter {
   #pendingBytes = 0;
   #rowsMax = PENDING_ROWS.first;
 
-  constructor(bucket: Bucket<Uint8Array>, options: PutOptions, rejects: Rejects, start?: Counts) {
-    this.#bucket = bucket;
-    this.#options = options;
+  constructor(client: RemoteClient, flags: ImportFlags, rejects: Rejects, start?: Counts) {
+    const { consistency, w, pw, session, timeout: timeoutMs } = flags;
+    this.#bucket = bucketOf(client, flags);
+    this.#scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
+    this.#options = { consistency, w, pw, session, timeoutMs };
     this.#rejects = rejects;
     this.counts = { row: 0, stored: 0, expired: 0, ...start };
   }
@@ -217,10 +224,22 @@ class RowWriter {
     this.#pendingBytes += bytes;
   }
 
-  async #put({ key, value, expiresAt }: Entry): Promise<RowResult> {
+  async #put(entry: Entry): Promise<RowResult> {
+    const { key, value, expiresAt } = entry;
     const ttlMs = expiresAt === undefined ? undefined : expiresAt - Date.now();
     if (ttlMs !== undefined && ttlMs <= 0) return "expired";
     try {
+      const mutation = mutationOf(entry);
+      if (mutation !== undefined) {
+        const { name, mode } = this.#bucket;
+        const ref = { scope: this.#scope, mode, key: toFullKey(name, key) };
+        const handle = requestHandle(ref, mutation.dataType);
+        const expiry = ttlMs === undefined ? [] : [expiryStep(ttlMs)];
+        await sendSteps(mutation.steps, (some) =>
+          handle.change([...some, ...expiry], this.#options),
+        );
+        return "stored";
+      }
       const options = ttlMs === undefined ? this.#options : { ...this.#options, ttlMs };
       await this.#bucket.put(key, value, options);
       return "stored";
@@ -242,6 +261,23 @@ class RowWriter {
     } else throw result;
     this.counts.row = row.number;
   }
+}
+
+/** Sends the steps in one mutation, or in halves if they exceed its limits. */
+async function sendSteps(
+  steps: readonly MutationStep[],
+  send: (steps: readonly MutationStep[]) => Promise<unknown>,
+): Promise<void> {
+  try {
+    if (steps.length <= NAMED_PARTS_MAX) return void (await send(steps));
+  } catch (error) {
+    if (!GrammeError.is(error, "VALUE_TOO_LARGE") || steps.filter(isPartStep).length < 2) {
+      throw error;
+    }
+  }
+  const half = Math.ceil(steps.length / 2);
+  await sendSteps(steps.slice(0, half), send);
+  await sendSteps(steps.slice(half), send);
 }
 
 function isCausedByRow(error: Error): boolean {
