@@ -62,6 +62,7 @@ export type {
   ChangeOfKey,
   ChangePosition,
   MembersChange,
+  CounterChange,
   DeleteChange,
   Gap,
   PutChange,

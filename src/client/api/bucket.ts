@@ -44,7 +44,7 @@ import type {
 } from "../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
-import { decodeWith, encodeWith } from "../request/codec.ts";
+import { counterTotalOf, decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
@@ -150,6 +150,8 @@ export interface TypedEntry<V, K extends UserKey = UserKey> {
   readonly type: KeyType;
   /** The value of a plain value or counter, if `values` was set. */
   readonly value?: V;
+  /** Replaces `value` for a counter whose number the codec rejects. */
+  readonly total?: number;
 }
 
 /** Options for {@link Bucket.entries}. */
@@ -732,7 +734,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
-   * Like `scan`, it skips all collections except counters. `keys` and `entries` list them.
+   * Like `scan`, it skips collections, and the counters whose number the codec rejects.
    *
    * @example
    * ```ts
@@ -784,8 +786,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const { prefix, limit, cursor, ...readOptions }: ScanOptions & GetOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
-    return this.#scan({ prefix, limit, cursor, signal, r }, (key) => {
-      return this.#entryOf(key, getOptions, { key: toUserKey(key) as SelectedKey<K, Prefix> });
+    return this.#scan({ prefix, limit, cursor, signal, r }, async (key) => {
+      const fields = { key: toUserKey(key) as SelectedKey<K, Prefix> };
+      const entry = await this.#entryOf(key, getOptions, fields);
+      return entry === GONE || counterTotalOf(entry) !== undefined ? GONE : entry;
     });
   }
 
@@ -814,7 +818,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const read = async (listed: Key, type: KeyType = "value") => {
       const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
       const hasValue = type === "value" || type === "counter";
-      return hasValue && values ? this.#entryOf(listed, getOptions, entry) : entry;
+      if (!hasValue || !values) return entry;
+      const whole = await this.#entryOf(listed, getOptions, entry);
+      const total = whole === GONE ? undefined : counterTotalOf(whole);
+      return total === undefined ? whole : { key: entry.key, type: "counter" as const, total };
     };
     return this.#scan<TypedEntry<V, SelectedKey<K, Prefix>>>(
       { prefix, limit, cursor, signal, r },

@@ -6,7 +6,7 @@ import type { Part } from "../../core/model/crdt/answer.ts";
 import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
 import { decodeFields, entryIdOf, readableEntries } from "./collections/entry-fields.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";
-import { type Codec, decodeWith } from "../request/codec.ts";
+import { type Codec, counterTotalOf, decodeWith } from "../request/codec.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { toUserKey, type UserKey } from "../request/user-key.ts";
 import type { CollectionType } from "./collections/collection-reader.ts";
@@ -38,7 +38,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly position?: ChangePosition | undefined;
 }
 
-/** A key has a new value. A counter has its total. */
+/** A key has a new value. A counter has its total, if the codec accepts that number. */
 export interface PutChange<V, K extends UserKey = UserKey> extends ChangeOfKey<K> {
   /** The kind of change. */
   readonly type: "put";
@@ -48,6 +48,18 @@ export interface PutChange<V, K extends UserKey = UserKey> extends ChangeOfKey<K
   readonly siblings?: readonly V[];
   /** When the key expires, in milliseconds since 1970, if it does. */
   readonly expiresAt: number | undefined;
+}
+
+/** A counter has changed, and its number is not a value of the bucket's codec. */
+export interface CounterChange<K extends UserKey = UserKey> extends ChangeOfKey<K> {
+  /** The kind of change. */
+  readonly type: "counter";
+  /** The total after the write. */
+  readonly total: number;
+  /** When the key expires, in milliseconds since 1970, if it does. */
+  readonly expiresAt: number | undefined;
+  /** The total is not a value of the bucket. */
+  readonly value?: undefined;
 }
 
 /** A key's value or counter no longer exists. A collection ends with a {@link MembersChange}. */
@@ -67,6 +79,8 @@ export interface ChangedMember<V> {
   readonly name: string | Uint8Array;
   /** The value of a field or a list element. Reading it throws if the codec rejects the value. */
   readonly value?: V;
+  /** Replaces `value` for a field that is a counter, if the codec rejects its number. */
+  readonly total?: number;
   /** The score in a sorted set. */
   readonly score?: number;
   /** The fields of a stream's entry. Reading them throws if the codec rejects a value. */
@@ -105,6 +119,7 @@ export interface Gap {
 /** An item of a change feed. */
 export type Change<V, K extends UserKey = UserKey> =
   | PutChange<V, K>
+  | CounterChange<K>
   | DeleteChange<K>
   | MembersChange<V, K>
   | Gap;
@@ -158,7 +173,7 @@ export function toChange<V>(
     type: "put",
     expiresAt: expiresMs === Infinity ? undefined : expiresMs,
   } as const;
-  return withValue(Object.assign(common as ChangeOfKey, fields), () => {
+  const decoded = withValue({}, () => {
     if (siblings.length === 1 || rules.isLww) {
       return { value: decodeWith(rules.codec, siblings[0]!.value, key) };
     }
@@ -168,6 +183,10 @@ export function toChange<V>(
       siblings: values,
     };
   });
+  const put = Object.assign(common as ChangeOfKey, fields);
+  const total = siblings.length === 1 ? counterTotalOf(decoded) : undefined;
+  if (total === undefined) return withValue(put, () => ({ ...decoded }));
+  return Object.assign(put as Omit<typeof put, "type">, { type: "counter", total } as const);
 }
 
 const EXPIRE = { type: "expire" } as const;
@@ -190,7 +209,11 @@ function collectionFields<V>(
     if (bytes === undefined) removed.push(name);
     else if (dataType === "set") members.push({ name });
     else if (dataType === "sorted-set") members.push({ name, score: scoreOf(bytes) });
-    else members.push(withValue({ name }, () => ({ value: decodeWith(codec, bytes, key) })));
+    else {
+      const member = withValue({ name }, () => ({ value: decodeWith(codec, bytes, key) }));
+      const total = dataType === "hash" ? counterTotalOf(member) : undefined;
+      members.push(total === undefined ? member : { name, total });
+    }
   }
   const collection = TYPE_NAMES[dataType] as CollectionType;
   const expiresAt = expiresMs === Infinity ? null : expiresMs;

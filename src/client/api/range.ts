@@ -17,6 +17,7 @@ import {
   type GetOptions,
   invalidOption,
 } from "../request/call-options.ts";
+import { counterTotalOf } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { isTupleKey, toFullPrefix, toUserKey, type UserKey } from "../request/user-key.ts";
 import type { KeyPrefix, RangePrefix } from "./type-parameters.ts";
@@ -187,7 +188,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
             : await get(key, this.#getOptions);
         this.#after = key;
         if (next === undefined && entry === entries.at(-1)) this.#sections.shift();
-        if (read === GONE) continue;
+        if (read === GONE || counterTotalOf(read) !== undefined) continue;
         this.#remaining--;
         const own = toUserKey(key) as K;
         const fields = this.#hasVersions ? { key: own, version: read.version! } : { key: own };

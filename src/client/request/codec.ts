@@ -3,6 +3,7 @@
  * into `CODEC_FAILED`. Errors from the built-in codecs never contain the value.
  */
 import { brand } from "./brand.ts";
+import { parseNumber } from "../../core/model/causality/counter.ts";
 import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
 
 /**
@@ -34,6 +35,8 @@ const HINTS = {
   encode: "",
   decode: "Open the bucket with the codec that wrote the value, or pass upgrade to a JSON codec",
 };
+/** The number that has caused each error. It is not a field, because errors end up in logs. */
+const REJECTED_NUMBERS = new WeakMap<object, number>();
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 export const LONE_SURROGATE: RegExp = /\p{Surrogate}/u;
@@ -157,7 +160,23 @@ export function decodeWith<V>(codec: Codec<V, never>, stored: Uint8Array, key: s
   try {
     return codec.decode(stored);
   } catch (error) {
-    throw codecFailure(codec, "decode", key, error);
+    const failure = codecFailure(codec, "decode", key, error);
+    const total = parseNumber(stored);
+    if (total !== undefined) REJECTED_NUMBERS.set(failure, total);
+    throw failure;
+  }
+}
+
+/**
+ * Returns the total if the entry of a listing or a feed is a counter and not a value of its codec.
+ * A counter is read and restored as a plain number, so this holds for any number that is rejected.
+ */
+export function counterTotalOf(entry: { readonly value?: unknown }): number | undefined {
+  try {
+    void entry.value;
+    return undefined;
+  } catch (error) {
+    return REJECTED_NUMBERS.get(error as object);
   }
 }
 

@@ -2,6 +2,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
+import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
 import { type ChangeSchema, ChangeType } from "./generated/gramme/v1/kv_pb.ts";
@@ -48,6 +49,7 @@ export async function* feedMessages(feed: Changes<Uint8Array>): AsyncGenerator<F
 }
 
 function toMessage(change: Change<Uint8Array>): ChangeMessage {
+  assert(change.type !== "counter", "the codec of a gateway accepts every number");
   const [type, cursor] = [TYPES[change.type], change.cursor];
   if (change.type === "gap") return { type, cursor };
   const { id, key, endsWrite, isSnapshot } = change;
