@@ -9,10 +9,10 @@
  */
 import type { LookupFunction, Socket } from "node:net";
 import { utf8Decode } from "../../core/base/utf8.ts";
-import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
+import { ByteReader } from "../../core/base/bytes.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Message } from "../../core/node/messages.ts";
+import type { ForwardRequest } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import {
   type AdminFrame,
@@ -30,7 +30,11 @@ import {
 import { decodeAuth } from "../../core/wire/auth-codec.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
-import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
+import {
+  decodeResponse,
+  encodeClientRequest,
+  encodeLayoutRequest,
+} from "../../core/wire/client-codec.ts";
 import { type ConnectionRejection, CLOSING, decodeRejection } from "../../core/wire/rejection.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { type DialDelegate, Dialer, type DialLimits } from "../../net/tcp/dialer.ts";
@@ -207,11 +211,11 @@ export class Connection implements FrameHandler, DialDelegate {
   /**
    * Requires a ready connection. If encoding throws, the partial frame is removed from the buffer.
    */
-  send(message: Message): void {
+  send(message: ForwardRequest): void {
     const writer = this.#frames!.writer;
     const start = writer.length;
     try {
-      encodeMessage(writer, message);
+      encodeClientRequest(writer, message);
     } catch (error) {
       writer.length = start;
       throw error;
@@ -221,7 +225,7 @@ export class Connection implements FrameHandler, DialDelegate {
   requestLayout(): void {
     if (this.#isLayoutRequested || !this.isReady) return;
     this.#isLayoutRequested = true;
-    this.send(LAYOUT_REQUEST);
+    encodeLayoutRequest(this.#frames!.writer);
   }
 
   /** Requires a ready connection. The waiter gets undefined on a disconnect. */
@@ -305,7 +309,7 @@ export class Connection implements FrameHandler, DialDelegate {
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (kind === FRAME_KIND.statusResponse) return this.#onStatus(bytes, start, end);
-    const message = decodeMessage(kind, bytes, start, end);
+    const message = decodeResponse(kind, new ByteReader(bytes, start, end));
     if (message?.kind === "forward-response") {
       this.silentSince = undefined;
       this.#delegate.onResponse(this, message.id, message.outcome);

@@ -36,22 +36,15 @@
 import { assert, unreachable } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { MembershipEnvelope } from "../cluster/membership/messages.ts";
-import {
-  type RebalanceEnvelope,
-  type LayoutResponse,
-  LAYOUT_REQUEST,
-} from "../cluster/rebalance/messages.ts";
+import { type RebalanceEnvelope, LAYOUT_REQUEST } from "../cluster/rebalance/messages.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { ConditionMessage, Message } from "../node/messages.ts";
 import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
 import { readKey, readKeyOrPrefix, writeKey } from "../protocol/key-codec.ts";
-import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import {
   type AckBatch,
   type RequestBatch,
-  type ForwardResponse,
-  type ForwardRequest,
   type SlowNodeMessage,
   type DiskHealthMessage,
   type ReadResponse,
@@ -79,7 +72,6 @@ import {
   writeRelay,
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
-import type { RequestTiming } from "../protocol/request-timing.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
@@ -87,6 +79,14 @@ import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
+import {
+  decodeClientRequest,
+  decodeResponse,
+  encodeClientRequest,
+  encodeClientResponse,
+  encodeLayoutRequest,
+  encodeLayoutResponse,
+} from "./client-codec.ts";
 import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
@@ -96,9 +96,7 @@ import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import type { HandoverEnvelope } from "../replication/handover/messages.ts";
 import { HANDOVER_MESSAGES } from "./handover-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
-import { readOutcome, writeOutcome } from "../protocol/outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
-import { readRequest, writeRequest } from "./request-codec.ts";
 import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
@@ -176,7 +174,7 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "journal-part-ack":
       return encodeJournalMessage(writer, message);
     case "layout-request":
-      return endFrame(writer, beginFrame(writer, FRAME_KIND.layoutRequest));
+      return encodeLayoutRequest(writer);
     case "layout-response":
       return encodeLayoutResponse(writer, message);
     case "hello":
@@ -238,7 +236,9 @@ export function decodeMessage(
     case FRAME_KIND.requestWithDigest:
       return decodeClientRequest(reader, kind === FRAME_KIND.requestWithDigest);
     case FRAME_KIND.clientResponse:
-      return decodeClientResponse(reader);
+    case FRAME_KIND.layoutResponse:
+    case FRAME_KIND.provisionalLayout:
+      return decodeResponse(kind, reader);
     default:
       return decodeSubsystemMessage(kind, reader);
   }
@@ -274,9 +274,6 @@ function decodeSubsystemMessage(kind: number, reader: ByteReader): Message | und
       return JOURNAL_MESSAGES.read(reader);
     case FRAME_KIND.layoutRequest:
       return reader.finished ? LAYOUT_REQUEST : undefined;
-    case FRAME_KIND.layoutResponse:
-    case FRAME_KIND.provisionalLayout:
-      return decodeLayoutResponse(reader, kind === FRAME_KIND.provisionalLayout);
     default:
       return undefined;
   }
@@ -530,65 +527,6 @@ function decodeHintRead(reader: ByteReader): HintReadMessage | undefined {
   return { kind: "hint-read", id, epoch, remainingMs, target, key };
 }
 
-function encodeClientRequest(writer: ByteWriter, message: ForwardRequest): void {
-  const { digest } = message;
-  const frame = beginFrame(writer, FRAME_KIND[digest ? "requestWithDigest" : "clientRequest"]);
-  if (digest !== undefined) {
-    writer.varint(digest.epoch);
-    writer.u32(digest.high);
-    writer.u32(digest.low);
-  }
-  writeRequest(writer, message.request);
-  endFrame(writer, frame);
-}
-
-function decodeClientRequest(reader: ByteReader, hasDigest: boolean): ForwardRequest | undefined {
-  const digest = hasDigest
-    ? { epoch: reader.varint(), high: reader.u32(), low: reader.u32() }
-    : undefined;
-  const request = readRequest(reader);
-  return request !== undefined && reader.finished
-    ? { kind: "forward-request", request, digest }
-    : undefined;
-}
-
-function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): void {
-  const frame = beginFrame(writer, FRAME_KIND.clientResponse);
-  writer.u64(message.id);
-  writeOutcome(writer, message.outcome);
-  if (message.timing !== undefined) writeTiming(writer, message.timing);
-  endFrame(writer, frame);
-}
-
-function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
-  const id = reader.u64();
-  const outcome = readOutcome(reader);
-  const timing = reader.remaining > 0 ? readTiming(reader) : undefined;
-  return outcome !== undefined && reader.finished
-    ? { kind: "forward-response", id, outcome, timing }
-    : undefined;
-}
-
-function writeTiming(writer: ByteWriter, timing: RequestTiming): void {
-  const { queueMs, scriptMs, diskMs, replicaMs, forwardMs, replicas } = timing;
-  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) {
-    writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
-  }
-  writer.u8(replicas.length);
-  for (const replica of replicas) writer.binary(replica);
-}
-
-function readTiming(reader: ByteReader): RequestTiming {
-  const queueMs = reader.u32() / 1_000;
-  const scriptMs = reader.u32() / 1_000;
-  const diskMs = reader.u32() / 1_000;
-  const replicaMs = reader.u32() / 1_000;
-  const forwardMs = reader.u32() / 1_000;
-  const replicas: NodeId[] = [];
-  for (let count = reader.u8(); count > 0; count--) replicas.push(readName(reader) as NodeId);
-  return { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo: undefined };
-}
-
 function encodeMembershipEnvelope(writer: ByteWriter, { payload }: MembershipEnvelope): void {
   const frame = beginFrame(writer, FRAME_KIND.membershipEnvelope);
   writeMembership(writer, payload);
@@ -738,22 +676,5 @@ function decodeDiskHealth(reader: ByteReader): DiskHealthMessage | undefined {
   const degraded = reader.u8();
   return reader.finished && degraded <= 1
     ? diskHealthMessage(latencyMs, degraded === 1)
-    : undefined;
-}
-
-function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void {
-  const kind = message.isProvisional ? FRAME_KIND.provisionalLayout : FRAME_KIND.layoutResponse;
-  const frame = beginFrame(writer, kind);
-  writeLayout(writer, message.layout);
-  endFrame(writer, frame);
-}
-
-function decodeLayoutResponse(
-  reader: ByteReader,
-  isProvisional: boolean,
-): LayoutResponse | undefined {
-  const layout = readLayout(reader);
-  return layout !== undefined && reader.finished
-    ? { kind: "layout-response", layout, isProvisional }
     : undefined;
 }
