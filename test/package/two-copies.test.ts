@@ -38,3 +38,14 @@ test("two copies: a store accepts the codecs, contexts and DELETE of the other",
   await carts.put("ada", "milk", { context: second.Context.parse(context.toString()) });
   assert.deepEqual((await carts.getSiblings("ada")).values, ["milk"]);
 });
+
+test("two copies: a transaction refuses a call that bypasses tx through the other", async () => {
+  await using db = await first.open({ memory: true });
+  await using other = await second.open({ memory: true });
+  const seats = db.bucket("seats", first.text, { mode: "linearizable" });
+  await assert.rejects(
+    seats.transaction(() => other.put("ticket", 17)),
+    /without tx/,
+  );
+  await seats.transaction((tx) => tx.outside(() => other.put("ticket", 17)));
+});

@@ -2,7 +2,7 @@
  * Finds the calls that the callback of a transaction makes without `tx`. Such a read would not be
  * checked, and such a write would take effect in every run of the callback.
  */
-import { AsyncLocalStorage } from "node:async_hooks";
+import type { AsyncLocalStorage } from "node:async_hooks";
 import { GrammeError } from "./gramme-error.ts";
 
 interface RunningCallback {
@@ -10,8 +10,15 @@ interface RunningCallback {
   readonly onRefused: (error: GrammeError) => void;
 }
 
-const current = new AsyncLocalStorage<RunningCallback | undefined>();
-let runningCount = 0;
+interface Tracking {
+  /** The first callback creates it, because `gramme/sim` must load without Node.js modules. */
+  current?: AsyncLocalStorage<RunningCallback | undefined>;
+  runningCount: number;
+}
+
+/** All copies of the package share this, because a callback can use a bucket from any of them. */
+const TRACKING = Symbol.for("gramme.running-callback");
+const tracking = ((globalThis as { [TRACKING]?: Tracking })[TRACKING] ??= { runningCount: 0 });
 
 /** Runs a callback, and refuses the calls that it starts until it has ended. */
 export async function runCallback<Result>(
@@ -19,23 +26,25 @@ export async function runCallback<Result>(
   onRefused: RunningCallback["onRefused"],
 ): Promise<Result> {
   const running = { hasEnded: false, onRefused };
-  runningCount++;
+  tracking.current ??= new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)();
+  const { current } = tracking;
+  tracking.runningCount++;
   try {
     return await current.run(running, callback);
   } finally {
     running.hasEnded = true;
     // Before Node.js 24, the tracking slows down every promise of the process.
-    if (--runningCount === 0) current.disable();
+    if (--tracking.runningCount === 0) current.disable();
   }
 }
 
 /** Runs code whose calls are allowed, although a callback may have started it. */
 export function outsideCallback<Result>(run: () => Result): Result {
-  return isInCallback() ? current.run(undefined, run) : run();
+  return isInCallback() ? tracking.current!.run(undefined, run) : run();
 }
 
 export function isInCallback(): boolean {
-  return runningCount > 0 && current.getStore()?.hasEnded === false;
+  return tracking.runningCount > 0 && tracking.current!.getStore()?.hasEnded === false;
 }
 
 /** Throws inside a callback. Its transaction then fails, even if the callback catches the error. */
@@ -46,6 +55,6 @@ export function refuseInCallback(bucket: string): void {
     "Use tx.in(bucket) or tx.in(index). For a call that is not part of the transaction, and may " +
     "run more than once, use tx.outside(() => …)";
   const error = new GrammeError("INVALID_ARGUMENT", problem, { hint });
-  current.getStore()!.onRefused(error);
+  tracking.current!.getStore()!.onRefused(error);
   throw error;
 }
