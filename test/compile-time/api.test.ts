@@ -312,11 +312,11 @@ test("an error narrows by its code", () => {
 });
 
 test("tx.in has the types of its bucket or index", async () => {
-  await using db = await open({ memory: true });
-  const seats = db.bucket("seats", json<{ user: string }>()).withKeys<[string, number]>();
+  await using store = await open({ memory: true });
+  const seats = store.bucket("seats", json<{ user: string }>()).withKeys<[string, number]>();
   await seats.configure({ mode: "linearizable", sharded: false });
   const { byUser } = await seats.configureIndexes({ byUser: { paths: ["user"] } });
-  await db.transaction(async (tx) => {
+  await store.transaction(async (tx) => {
     expectTypeOf((await tx.in(seats).get(["show", 1]))?.user).toEqualTypeOf<string | undefined>();
     expectTypeOf((await tx.in(byUser).find(["ada"]))?.key[1]).toEqualTypeOf<number | undefined>();
     // @ts-expect-error The user is a string.

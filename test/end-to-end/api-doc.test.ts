@@ -106,8 +106,8 @@ test("transactions over several buckets", () =>
 
     await db.transaction(async (tx) => {
       if (await tx.in(places).has(["hamlet", 17])) throw new Error("taken");
-      if ((await tx.in(byUser).count({ prefix: ["hamlet", "ada"] })) >= 2)
-        throw new Error("too many");
+      const held = await tx.in(byUser).count({ prefix: ["hamlet", "ada"] });
+      if (held >= 2) throw new Error("too many");
       tx.in(places).put(["hamlet", 17], { user: "ada" });
       tx.in(tickets).put(["hamlet", "t1"], { place: 17, user: "ada" });
     });

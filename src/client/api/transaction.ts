@@ -90,8 +90,9 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
    * ```
    */
   in<View>(bucketOrIndex: { "~join"(attempt: TransactionAttempt): View }): View {
-    if (typeof bucketOrIndex?.["~join"] === "function")
+    if (typeof bucketOrIndex?.["~join"] === "function") {
       return bucketOrIndex["~join"](this.#attempt);
+    }
     throw invalidOption("the argument of tx.in", "a bucket or an index", bucketOrIndex);
   }
 
