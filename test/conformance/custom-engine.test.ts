@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { type FileHandle, open as openFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { json, open, type StorageEngine } from "gramme";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { openOrdered } from "#src/conformance/engine-source.ts";
@@ -61,6 +62,22 @@ test("a cluster member uses an engine that is a class instance", async () => {
   const [status] = await db.status();
   assert.equal(status!.storage!.engine, "custom-instance");
   assert.equal(status!.storage!.boot, "clean");
+});
+
+test("a new store can declare a bucket although its first write is slow", async () => {
+  let delay: Promise<void> | undefined;
+  const engine = modifiedEngine((database) => ({
+    write: async (changes) => {
+      await delay;
+      await database.write(changes);
+    },
+  }));
+  await using db = await open({
+    dataDir: temporaryDirectory(),
+    engine,
+    onEvent: () => void (delay ??= sleep(2_500)),
+  });
+  await db.bucket("jobs").configure({ mode: "linearizable" });
 });
 
 test("a directory cannot change its engine", async () => {

@@ -57,6 +57,8 @@ const CONTROL_RETRY_MS = 50;
 const ADOPTION_WAIT_MS = 800;
 const ADOPTION_POLL_MS = 2;
 const VOTERS_WAIT_MS = 1_500;
+/** A new single node waits this much longer, because only its first disk write is missing. */
+const OWN_VOTE_WAIT_MS = 6_000;
 const NO_TOP_REPORT: MemberTopReport = {
   hotKeys: [],
   largeKeys: [],
@@ -359,10 +361,12 @@ async function changeCatalogue(
     const layout = host.layout();
     const next = plan(layout);
     if ("problem" in next) return rejection(next.problem);
+    const isOwnVotePending = layout.nodes.length === 1 && !host.node.layoutReport().hasVote;
     // The voters also confirm a change without effect, because this node's layout may be outdated.
     const result = await propose(host, next);
     // The voters of a node or cluster that has just started need a moment before they can vote.
-    if (result.kind === "unavailable" && performance.now() < waitsForVotersUntil) {
+    const waitsUntil = waitsForVotersUntil + (isOwnVotePending ? OWN_VOTE_WAIT_MS : 0);
+    if (result.kind === "unavailable" && performance.now() < waitsUntil) {
       await sleep(CONTROL_RETRY_MS);
       continue;
     }
