@@ -25,7 +25,7 @@ import {
 } from "./server/config/shared-options.ts";
 import { hasIdentityFile } from "./server/disk/data-directory.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
-import { ensureDirectory } from "./server/disk/ensure-directory.ts";
+import { ensureDirectory, inodeOf } from "./server/disk/ensure-directory.ts";
 import { resolveStandaloneSettings } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import type { Host } from "./server/runtime/host.ts";
@@ -64,18 +64,24 @@ class SharedStore implements DirectoryDelegate {
   readonly delegates = new Set<DirectoryDelegate>();
   /** Undefined if the node has been in this process from the start. */
   client: RemoteClient | undefined = undefined;
+  readonly #inode: bigint | undefined;
   #localRows: MemberRows | undefined = undefined;
 
   constructor(path: string, settings: StoreSettings) {
+    this.#inode = inodeOf(path);
     this.directory = new SharedDirectory(path, settings, this);
     this.opened = this.directory.open().then((client) => void (this.client = client));
   }
 
-  /** False if the node has stopped, or if the directory was deleted while the store was open. */
+  /**
+   * False if the node has stopped, or if the directory was deleted while the store was open. A
+   * client that has lost its node may have missed changes of bucket settings.
+   */
   get isUsable(): boolean {
     const { node, holder, path } = this.directory;
     if (holder === undefined) return true;
-    return (node?.host.state ?? "running") === "running" && hasIdentityFile(path);
+    const isRunning = node ? node.host.state === "running" : this.client?.isConnected !== false;
+    return isRunning && inodeOf(path) === this.#inode && hasIdentityFile(path);
   }
 
   /** After a takeover, requests must not overtake those that are still on the socket. */
@@ -149,20 +155,28 @@ class Handle implements Backend, StoreRows {
     this.#finish(id);
   }
 
-  readonly copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
-    if (this.#closing !== undefined) return unavailable("the store is closed");
-    return this.#shared.rows.copy(node, request, this.#timeoutMs(timeoutMs));
+  readonly copy: StoreRows["copy"] = (node, request, timeoutMs) => {
+    return this.#repeatIfLost(async (rows) => {
+      if (this.#closing !== undefined) return unavailable("the store is closed");
+      return rows.copy(node, request, this.#timeoutMs(timeoutMs));
+    });
   };
 
-  /** A store calls only admin methods that are safe to repeat at the next node. */
-  readonly admin: StoreRows["admin"] = async (node, method, params, timeoutMs) => {
+  readonly admin: StoreRows["admin"] = (node, method, params, timeoutMs) => {
+    return this.#repeatIfLost((rows) =>
+      rows.admin(node, method, params, this.#timeoutMs(timeoutMs)),
+    );
+  };
+
+  /** The bulk requests and admin methods of a store are all safe to repeat at the next node. */
+  async #repeatIfLost<Result>(call: (rows: StoreRows) => Promise<Result>): Promise<Result> {
     for (let attempt = 1; ; attempt++) {
       const { rows, client } = this.#shared;
-      const result = await rows.admin(node, method, params, this.#timeoutMs(timeoutMs));
+      const result = await call(rows);
       const isLost = rows === client && !client.isConnected;
       if (!isLost || attempt === ATTEMPTS_MAX) return result;
     }
-  };
+  }
 
   async status(): Promise<readonly NodeStatus[]> {
     for (let attempt = 1; ; attempt++) {

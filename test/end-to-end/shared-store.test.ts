@@ -189,3 +189,49 @@ test("a call names the server that has taken the directory, and works after it",
   await server.close();
   assert.equal(await second.get("k"), 1);
 });
+
+test("a query of an index goes on while the holder closes its store", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({ dataDir });
+  await using second = await openCopy({ dataDir });
+  const users = second.bucket<{ age: number }>("users");
+  const { byAge } = await users.configureIndexes({ byAge: { paths: ["age"] } });
+  await users.put("ada", { age: 36 });
+  const [, , count] = await Promise.all([first.close(), byAge.ready(), byAge.count({})]);
+  assert.equal(count, 1);
+});
+
+test("a new open has the settings that changed after its process lost the holder", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({ dataDir });
+  await using _idle = await openCopy({ dataDir });
+  await first.close();
+  await using next = await open({ dataDir });
+  await next.bucket("seats").configure({ mode: "linearizable" });
+  await using db = await openCopy({ dataDir });
+  assert.equal(db.bucket("seats").settings().mode, "linearizable");
+});
+
+test("a program can delete its directory without closing the store", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "data");
+  const holder = await hold(t, { dataDir });
+  fs.rmSync(dataDir, { recursive: true });
+  holder.stdin.end();
+  assert.deepEqual(await once(holder, "exit"), [0, null]);
+});
+
+test("the store of a deleted directory leaves a new one at its path alone", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "data");
+  const old = await open({ dataDir, onFatal: () => {} });
+  await old.put("k", "old");
+  fs.rmSync(dataDir, { recursive: true });
+  const seeding = await openCopy({ dataDir });
+  await seeding.put("k", "new");
+  await seeding.close();
+  const reloaded = await open({ dataDir });
+  assert.equal(await reloaded.get("k"), "new");
+  await reloaded.close();
+  await assert.rejects(old.close(), /was replaced while it was in use/);
+  await using db = await open({ dataDir });
+  assert.equal(await db.get("k"), "new");
+});

@@ -44,3 +44,15 @@ function syncParents(path: string, first: string): void {
     if (created === first || created === dirname(created)) return;
   }
 }
+
+/**
+ * Returns undefined if the path cannot be reached. While a node has its directory open, a new
+ * directory at the same path gets another number.
+ */
+export function inodeOf(path: string): bigint | undefined {
+  try {
+    return fs.statSync(path, { bigint: true }).ino;
+  } catch {
+    return undefined;
+  }
+}

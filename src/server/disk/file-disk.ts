@@ -38,7 +38,7 @@ import {
 import { DiskReads } from "./disk-reads.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 import { type FileOperation, FileState, NO_DESCRIPTOR, type FileSyscalls } from "./file-state.ts";
-import { ensureDirectory, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
+import { ensureDirectory, inodeOf, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
 
 export interface FileDiskOptions {
   readonly descriptorsMax?: number;
@@ -75,6 +75,7 @@ export class FileDisk implements Disk {
   readonly #descriptors: DescriptorCache;
   readonly #files: Map<string, FileState>;
   readonly #directory: number;
+  readonly #inode: bigint | undefined;
   readonly #reads: DiskReads = new DiskReads();
   /**
    * Counts file creations and deletions. `#directoryChangesSynced` is the count at the last sync.
@@ -100,6 +101,7 @@ export class FileDisk implements Disk {
     try {
       this.#files = listFiles(this.path);
       this.#directory = SYNCS_DIRECTORIES ? fs.openSync(this.path, "r") : NO_DESCRIPTOR;
+      this.#inode = inodeOf(this.path);
     } catch (error) {
       throw DirectoryError.of(this.path, "list it", error);
     }
@@ -246,6 +248,7 @@ export class FileDisk implements Disk {
    */
   #startNext(file: FileState): void {
     const operation = file.operations[0]!;
+    if (file.descriptor === NO_DESCRIPTOR || operation.kind === "remove") this.#checkPath();
     if (this.#problem !== undefined) return this.#completeLater(file, this.#problem);
     switch (operation.kind) {
       case "append":
@@ -261,6 +264,13 @@ export class FileDisk implements Disk {
         }
         return this.#withDescriptor(file, () => this.#truncate(file, operation.from));
     }
+  }
+
+  /** The lock does not cover a new directory at the same path, which belongs to another store. */
+  #checkPath(): void {
+    if ((inodeOf(this.path) ?? this.#inode) === this.#inode) return;
+    const hint = "close a store before you delete or move its directory";
+    this.#problem ??= { problem: `${this.path} was replaced while it was in use: ${hint}` };
   }
 
   #withDescriptor(file: FileState, then: () => void): void {
@@ -316,6 +326,8 @@ export class FileDisk implements Disk {
    * changes no metadata and takes half as long, so space is preallocated.
    */
   #appendDurably(file: FileState, buffers: readonly Uint8Array[], end: number): void {
+    if (file.durableDescriptor === NO_DESCRIPTOR) this.#checkPath();
+    if (this.#problem !== undefined) return this.#completeLater(file, this.#problem);
     this.#descriptors.openDurable(file, (error) => {
       if (error) return this.#complete(file, this.#fail("open", file.path, error));
       const write = (): void => {

@@ -5,14 +5,21 @@
  * The application's own `beforeExit` listeners may still use the store. A node therefore closes
  * only if it has had no request since the previous `beforeExit`.
  */
+import { inodeOf } from "../disk/ensure-directory.ts";
 import type { Host } from "../runtime/host.ts";
 
-/** The number of requests of each node at the last `beforeExit`. */
-const nodes = new Map<Host, number | undefined>();
+interface OpenNode {
+  readonly directory: string;
+  readonly inode: bigint | undefined;
+  /** The number of requests at the last `beforeExit`. */
+  requests?: number;
+}
 
-export function closeAtExit(host: Host): void {
+const nodes = new Map<Host, OpenNode>();
+
+export function closeAtExit(host: Host, directory: string): void {
   if (nodes.size === 0) process.on("beforeExit", closeUnused);
-  nodes.set(host, undefined);
+  nodes.set(host, { directory, inode: inodeOf(directory) });
   host.onStopped = () => {
     nodes.delete(host);
     if (nodes.size === 0) process.off("beforeExit", closeUnused);
@@ -20,12 +27,14 @@ export function closeAtExit(host: Host): void {
 }
 
 function closeUnused(): void {
-  for (const [host, before] of nodes) {
+  for (const [host, node] of nodes) {
+    // A program that has deleted its directory has nothing left to sync.
+    if (inodeOf(node.directory) !== node.inode) continue;
     const { reads, writes } = host.requests.status();
-    if (reads + writes === before) {
+    if (reads + writes === node.requests) {
       void host.close();
     } else {
-      nodes.set(host, reads + writes);
+      node.requests = reads + writes;
       // Any work causes another `beforeExit`.
       setImmediate(() => {});
     }

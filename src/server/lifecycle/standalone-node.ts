@@ -80,7 +80,7 @@ export async function startStandaloneNode({
   // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
   host.start();
-  if (opened !== undefined) closeAtExit(host);
+  if (opened !== undefined) closeAtExit(host, opened.settings.dir);
   if (onEvent !== undefined) host.onEveryEvent(onEvent);
   if (opened !== undefined) emitStorageOpened(host, opened);
   return {
