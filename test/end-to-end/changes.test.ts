@@ -14,6 +14,11 @@ import {
   open,
   text,
 } from "gramme";
+import { JournalReader } from "#src/client/journal/journal-reader.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { bucketOf } from "#src/core/model/ring/key.ts";
+import { ALL_BUCKETS } from "#src/core/replication/journal/entry.ts";
+import { grammeJson } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { startCluster } from "./api-cluster.ts";
 
@@ -112,12 +117,11 @@ for (const mode of ["overwrite", "linearizable"] as const) {
   });
 }
 
-test("changes: a copy of a large collection ends right if the feed must read it", async (t) => {
+test("changes: a copy of a large collection ends right after it is replaced", async (t) => {
   const cluster = await startCluster({ partitions: 16, request: { recordBytesMax: 2 ** 21 } });
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
   const orders = db.bucket<string>("orders");
-  // In this mode, a write repairs the replicas that have yet to apply the one before it.
   await orders.configure({ mode: "linearizable", ...JOURNAL });
   const names = Array.from({ length: 40 }, (_, at) => `f${at}`);
   const large = "x".repeat(70_000);
@@ -327,4 +331,56 @@ test("consumer: it commits only finished changes, and a standby continues from t
   assert.equal(await orders.removeConsumer("indexer"), false);
   assert.throws(() => orders.changes({ consumer: "a/b" }), { code: "INVALID_ARGUMENT" });
   assert.throws(() => orders.changes({ consumer: "a", cursor: "b" }), /its own cursor/);
+});
+
+test("changes: each feed gets its rows of a transaction, and a backup gets all", async (t) => {
+  const cluster = await startCluster({ partitions: 16 });
+  t.after(() => cluster.close());
+  await using db = await connect(cluster.addresses);
+  const [notes, seats, tickets] = [db.bucket("notes"), db.bucket("seats"), db.bucket("tickets")];
+  await notes.configure({ mode: "linearizable" });
+  for (const each of [seats, tickets]) await each.configure({ mode: "linearizable", ...JOURNAL });
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close());
+  const backup = await JournalReader.open(client, { journal: ALL_BUCKETS, leaseMs: 60_000 });
+  t.after(() => backup.close());
+  let ofTickets: readonly Change<unknown>[] = [];
+  const ofSeats = await changesOf(seats, async () => {
+    ofTickets = await changesOf(tickets, () =>
+      db.transaction(async (tx) => {
+        tx.in(notes).put(["hamlet", 1], "sold");
+        for (const seat of [17, 18]) tx.in(seats).put(["hamlet", seat], "ada");
+        tx.in(tickets).put(["hamlet", "t1"], "paid");
+      }),
+    );
+  });
+  assert.deepEqual(ofSeats.map(lineOf), ["put hamlet,17 ada …", "put hamlet,18 ada"]);
+  assert.deepEqual(ofTickets.map(lineOf), ["put hamlet,t1 paid"]);
+  const positions = [...ofSeats, ...ofTickets].map((each) => each.type === "put" && each.position);
+  assert.deepEqual(
+    positions,
+    [0, 1, 0].map((index) => ({ ...positions[0], index })),
+  );
+  let entry;
+  while (entry === undefined) [entry] = (await backup.next()).entries;
+  const buckets = entry.rows.map(({ key }) => bucketOf(key));
+  assert.deepEqual(buckets.sort(), ["notes", "seats", "seats", "tickets"]);
+});
+
+test("changes: a restore reaches the feed of a linearizable bucket", async (t) => {
+  const root = mkdtempSync(join(tmpdir(), "gramme-changes-"));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  const cluster = await startCluster({ partitions: 16 });
+  t.after(() => cluster.close());
+  await using db = await connect(cluster.addresses);
+  const seats = db.bucket("seats");
+  await seats.configure({ mode: "linearizable", ...JOURNAL });
+  await seats.put("17", "ada");
+  const target = [join(root, "backup"), "--address", cluster.addresses[0]!];
+  await grammeJson(["backup", ...target]);
+  const changes = await changesOf(seats, async () => {
+    await seats.put("17", "bob");
+    await grammeJson(["restore", ...target, "--overwrite"]);
+  });
+  assert.deepEqual(changes.map(lineOf), ["put 17 bob", "put 17 ada"]);
 });

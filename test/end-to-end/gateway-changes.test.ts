@@ -227,3 +227,23 @@ test("consumer: a client commits its cursor over HTTP, and another continues ove
   const again = await send("changes/jobs/consumers/worker", { method: "DELETE", ...as("worker") });
   assert.deepEqual(await again.json(), { existed: false });
 });
+
+test("changes: a linearizable write has the same position over HTTP and gRPC", async (t) => {
+  const settings = { journal: { retentionMs: 600_000 }, mode: "linearizable" };
+  const json = as("root", { "content-type": "application/json" });
+  assert.ok(
+    (await send("buckets/seats", { method: "PUT", body: JSON.stringify(settings), ...json })).ok,
+  );
+  await using stream = new EventStream(await send("changes/seats"));
+  const from = { bucket: "seats", cursor: (await stream.next("ready")).id! };
+  await put("seats/17", "ada");
+  const { position } = (await stream.next("change")).data;
+  const stop = new AbortController();
+  t.after(() => stop.abort());
+  for await (const { changes } of kv.changes(from, { ...as("root"), signal: stop.signal })) {
+    if (changes.length === 0) continue;
+    const { partition, sequence, index } = changes[0]!.position!;
+    assert.deepEqual(position, { partition, sequence: Number(sequence), index });
+    break;
+  }
+});

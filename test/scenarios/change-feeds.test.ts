@@ -1,11 +1,13 @@
-/** A consumer's copy of a large collection ends with the values of the store. */
+/** The journals have what a consumer needs for its copy to end with the values of the store. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
@@ -131,4 +133,34 @@ test("change feeds: a settled put has a stamp in the journals of a quorum", () =
       node,
     );
   }
+});
+
+test("change feeds: an acceptor that has missed commits journals the same rows as its leader", () => {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const config = { hintedHandoff: false, antiEntropyIntervalMs: 600_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets, config });
+  const key = keyIn(mode, "map");
+  const [leader, , behind] = sim.replicas(key);
+  const write = (...steps: readonly MutationStep[]): void => {
+    const value = encodeMutation({ dataType: "hash", steps });
+    sim.client("c").send(clientRequest({ operation: "mutate", key, mode, value }), leader!);
+    sim.runFor(900);
+  };
+  sim.runFor(3_000);
+  const heal = dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === behind);
+  write(PUT, ...puts(0, 1));
+  heal();
+  assert.equal(sim.row(behind!, key), undefined);
+  write(REMOVE);
+  const query = { journal: mode, prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const [ours, theirs] = [leader!, behind!].map((node) => {
+    const read = () =>
+      sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    return { ...decodeEntries(read()!.entries)!.at(-1)!, time: 0 };
+  });
+  assert.deepEqual(theirs, ours);
+  assert.deepEqual(theirs!.rows[0]!.paths, [PATH]);
 });

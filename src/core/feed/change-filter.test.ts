@@ -203,3 +203,14 @@ test("filter: a collection is read for one window after an entry that is out of 
   for (let second = 4; second < 10; second++) filter.advance(second * 1e6);
   assert.deepEqual([reads(10, "4"), reads(10.1, "4")], [[false], []]);
 });
+
+test("filter: a late copy of a commit from before the feed passes only if it is current", () => {
+  const filter = new ChangeFilter(stateAt(50));
+  const [first, second] = [recordOf([A], A), recordOf([A, B], B)];
+  const count = (sequence: number, record: CausalRecord): number => {
+    const [rows, commit] = [[rowOf("k", record)], { partition: 3, sequence }];
+    const entry = { time: 100, stamp: 40, origin: "rows", commit, rows } as const;
+    return filter.filter(entry, new Map([[rows[0]!.key, second]]))!.length;
+  };
+  assert.deepEqual([count(1, first), count(2, second), count(2, second)], [0, 1, 0]);
+});

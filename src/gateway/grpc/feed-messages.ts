@@ -52,8 +52,16 @@ function toMessage(change: Change<Uint8Array>): ChangeMessage {
   assert(change.type !== "counter", "the codec of a gateway accepts every number");
   const [type, cursor] = [TYPES[change.type], change.cursor];
   if (change.type === "gap") return { type, cursor };
-  const { id, key, endsWrite, isSnapshot } = change;
-  const common = { type, cursor, id, ...keyFields(key), endsWrite, isSnapshot };
+  const { id, key, endsWrite, isSnapshot, position } = change;
+  const common = {
+    type,
+    cursor,
+    id,
+    ...keyFields(key),
+    endsWrite,
+    isSnapshot,
+    ...(position && { position: { ...position, sequence: BigInt(position.sequence) } }),
+  };
   if (change.type === "put") {
     const values = [...(change.siblings ?? [change.value])];
     return { ...common, values, expiresAtMs: BigInt(change.expiresAt ?? 0) };

@@ -1,10 +1,13 @@
 /** Injected bugs in the journals and their readers. */
 import { ChangeFilter } from "../../core/feed/change-filter.ts";
+import { CommitSequences } from "../../core/feed/commit-sequences.ts";
+import { DeliveredStates } from "../../core/feed/delivered-states.ts";
 import { JournalMerge } from "../../core/feed/journal-merge.ts";
 import { ClusterClock } from "../../core/replication/journal/cluster-clock.ts";
 import { NO_STAMP } from "../../core/replication/journal/entry.ts";
 import { JournalHandover } from "../../core/replication/journal/handover.ts";
 import { Journals } from "../../core/replication/journal/journals.ts";
+import { withLinearizable } from "../runner/command-run.ts";
 import { withJournal } from "../runner/journal-run.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -31,6 +34,24 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
       checker: "change-feeds",
       apply: () => patchMethod(ChangeFilter.prototype, "isCurrent", () => () => true),
       provoke: onLateWrites,
+    },
+  ],
+  [
+    "feed-repeats-repairs",
+    {
+      description: "a change feed delivers a state again when a replica catches up",
+      checker: "change-feeds",
+      apply: () => patchMethod(DeliveredStates.prototype, "withoutRepeats", () => (all) => all),
+      provoke: onLateWrites,
+    },
+  ],
+  [
+    "cursor-lacks-sequences",
+    {
+      description: "a cursor does not record the last commit of each partition",
+      checker: "change-feeds",
+      apply: () => patchMethod(CommitSequences.prototype, "snapshot", () => () => () => new Map()),
+      provoke: (base) => withIsolation(withLinearizable(targetedRun(base))),
     },
   ],
   [

@@ -126,3 +126,17 @@ test("journal: a restored disk or an unreadable tail turns it off", () => {
   fixture.restart();
   assert.equal(fixture.journal.isOn, false);
 });
+
+test("journal: a hole that ends within a log entry covers all of its groups", () => {
+  const fixture = new Fixture();
+  fixture.append(128);
+  const { journal } = fixture;
+  for (const [sequence, stamp] of [5, 5, 5, 6, 6].entries()) {
+    const [time, commit] = [journal.last + 1, { partition: 0, sequence }];
+    fixture.write([journal.prepare({ time, stamp, origin: "rows", commit, rows: [] }, true)]);
+    journal.commit(time, true);
+  }
+  assert.deepEqual(fixture.read(1_381, 1e9), { times: [1_382, 1_383, 1_384, 1_385], holes: [] });
+  fixture.stored.set(fixture.pages[0]!, DAMAGED);
+  assert.deepEqual(fixture.read(100, 1e9), { times: [1_384, 1_385], holes: [[100, 1_383]] });
+});

@@ -187,7 +187,7 @@ export class Journals implements Subsystem, DeadlineTarget {
     const journals: Journal[] = [];
     const isRepair = stamp === NO_STAMP && origin !== "expiry";
     for (const [journal, selected] of this.#select(rows)) {
-      if (isRepair && this.omitsRepairs(journal.name)) continue;
+      if (isRepair && this.#omitsRepairs(journal.name)) continue;
       all.push(journal.prepare({ time, stamp, origin, commit, rows: selected }, canUseReserve));
       journals.push(journal);
     }
@@ -199,7 +199,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   /** The commits of a linearizable bucket already show every state that a repair could copy. */
-  omitsRepairs(journal: string): boolean {
+  #omitsRepairs(journal: string): boolean {
     return this.#deps.layout().catalogue.get(journal)?.mode === "linearizable";
   }
 
