@@ -376,7 +376,7 @@ test("changes: a restore reaches the feed of a linearizable bucket", async (t) =
   const seats = db.bucket("seats");
   await seats.configure({ mode: "linearizable", ...JOURNAL });
   await seats.put("17", "ada");
-  const target = [join(root, "backup"), "--address", cluster.addresses[0]!];
+  const target = [join(root, "backup"), "--node", cluster.addresses[0]!];
   await grammeJson(["backup", ...target]);
   const changes = await changesOf(seats, async () => {
     await seats.put("17", "bob");

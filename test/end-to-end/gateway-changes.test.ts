@@ -232,7 +232,13 @@ test("changes: a linearizable write has the same position over HTTP and gRPC", a
   const settings = { journal: { retentionMs: 600_000 }, mode: "linearizable" };
   const json = as("root", { "content-type": "application/json" });
   assert.ok(
-    (await send("buckets/seats", { method: "PUT", body: JSON.stringify(settings), ...json })).ok,
+    (
+      await send("buckets/seats/settings", {
+        method: "PATCH",
+        body: JSON.stringify(settings),
+        ...json,
+      })
+    ).ok,
   );
   await using stream = new EventStream(await send("changes/seats"));
   const from = { bucket: "seats", cursor: (await stream.next("ready")).id! };

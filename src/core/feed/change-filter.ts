@@ -131,8 +131,13 @@ export class ChangeFilter {
     this.advance(entry.time);
   }
 
+  /** Whether the commit, or a later one of its partition, has been passed on as a whole. */
+  hasPassed(commit: CommitId): boolean {
+    return this.#commits.has(commit);
+  }
+
   #replayCommit(entry: JournalEntry, commit: CommitId): void {
-    if (!this.precedesStart(entry)) {
+    if (!this.#precedesStart(entry)) {
       if (!this.#commits.has(commit)) this.#commits.add(commit);
       this.#rememberCommit({ ...entry, rows: entry.rows.filter((row) => !this.#isCopy(row)) });
     }
@@ -140,7 +145,7 @@ export class ChangeFilter {
   }
 
   /** A commit from before the feed may be a late copy, whose successors the feed never gets. */
-  precedesStart({ stamp }: JournalEntry): boolean {
+  #precedesStart({ stamp }: JournalEntry): boolean {
     return stamp <= this.#startedAt;
   }
 
@@ -151,11 +156,12 @@ export class ChangeFilter {
   ): readonly FeedRow[] | undefined {
     if (this.#commits.has(commit)) return [];
     let passed: FeedRow[] = [];
-    if (this.precedesStart(entry)) {
+    if (this.#precedesStart(entry)) {
       if (entry.rows.some(({ key }) => !stored.has(key))) return undefined;
       for (const row of entry.rows) this.#onChecked(entry, row, stored.get(row.key)!, passed);
     } else passed = this.#rememberCommit(entry);
-    if (passed.length > 0) this.#commits.add(commit);
+    const isWhole = passed.length === entry.rows.length && passed.every((row) => row.isWhole);
+    if (isWhole || !this.#precedesStart(entry)) this.#commits.add(commit);
     this.advance(entry.time);
     // A leader also commits a row that it has not changed, if the replicas differ in it.
     return passed.filter(({ paths, record }) => paths.length > 0 || record.isTombstone);
@@ -188,7 +194,7 @@ export class ChangeFilter {
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
   keysToCheck(entry: JournalEntry): readonly Key[] {
     if (entry.commit !== undefined) {
-      return this.precedesStart(entry) ? entry.rows.map(({ key }) => key) : [];
+      return this.#precedesStart(entry) ? entry.rows.map(({ key }) => key) : [];
     }
     return entry.rows.flatMap((row) => (this.#actionFor(entry, row) === "check" ? row.key : []));
   }

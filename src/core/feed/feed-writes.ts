@@ -48,8 +48,7 @@ export function* filterWrites(
     if (rows.length === 0) continue;
     const { time, origin } = entry;
     const after = filter.snapshot();
-    const isWhole = rows.length === entry.rows.length && rows.every((row) => row.isWhole);
-    const commit = isWhole || !filter.precedesStart(entry) ? entry.commit : undefined;
+    const commit = entry.commit && filter.hasPassed(entry.commit) ? entry.commit : undefined;
     const isTied = entries[at + 1]?.time === time;
     const position = (isDone: boolean): FeedPosition => {
       return merged.positionAt(isDone && !isTied ? time : time - 1, isDone ? after() : before());

@@ -146,6 +146,7 @@ export class FeedConsumer extends JournalClient {
     super(sim, random, bucket);
     this.record = {
       bucket,
+      isLinearizable: sim.settings.buckets[bucket]?.mode === "linearizable",
       hasClockOffsets: sim.settings.wall.offsetMsMax > 0,
       openedAt: Infinity,
       writes: [],

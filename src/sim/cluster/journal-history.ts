@@ -7,6 +7,7 @@ import type { JournalEntry } from "../../core/replication/journal/entry.ts";
 
 export interface FeedRecord {
   readonly bucket: string;
+  readonly isLinearizable: boolean;
   readonly hasClockOffsets: boolean;
   openedAt: Instant;
   /** The writes that the consumer has applied, including those that a restart has repeated. */
