@@ -372,7 +372,9 @@ test("the guide to indexes", async (t) => {
 
   const first = byStatus.range({ prefix: ["open"], limit: 1 });
   await first.toArray();
-  await byStatus.range({ prefix: ["open"], limit: 1, cursor: first.cursor }).toArray();
+  if (!first.isDone) {
+    await byStatus.range({ prefix: ["open"], limit: 1, cursor: first.cursor }).toArray();
+  }
 
   const users = db.bucket("users", json<{ email: string }>(), { mode: "linearizable" });
   await users.configure({ sharded: false });

@@ -64,3 +64,12 @@ test("mistakes: update returns the stored value, with the defaults of its schema
   const users = db.bucket("users", json(v.object({ logins: v.optional(v.number(), 0) })));
   assert.deepEqual(await users.update("ada", () => ({})), { logins: 0 });
 });
+
+test("mistakes: an error shows the parts of its tuple key", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("loans").put(["né", 1], 7);
+  const loans = db.bucket("loans", json(v.string()));
+  const key = 'loans/["né",1]';
+  await assert.rejects(loans.get(["né", 1]), { code: "CODEC_FAILED", key });
+  await assert.rejects(loans.put(["né", 1], "ada", { ifAbsent: true }), { code: "CONFLICT", key });
+});

@@ -35,6 +35,23 @@ for (const state of ["running", "closed"]) {
   });
 }
 
+test("cli: a command that lacks --bucket or --tuple says why it finds nothing", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  await using db = await open({ dataDir });
+  await db.bucket("loans").put(["dune", 1], "ada");
+  const cases = [
+    [["scan"], /^nothing found in bucket default/],
+    [["export", "-b", "loan", "-"], /nothing found in bucket loan /],
+    [["scan", "-b", "loans"], /^$/],
+    [["get", "-b", "loans", '["dune",1]'], /add --tuple/],
+    [["get", "-b", "loans", "--tuple", '["dune",1]'], /^$/],
+  ] as const;
+  for (const [args, expected] of cases) {
+    const { stderr } = await gramme([...args, "--data-dir", dataDir, "--timeout", "20s"]);
+    assert.match(stderr, expected, args.join(" "));
+  }
+});
+
 test("cli: --data-dir creates no directory, and excludes --node and new members", async (t) => {
   const dataDir = join(temporaryDirectory(t), "data");
   assert.equal((await gramme(["put", "k", "v", "--data-dir", dataDir])).code, 5);

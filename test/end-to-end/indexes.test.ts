@@ -354,7 +354,7 @@ test("indexes: invalid input is rejected with its reason", async () => {
   const other = bucket.index("byN").range({ prefix: [1], limit: 1 });
   await other.toArray();
   const cases: readonly (readonly [object, RegExp])[] = [
-    [{ prefix: 1 }, /prefix must be an array of 1 to 1/],
+    [{ prefix: 1 }, /prefix must be an array of one value/],
     [{ prefix: [] }, /prefix must be an array/],
     [{ prefix: [undefined] }, /value 1 of prefix/],
     [{ prefix: [1], start: [2] }, /must start with the prefix/],

@@ -17,6 +17,7 @@ import type {
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
+import { printStderr } from "../shared/output.ts";
 import { NAMED_LEVELS, type NamedLevel } from "../../core/model/ring/level.ts";
 import { withCondition } from "../../client/request/key-version.ts";
 
@@ -64,8 +65,13 @@ export function keyArgument(command: Command): Command {
     .option("--tuple", `the key is a tuple, written as a JSON array: '["ada",17]'`);
 }
 
+/** Listings print a tuple key as a JSON array, which is easily pasted without `--tuple`. */
 export function parseKey(text: string, { tuple }: Pick<RequestFlags, "tuple">): UserKey {
-  return tuple ? parseTuple(text) : text;
+  if (tuple) return parseTuple(text);
+  if (text.startsWith("[") && text.endsWith("]")) {
+    printStderr("warning: this is read as a plain key; for a tuple key, add --tuple");
+  }
+  return text;
 }
 
 export function modeFlag(command: Command, modes: readonly BucketMode[]): Command {

@@ -27,6 +27,7 @@ import {
   parseLevel,
   type ClusterFlags,
 } from "../shared/flags.ts";
+import { printStderr } from "../shared/output.ts";
 import { bucketFlag, modeFlag, prefixOption } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
@@ -55,23 +56,30 @@ export function defineScan(command: Command): void {
     [`gramme scan -b orders -p '["ada"]'`, "list the tuple keys of one customer"],
   ]);
   command.action(async (flags: ScanFlags) => {
-    const print = flags.keys ? printKeys : printEntries;
-    await withCluster(flags, (client) => print(client, flags));
+    await withCluster(flags, async (client) => {
+      let isEmpty = true;
+      for await (const { key, value } of entriesOf(client, flags)) {
+        isEmpty = false;
+        await write((flags.json ? jsonLineOf : lineOf)(key, value));
+      }
+      if (isEmpty && !flags.json) printNothingFound(flags.bucket);
+    });
   });
 }
 
-async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
-  const { prefix, limit, r, json } = flags;
-  for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
-    await write((json ? jsonLineOf : lineOf)(key));
-  }
+async function* entriesOf(
+  client: RemoteClient,
+  flags: ScanFlags,
+): AsyncGenerator<{ readonly key: UserKey; readonly value?: Uint8Array }> {
+  const { prefix, limit, r, timeout: timeoutMs } = flags;
+  const bucket = bucketOf(client, flags);
+  if (flags.keys) for await (const key of bucket.keys({ prefix, limit, r })) yield { key };
+  else yield* bucket.scan({ prefix, limit, r, timeoutMs });
 }
 
-async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
-  const { prefix, limit, r, json, timeout: timeoutMs } = flags;
-  for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
-    await write((json ? jsonLineOf : lineOf)(entry.key, entry.value));
-  }
+/** A missing or mistyped `--bucket` would otherwise look like an empty store. */
+export function printNothingFound(bucket: string): void {
+  printStderr(`nothing found in bucket ${bucket} (for other buckets, see gramme bucket list)`);
 }
 
 /** It does not use a store, which would allow only the mode `overwrite` for the default bucket. */

@@ -40,7 +40,7 @@ function findStore(path: string): string {
   } catch (error) {
     throw DirectoryError.of(path, "read it", error);
   }
-  const hint = "pass the dataDir of your program, or an empty directory for a new store";
+  const hint = "pass the dataDir of your program, or create an empty directory for a new store";
   throw new DirectoryError(path, "it holds no store", hint);
 }
 

@@ -29,7 +29,7 @@ import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored
 import type { Key } from "../../core/model/ring/key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
 import { bucketFlag, modeFlag, modeOf, prefixOption } from "../kv/request-flags.ts";
-import { bucketOf, write } from "../kv/scan.ts";
+import { bucketOf, printNothingFound, write } from "../kv/scan.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, type ClusterFlags, clusterFlags } from "../shared/flags.ts";
@@ -141,6 +141,7 @@ async function exportFile(
     parts.push(`could not fully represent ${rejects.count} (${rejects.location})`);
   }
   (isRegular ? print : printStderr)(parts.join(", "));
+  if (exported + rejects.count === 0) printNothingFound(flags.bucket);
 }
 
 async function plan(client: RemoteClient, flags: ExportFlags, csv: boolean): Promise<ExportPlan> {

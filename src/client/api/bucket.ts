@@ -1087,7 +1087,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /**
-   * Returns the key as it appears in errors and events: "bucket/key", with one character (0 to 255)
+   * Returns the key as it appears in events: "bucket/key", with one character (0 to 255)
    * per byte of the key.
    */
   fullKey(key: K): string {

@@ -8,7 +8,8 @@ import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { Tuple } from "../../core/model/ring/tuple.ts";
+import { bucketOf, kindOf } from "../../core/model/ring/key.ts";
+import { formatUserKey, isValidKey, type Tuple } from "../../core/model/ring/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 import { decodeAtomicBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
 import { brand } from "./brand.ts";
@@ -114,7 +115,10 @@ export class GrammeError extends Error {
   declare readonly throttleReason?: ThrottleReason;
   /** For `CONFLICT`, the key's current version. */
   declare readonly version?: string;
-  /** The affected key as "bucket/key", with one character (0 to 255) per byte of the key. */
+  /**
+   * The affected key, such as `users/ada` or `orders/["ada",17]`. A plain key has one character
+   * (0 to 255) per byte.
+   */
   declare readonly key?: string;
   /**
    * For `CODEC_FAILED`, the issues that a schema has found. They may quote the value, so a printed
@@ -149,7 +153,7 @@ export class GrammeError extends Error {
     if (got !== undefined) this.got = got;
     if (retryAfterMs !== undefined) this.retryAfterMs = retryAfterMs;
     if (throttleReason !== undefined) this.throttleReason = throttleReason;
-    if (key !== undefined) this.key = key;
+    if (key !== undefined) this.key = readableKey(key);
     if (version !== undefined) this.version = version;
     for (const name of ["issues", "duplicates"] as const) {
       if (details[name]) Object.defineProperty(this, name, { value: details[name] });
@@ -163,6 +167,11 @@ export class GrammeError extends Error {
   ): error is GrammeError & { readonly code: Code } {
     return error instanceof GrammeError && (code === undefined || error.code === code);
   }
+}
+
+function readableKey(key: string): string {
+  if (kindOf(key) === "plain" || !isValidKey(key)) return key;
+  return `${bucketOf(key)}/${formatUserKey(key)}`;
 }
 
 /** An invalid argument or request has no general remedy. Its problem states what is expected. */

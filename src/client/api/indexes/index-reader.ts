@@ -253,7 +253,8 @@ function definitionOf<V>(
 function entryOf(option: string, values: unknown, paths: readonly string[]): string {
   if (!Array.isArray(values) || values.length === 0 || values.length > paths.length) {
     const hint = `Pass an array with a value for each of the first paths: ${paths.join(", ")}`;
-    throw invalid(`${option} must be an array of 1 to ${paths.length} values`, hint);
+    const count = paths.length === 1 ? "one value" : `1 to ${paths.length} values`;
+    throw invalid(`${option} must be an array of ${count}`, hint);
   }
   return encodeEntry(
     Array.from(values, (value: unknown, at) => {
