@@ -94,7 +94,39 @@ for (const mode of ["linearizable", "overwrite"] as const) {
     await it.run();
     assert.deepEqual([await it.copies(), it.failures], [[1, 1, 2, 3, 3, 4], []]);
   });
+
+  test(`consume: a key that is deleted again counts once, in mode ${mode}`, async () => {
+    const it = await Fixture.create(mode);
+    await it.source.put("a", 1);
+    await it.source.delete("a");
+    await it.source.delete("a");
+    await it.source.transaction((tx) => tx.delete("a"));
+    await it.run(({ value = 0 }, tx) => tx.in(it.target).put(randomUUID(), value));
+    assert.deepEqual(await it.copies(), [0, 1]);
+  });
 }
+
+test("consume: a write that replaces a set with a map has two changes", async () => {
+  const it = await Fixture.create("overwrite");
+  await it.source.memberSet("a").add("member");
+  await it.source.transaction((tx) => {
+    tx.delete("a");
+    tx.fieldMap("a").set("field", 1);
+  });
+  await it.run((change, tx) => {
+    if (change.type === "collection") tx.in(it.target).put(randomUUID(), change.members.length);
+  });
+  assert.deepEqual(await it.copies(), [0, 1, 1]);
+});
+
+test("consume: an expiry that a read has found does not arrive as a delete", async () => {
+  const it = await Fixture.create();
+  await it.source.put("a", 1, { ttlMs: 20 });
+  await eventually("the expiry", async () => assert.equal(await it.source.get("a"), undefined));
+  const types: string[] = [];
+  await it.run(({ type }) => types.push(type));
+  assert.deepEqual(types, ["put", "expire"]);
+});
 
 test("consume: an owner that has been replaced commits nothing", async () => {
   const cases = ["same partition", "other partition", "dead letter"].map(async (kind) => {

@@ -34,7 +34,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly endsWrite: boolean;
   /** True for the contents with which a feed with `snapshot` begins. */
   readonly isSnapshot: boolean;
-  /** Set for a write of a linearizable bucket, but not for a snapshot, an expiry or a restore. */
+  /** Set in a linearizable bucket, except for a snapshot, a restore or most expiries. */
   readonly position?: ChangePosition | undefined;
 }
 
@@ -163,7 +163,7 @@ export function toChange<V>(
   } as const;
   rules.encodings?.set(common, change);
   if (change.kind === "removal") {
-    return isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
+    return isExpiry || change.isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
   }
   if (change.kind === "collection") {
     return Object.assign(common as ChangeOfKey, collectionFields(change, rules.codec));

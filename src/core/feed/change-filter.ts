@@ -43,7 +43,7 @@ import { CommitSequences } from "./commit-sequences.ts";
 import type { FilterState } from "./cursor.ts";
 
 /** The new state of a row, or of some of its paths. */
-export interface FeedRow {
+export interface FeedRow extends Pick<JournalRow, "isExpiry"> {
   readonly key: Key;
   readonly id: RecordDigest;
   readonly record: CausalRecord;
@@ -421,7 +421,7 @@ export class ChangeFilter {
 
 function decodeWrite(
   time: number,
-  { key, writeId, record: view, paths }: JournalRow,
+  { key, writeId, record: view, paths, isExpiry = false }: JournalRow,
   isFresh: boolean,
 ): SeenWrite | undefined {
   // The window counts only this record, and not the journal page that it arrived in.
@@ -434,6 +434,7 @@ function decodeWrite(
     id,
     record,
     paths,
+    isExpiry,
     isWhole: true,
     needsRead: false,
     time,

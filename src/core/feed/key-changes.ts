@@ -27,7 +27,7 @@ export interface ValueChange extends OfKey {
   readonly expiresMs: number;
 }
 
-export interface KeyRemoval extends OfKey {
+export interface KeyRemoval extends OfKey, Pick<FeedRow, "isExpiry"> {
   readonly kind: "removal";
 }
 
@@ -64,12 +64,13 @@ export function keyChangesOf(rows: readonly FeedRow[]): readonly KeyChange[] {
   return changes;
 }
 
-function valueChangeOf({ key, id, record, paths }: FeedRow): ValueChange | KeyRemoval | undefined {
+function valueChangeOf(row: FeedRow): ValueChange | KeyRemoval | undefined {
+  const { key, id, record, paths, isExpiry } = row;
   const siblings = siblingsOf(record, NO_EXPIRY_CHECK);
   if (siblings.length === 0) {
     // A member that lacked the value has no path for its delete.
     const isRemoved = paths.includes("") || (paths.length === 0 && record.isTombstone);
-    return isRemoved ? { kind: "removal", key, id } : undefined;
+    return isRemoved ? { kind: "removal", key, id, ...(isExpiry && { isExpiry }) } : undefined;
   }
   if (paths.length > 0 && !paths.some((path) => path === "" || isExpiryPath(path))) {
     return undefined;

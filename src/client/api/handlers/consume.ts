@@ -161,7 +161,9 @@ class Owner<V> {
     const encoded = this.#source.rules.encodings.get(change)!;
     const { key } = encoded;
     const { position } = change;
-    const id = idOf(key, change.type, change.id, position);
+    // One write can end a collection and start one of another type.
+    const kind = encoded.kind === "collection" ? encoded.dataType : encoded.kind;
+    const id = idOf(key, kind, change.id, position);
     if (position !== undefined) {
       const inSnapshot = await this.#markers.find(this.#inSnapshot(encoded));
       if (position.sequence <= (inSnapshot?.readAt ?? -1)) return;

@@ -316,6 +316,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     rows: readonly LogRow[],
     changes: readonly RowChange[],
     bytesMax: number,
+    isExpiry: boolean,
   ): readonly LogRow[] {
     const { env, admitted, keys } = this;
     let bytes = 0;
@@ -325,7 +326,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       const isChunk = kindOf(key) === "chunk";
       const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
       if (before === DAMAGED) return row;
-      const result = encodeResult(before.record, changes[at]!.delta, row.delta);
+      const result = encodeResult(before.record, changes[at]!.delta, row.delta, isExpiry);
       return (bytes += result.length) > bytesMax ? row : { ...row, result };
     });
   }
@@ -356,7 +357,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const reply = outcome && encodeReply(request, outcome, bytesLeft);
     const proposal: LogProposal = {
       changes,
-      rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0)),
+      rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0), !commit),
       reply,
       onlyDeletes,
       isDependent: this.keys.hasPending,

@@ -37,6 +37,8 @@ export interface JournalRow {
   readonly writeId: RecordDigest | undefined;
   /** The paths whose dots have changed. That of a plain value is empty. */
   readonly paths: readonly string[];
+  /** Set if a commit has removed the row because a request found it expired. */
+  readonly isExpiry?: boolean;
 }
 
 /** Identifies a group of a commit log. */
@@ -70,6 +72,7 @@ export interface EntryHead {
 export const VALUE_PATH: readonly string[] = [""];
 const LENGTH_BYTES = 4;
 const FLAGS = { origin: 3, hasCommit: 4, isContinuation: 8 };
+const ROW_FLAGS = { hasWriteId: 1, isExpiry: 2 };
 
 export function writeEntry(
   writer: ByteWriter,
@@ -90,9 +93,9 @@ export function writeEntry(
     writer.varint(commit.sequence);
   }
   writer.varint(rows.length);
-  for (const { key, record, writeId, paths } of rows) {
+  for (const { key, record, writeId, paths, isExpiry } of rows) {
     writer.binary(key);
-    writer.u8(writeId === undefined ? 0 : 1);
+    writer.u8((writeId ? ROW_FLAGS.hasWriteId : 0) | (isExpiry ? ROW_FLAGS.isExpiry : 0));
     if (writeId !== undefined) {
       writer.u32(writeId.high);
       writer.u32(writeId.low);
@@ -140,9 +143,12 @@ export function decodeEntries(bytes: Uint8Array): JournalEntry[] | undefined {
 
 function readRow(reader: ByteReader): JournalRow {
   const key = reader.binary() as Key;
-  const writeId = reader.u8() === 0 ? undefined : { high: reader.u32(), low: reader.u32() };
+  const flags = reader.u8();
+  const writeId =
+    (flags & ROW_FLAGS.hasWriteId) === 0 ? undefined : { high: reader.u32(), low: reader.u32() };
   const count = reader.varint();
   const paths: string[] = [];
   while (paths.length < count && !reader.failed) paths.push(reader.binary());
-  return { key, record: reader.blob(), writeId, paths };
+  const row = { key, record: reader.blob(), writeId, paths };
+  return (flags & ROW_FLAGS.isExpiry) === 0 ? row : { ...row, isExpiry: true };
 }

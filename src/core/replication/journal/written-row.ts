@@ -61,18 +61,19 @@ export function rowsAfter(key: Key, before: RowRead, delta: Uint8Array): readonl
 /**
  * Encodes the result of a delta, from which every acceptor of a commit log builds the same row.
  *
- *     │ count │ changed paths … │ the record after the write, unless that is the delta │
+ *     │ 2 × count + isExpiry │ changed paths … │ the record after the write, if not the delta │
  */
 export function encodeResult(
   before: CausalRecord,
   delta: CausalRecord,
   encodedDelta: Uint8Array,
+  isExpiry: boolean,
 ): Uint8Array {
   const after = before.join(delta);
   const paths = changedPaths(before, after);
   const record = after === delta ? encodedDelta : encodeRecord(after);
   const writer = new ByteWriter(16);
-  writer.varint(paths.length);
+  writer.varint(2 * paths.length + Number(isExpiry));
   for (const path of paths) writer.binary(path);
   if (record !== encodedDelta && !bytesEqual(record, encodedDelta)) writer.raw(record);
   return writer.view();
@@ -81,12 +82,13 @@ export function encodeResult(
 /** Returns undefined if the row has no result, or a malformed one. */
 export function rowOfResult({ key, delta, result }: LogRow): JournalRow | undefined {
   const reader = new ByteReader(result);
-  const count = reader.varint();
+  const head = reader.varint();
+  const [count, isExpiry] = [Math.floor(head / 2), head % 2 === 1];
   const paths: string[] = [];
   while (paths.length < count && !reader.failed) paths.push(reader.binary());
   if (reader.failed) return undefined;
-  if (reader.finished) return { key, record: delta, writeId: undefined, paths };
-  return { key, record: reader.raw(reader.remaining), writeId: digestOf(delta), paths };
+  if (reader.finished) return { key, record: delta, writeId: undefined, paths, isExpiry };
+  return { key, record: reader.raw(reader.remaining), writeId: digestOf(delta), paths, isExpiry };
 }
 
 /** Returns the paths at which the records have other dots. */
@@ -114,6 +116,6 @@ function compareOrEnd(left: Dot | undefined, right: Dot | undefined): number {
   return right === undefined ? -1 : compareDots(left, right);
 }
 
-function recordIn(row: RowRead): CausalRecord {
+export function recordIn(row: RowRead): CausalRecord {
   return (typeof row === "object" ? decodeRow(row)?.record : undefined) ?? EMPTY_RECORD;
 }
