@@ -106,6 +106,15 @@ for (const mode of ["linearizable", "overwrite"] as const) {
   });
 }
 
+test("consume: a linearizable source must declare its mode", async () => {
+  const source = db.bucket(randomUUID(), json(), LINEARIZABLE);
+  await source.configure(JOURNAL);
+  await source.put("a", 1);
+  const options = { snapshot: true, untilCaughtUp: true };
+  const consuming = source.consume("worker", (_, tx) => tx.delete("a"), options);
+  await assert.rejects(consuming, /not declared linearizable/);
+});
+
 test("consume: a write that replaces a set with a map has two changes", async () => {
   const it = await Fixture.create("overwrite");
   await it.source.memberSet("a").add("member");
@@ -285,10 +294,10 @@ test("consume: a gap becomes a dead letter, unless onError stops the consumer", 
 test("consume: invalid options and writes that could repeat are refused", async () => {
   const it = await Fixture.create("overwrite", true);
   await it.source.put("a", 1);
-  await assert.rejects(it.run(), /snapshot of bucket .* not linearizable/);
+  await assert.rejects(it.run(), /snapshot of bucket .* not declared linearizable/);
   await assert.rejects(
     it.run((_, tx) => tx.put("b", 1)),
-    /writes bucket .* not linearizable/,
+    /writes bucket .* not declared linearizable/,
   );
   for (const name of ["retries", "backoffMs", "onError", "untilCaughtUp", "cursor"]) {
     await assert.rejects(it.run(it.copy, { [name]: -1 }), { code: "INVALID_ARGUMENT" });

@@ -289,6 +289,11 @@ class Owner<V> {
       if (attempt.bucket.mode !== "linearizable") {
         throw needsLinearizable("a handler writes", bucketOf(written));
       }
+      const declared = this.#source.layout().catalogue.get(bucket.name)?.mode;
+      if (bucket.mode === "linearizable" && declared === undefined) {
+        // Its journal also has repairs, which repeat a change without its position.
+        throw needsLinearizable("a handler that writes consumes", bucket.name);
+      }
       if (change.isSnapshot) {
         if (bucket.mode !== "linearizable") {
           throw needsLinearizable("a handler that writes has a snapshot of", bucket.name);
@@ -353,7 +358,8 @@ function isCausedByChange(error: unknown): boolean {
 }
 
 function needsLinearizable(use: string, bucket: string): GrammeError {
-  const problem = `${use} bucket ${bucket}, which is not linearizable, so a write could repeat`;
+  const problem =
+    `${use} bucket ${bucket}, which is not declared linearizable, so a ` + "write could repeat";
   const hint = 'Configure it with { mode: "linearizable" }, or accept repeats with tx.outside';
   return new UnsupportedHandler("INVALID_ARGUMENT", problem, { hint });
 }
