@@ -1192,7 +1192,7 @@ export type Change = Message<"gramme.v1.Change"> & {
   removed: Uint8Array[];
 
   /**
-   * Set for a write of a linearizable bucket, but not for a snapshot, an expiry or a restore.
+   * Set in a linearizable bucket, except for a snapshot, a restore or most expiries.
    *
    * @generated from field: gramme.v1.ChangePosition position = 13;
    */
