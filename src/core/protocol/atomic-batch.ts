@@ -121,7 +121,8 @@ export function writtenItemsOf(batch: AtomicBatch | undefined): readonly AtomicI
 export function needsLinearizable(bucket: string): string {
   return (
     "a transaction can use several buckets, or an index, only if they are linearizable: declare " +
-    `bucket ${bucket} with configure({ mode: "linearizable" })`
+    `bucket ${bucket} with configure({ mode: "linearizable" }), and add sharded: false and the ` +
+    "group if the other buckets have one"
   );
 }
 
