@@ -212,6 +212,17 @@ test("a new open has the settings that changed after its process lost the holder
   assert.equal(db.bucket("seats").settings().mode, "linearizable");
 });
 
+test("an idle store finds an index that was added after it lost the holder", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({ dataDir });
+  await using idle = await openCopy({ dataDir });
+  await first.close();
+  await using next = await open({ dataDir });
+  await next.bucket("users").configureIndexes({ byAge: { paths: ["age"] } });
+  await next.bucket("users").put("ada", { age: 36 });
+  assert.equal(await idle.bucket("users").index("byAge").count(), 1);
+});
+
 test("a program can delete its directory without closing the store", async (t) => {
   const dataDir = join(temporaryDirectory(t), "data");
   const holder = await hold(t, { dataDir });

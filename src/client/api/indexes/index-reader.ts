@@ -27,7 +27,7 @@ import { aborted } from "../../request/call.ts";
 import { sleep } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
-import { refuseInCallback } from "../../request/running-callback.ts";
+import { outsideCallback, refuseInCallback } from "../../request/running-callback.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { RowBackend } from "../../scan/row-backend.ts";
 import type {
@@ -79,6 +79,7 @@ export async function* readMatches<V>(
   if (limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 1)) {
     throw invalidOption("limit", "an integer above 0", limit);
   }
+  await reconnectIfUnknown(source, name, getOptions);
   const selection = selectionOf(source, name, options);
   if (cursor === END) return;
   let after = cursor === START ? undefined : parseCursor(cursor, selection);
@@ -131,6 +132,7 @@ export async function countMatches<V>(
 }
 
 export async function readStatus<V>(source: IndexSource<V>, name: string): Promise<IndexStatus> {
+  await reconnectIfUnknown(source, name, {});
   const index = definitionOf(source, name);
   const selection = { ...selectionOf(source, name, {}), to: "" };
   const page = new IndexPage(source.rows().layout(), selection, undefined, 1);
@@ -233,6 +235,16 @@ function boundsOf({ prefix, start, end }: IndexSelector, paths: readonly string[
   const [from, to] = [lower === undefined || lower === common ? lowest : lower, upper ?? highest];
   if (from <= to) return { from, to };
   throw invalid("start must not be above end", "Swap them. For descending order, set reverse");
+}
+
+/** A client without a connection misses new indexes. Any request brings it the current layout. */
+async function reconnectIfUnknown<V>(
+  { bucket, rows, read }: IndexSource<V>,
+  name: string,
+  options: GetOptions,
+): Promise<void> {
+  if (rows().layout().catalogue.get(bucket)?.indexes?.[name] !== undefined) return;
+  await outsideCallback(() => read(toFullKey(bucket, "any"), options)).catch(() => undefined);
 }
 
 function definitionOf<V>(
