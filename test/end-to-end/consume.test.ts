@@ -1,5 +1,6 @@
 /** Tests the handlers of named consumers: their retries, dead letters and markers. */
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -361,4 +362,31 @@ test("consume: a running handler gets a replay, and closing the store ends it", 
   await own.close();
   await consuming;
   assert.equal(runs, 2);
+});
+
+test("consume: a change that keeps ending the process becomes a dead letter", async (t) => {
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-consume-"));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  await using store = await open({ dataDir });
+  const [jobs, done] = [store.bucket<string>("jobs"), store.bucket<string>("done")];
+  for (const bucket of [jobs, done]) await bucket.configure({ ...LINEARIZABLE, ...JOURNAL });
+  await jobs.consume("worker", () => {}, { untilCaughtUp: true });
+  for (const job of ["first", "fatal", "last"]) await jobs.put("job", job);
+  const program = `
+    const db = await (await import("gramme")).open({ dataDir: process.argv[1] });
+    await db.bucket("jobs").consume("worker", ({ value }, tx) => {
+      if (value === "fatal") process.exit(9);
+      tx.in(db.bucket("done")).valueList("all").push(value);
+    }, { untilCaughtUp: true, retries: 0, onError() {} });`;
+  for (const code of [9, 9, 0]) {
+    const args = ["--input-type=module", "--eval", program, dataDir];
+    const worker = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "inherit"] });
+    assert.deepEqual(await once(worker, "exit"), [code, null]);
+    // This saves the wait for the expiry of the lease.
+    await store.bucket("_consumers", json(), LINEARIZABLE).clear({ prefix: "jobs/worker/held/" });
+  }
+  assert.deepEqual(await done.valueList("all").values(), ["first", "last"]);
+  const errors = [];
+  for await (const { error } of jobs.deadLetters("worker")) errors.push(error);
+  assert.deepEqual(errors, ["the process has ended again and again while it handled this change"]);
 });

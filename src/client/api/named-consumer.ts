@@ -26,6 +26,8 @@ export interface ConsumerState {
   readonly lease: string;
   /** Tells the markers and dead letters from those of a removed consumer with the same name. */
   readonly generation: string;
+  /** True until the latest lease is released, even if it has expired. */
+  readonly isHeld?: boolean;
 }
 
 export interface ConsumerDeps {
@@ -110,7 +112,9 @@ export class NamedConsumer {
           const sentAt = this.clock.now();
           const taken = await this.write(stored, { lease: id }, true);
           if (taken !== undefined) {
-            return (this.lease = new Lease(this, taken, { sentAt, signal, commitsItself }));
+            const followsCrash = stored.state.isHeld === true;
+            const options = { sentAt, signal, commitsItself, followsCrash };
+            return (this.lease = new Lease(this, taken, options));
           }
         }
       } catch (error) {
@@ -173,7 +177,7 @@ export class NamedConsumer {
     change: Partial<ConsumerState>,
     isHeld?: boolean,
   ): Promise<Stored | undefined> {
-    const state = { ...before.state, ...change };
+    const state = { ...before.state, ...change, ...(isHeld !== undefined && { isHeld }) };
     const items: AtomicBatchItem<unknown, string>[] = [
       { type: "put", key: this.#key, value: state },
     ];
@@ -206,6 +210,8 @@ export class NamedConsumer {
 
 interface LeaseOptions {
   readonly sentAt: number;
+  /** Whether the previous lease has expired without a release. */
+  readonly followsCrash: boolean;
   /** Ends the renewals. */
   readonly signal: AbortSignal;
   /** If false, the cursor changes only by `NamedConsumer.commit`. */
@@ -247,6 +253,10 @@ export class Lease {
   /** The committed cursor. */
   get cursor(): string {
     return this.#stored.state.cursor;
+  }
+
+  get followsCrash(): boolean {
+    return this.#options.followsCrash;
   }
 
   get isValid(): boolean {

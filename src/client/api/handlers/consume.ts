@@ -61,6 +61,8 @@ const DEFAULTS = { retries: 5, backoffMs: 500 };
 const BACKOFF_MS_MAX = 3_600_000;
 const DOUBLINGS_MAX = 6;
 const OUTAGE_PAUSE_MS = 1_000;
+/** The change that has caused a crash is about a second of work after the committed cursor. */
+const CRASH_COUNTING_MS = 30_000;
 const REPLAY_POLL_MS = 1_000;
 /** A journal drops its entries some time after its retention. */
 const RETENTION_MARGIN_MS = 3_600_000;
@@ -105,6 +107,8 @@ class StoppedByCallback extends Error {}
 
 class LeaseEnded extends Error {}
 
+class RepeatedCrash extends Error {}
+
 /** Runs the handler under one lease. */
 class Owner<V> {
   readonly lease: Lease;
@@ -112,6 +116,9 @@ class Owner<V> {
   readonly #options: ConsumeOptions;
   readonly #markers: Markers;
   readonly #letters: ConsumerRecords<StoredLetter>;
+  #firstRunAt: number | undefined = undefined;
+  /** A run that an outage has left counted must not count twice. */
+  #countedRun: string | undefined = undefined;
   #pollAt = Number.NEGATIVE_INFINITY;
 
   constructor(source: HandlerSource<V>, options: ConsumeOptions, lease: Lease) {
@@ -255,7 +262,7 @@ class Owner<V> {
     while ((await this.#markers.find(marked)) === undefined) {
       await this.#confirmLease();
       try {
-        await this.#run(change, marked);
+        await this.#countingCrashes(id, change, () => this.#run(change, marked));
         break;
       } catch (error) {
         if (!isCausedByChange(error)) throw error;
@@ -264,13 +271,40 @@ class Owner<V> {
         // The cluster keeps the count, because a process may end before its last retry.
         const counter = this.#source.records().counter(`${this.lease.prefix}attempts/${id}`);
         const attempts = await counter.add(1, { ttlMs: this.#ttlMs });
-        const isLast = attempts > retries || GrammeError.is(error, "CODEC_FAILED");
+        const isLast =
+          attempts > retries ||
+          error instanceof RepeatedCrash ||
+          GrammeError.is(error, "CODEC_FAILED");
         await this.#report({ type: isLast ? "dead-letter" : "retry", error, key: change.key });
         if (isLast) return failureOf(error, attempts);
         await this.lease.pause(backoffMs * 2 ** Math.min(attempts - 1, DOUBLINGS_MAX));
       }
     }
     return undefined;
+  }
+
+  /** After a crash, a run counts as another one until it has ended. That costs two writes. */
+  async #countingCrashes(
+    id: string,
+    change: HandledChange<V>,
+    run: () => Promise<void>,
+  ): Promise<void> {
+    const now = this.#source.consumer.clock.now();
+    const isEarly = now < (this.#firstRunAt ??= now) + CRASH_COUNTING_MS;
+    if (!this.lease.followsCrash || !(isEarly || change.isSnapshot)) return run();
+    const [records, key] = [this.#source.records(), `${this.lease.prefix}crashes/${id}`];
+    const amount = this.#countedRun === key ? 0 : 1;
+    this.#countedRun = key;
+    const crashes = (await records.counter(key).add(amount, { ttlMs: this.#ttlMs })) - 1;
+    if (crashes > (this.#options.retries ?? DEFAULTS.retries)) {
+      throw new RepeatedCrash("the process has ended again and again while it handled this change");
+    }
+    try {
+      await run();
+    } finally {
+      await records.delete(key);
+      this.#countedRun = undefined;
+    }
   }
 
   #run(change: HandledChange<V>, marked: MarkedChange): Promise<void> {
