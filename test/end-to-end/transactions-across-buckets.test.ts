@@ -15,10 +15,10 @@ after(async () => {
 
 interface Ticket {
   user: string;
-  seat: number;
+  place: number;
 }
 
-const ADA: Ticket = { user: "ada", seat: 1 };
+const ADA: Ticket = { user: "ada", place: 1 };
 
 async function declared(name: string, settings: BucketSettings = {}) {
   const bucket = db.bucket(name, json<Ticket>());
@@ -32,13 +32,13 @@ async function winners(run: (store: Store, id: number) => Promise<boolean>): Pro
   return (await Promise.all(calls)).filter(Boolean).length;
 }
 
-test("several buckets: ten buyers of one seat get one ticket", async () => {
-  const [, sold] = [await declared("seats"), await declared("tickets")];
+test("several buckets: ten buyers of one place get one ticket", async () => {
+  const [, sold] = [await declared("places"), await declared("tickets")];
   const count = await winners((store, id) => {
-    const [seats, tickets] = [store.bucket("seats"), store.bucket("tickets")];
+    const [places, tickets] = [store.bucket("places"), store.bucket("tickets")];
     return store.transaction(async (tx) => {
-      if (await tx.in(seats).has(["show", 17])) return false;
-      tx.in(seats).put(["show", 17], ADA);
+      if (await tx.in(places).has(["show", 17])) return false;
+      tx.in(places).put(["show", 17], ADA);
       tx.in(tickets).put(["show", id], ADA);
       return true;
     });
@@ -66,13 +66,13 @@ for (const sharded of [true, false]) {
 
 test("an index in a transaction: with a limit, only the part that was read conflicts", async () => {
   const tickets = await declared("first", { sharded: false });
-  const { bySeat } = await tickets.configureIndexes({ bySeat: { paths: ["seat"] } });
-  for (const seat of [10, 20, 30, 40]) await tickets.put(`t${seat}`, { ...ADA, seat });
-  const runsWith = async (seat: number, reverse: boolean): Promise<number> => {
+  const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
+  for (const place of [10, 20, 30, 40]) await tickets.put(`t${place}`, { ...ADA, place });
+  const runsWith = async (place: number, reverse: boolean): Promise<number> => {
     let runs = 0;
     await db.transaction(async (tx) => {
-      await tx.in(bySeat).range({ limit: 2, reverse }).toArray();
-      if (++runs === 1) await tx.outside(() => tickets.put("new", { ...ADA, seat }));
+      await tx.in(byPlace).range({ limit: 2, reverse }).toArray();
+      if (++runs === 1) await tx.outside(() => tickets.put("new", { ...ADA, place }));
     });
     await tickets.delete("new");
     return runs;
@@ -84,12 +84,12 @@ test("an index in a transaction: with a limit, only the part that was read confl
 test("a group: concurrent index queries and writes act as they would one at a time on a Map", async () => {
   const group = { sharded: false, group: "model" };
   const [tickets, log] = [await declared("model", group), await declared("model-log", group)];
-  const { bySeat } = await tickets.configureIndexes({ bySeat: { paths: ["seat"] } });
+  const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
   const random = new Random(1);
   const drawStep = () => ({
     kind: random.pick(["put", "put", "delete", "query", "query"]),
     key: `k${random.integer(8)}`,
-    seat: random.integer(6),
+    place: random.integer(6),
     page: { reverse: random.chance(0.5), limit: random.between(1, 4) },
   });
   const programs = Array.from({ length: 100 }, () => Array.from({ length: 4 }, drawStep));
@@ -99,15 +99,15 @@ test("a group: concurrent index queries and writes act as they would one at a ti
       results[id] = await tickets.transaction(async (tx) => {
         tx.in(log)
           .valueList("order")
-          .push({ ...ADA, seat: id });
+          .push({ ...ADA, place: id });
         const seen: string[][] = [];
-        for (const { kind, key, seat, page } of programs[id]!) {
-          if (kind === "put") tx.put(key, { user: `${key} ${id}`, seat });
+        for (const { kind, key, place, page } of programs[id]!) {
+          if (kind === "put") tx.put(key, { user: `${key} ${id}`, place });
           if (kind === "delete") tx.delete(key);
           if (kind !== "query") continue;
           const matches = await tx
-            .in(bySeat)
-            .range({ start: [seat], ...page })
+            .in(byPlace)
+            .range({ start: [place], ...page })
             .toArray();
           seen.push(matches.map(({ value }) => value.user));
         }
@@ -119,13 +119,13 @@ test("a group: concurrent index queries and writes act as they would one at a ti
   const map = new Map<string, Ticket>();
   const order = await log.valueList("order").values();
   assert.equal(order.length, programs.length);
-  for (const { seat: id } of order) {
-    const seen = programs[id]!.flatMap(({ kind, key, seat, page }) => {
-      if (kind === "put") map.set(key, { user: `${key} ${id}`, seat });
+  for (const { place: id } of order) {
+    const seen = programs[id]!.flatMap(({ kind, key, place, page }) => {
+      if (kind === "put") map.set(key, { user: `${key} ${id}`, place });
       if (kind === "delete") map.delete(key);
       const users = [...map.values()]
-        .filter((each) => each.seat >= seat)
-        .sort((one, other) => one.seat - other.seat || one.user.localeCompare(other.user))
+        .filter((each) => each.place >= place)
+        .sort((one, other) => one.place - other.place || one.user.localeCompare(other.user))
         .map(({ user }) => user);
       return kind === "query"
         ? [(page.reverse ? users.reverse() : users).slice(0, page.limit)]
@@ -139,12 +139,12 @@ test("a group: each bucket keeps its unique index, size limit, TTL and feed", as
   const group = { sharded: false, group: "rules" };
   const first = await declared("rules-first", { ...group, maxKeys: 3 });
   const second = await declared("rules-second", { ...group, maxKeys: 2, ttlMs: 600_000 });
-  await second.configureIndexes({ bySeat: { paths: ["seat"], unique: true } });
+  await second.configureIndexes({ byPlace: { paths: ["place"], unique: true } });
   using feed = await second.watch();
-  const write = (key: string, seat: number) =>
+  const write = (key: string, place: number) =>
     first.transaction((tx) => {
       tx.put(`first ${key}`, ADA);
-      tx.in(second).put(key, { ...ADA, seat });
+      tx.in(second).put(key, { ...ADA, place });
     });
   await write("a", 1);
   await assert.rejects(write("b", 1), { code: "UNIQUE_VIOLATION" });

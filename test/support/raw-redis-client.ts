@@ -19,15 +19,14 @@ export interface RedisNode extends AsyncDisposable {
 
 export async function redisNode(
   settings: Partial<RespSettings> = {},
-  { limits = {}, request = {} }: Pick<NodeSettings, "limits" | "request"> = {},
+  nodeSettings: Pick<NodeSettings, "limits" | "request" | "tombstones"> = {},
 ): Promise<RedisNode> {
   const node = await startNode(
     {
       id: "n0",
       listen: "127.0.0.1:0",
       partitions: 16,
-      limits,
-      request,
+      ...nodeSettings,
     },
     { runProgram: runRedisProgram },
   );

@@ -7,7 +7,6 @@
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
-import { bytesEqual } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
@@ -31,7 +30,7 @@ import type { Keyspace } from "./keyspace.ts";
 import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
-import { watchVersions } from "./watch-version.ts";
+import { isUnchanged, watchVersions } from "./watch-version.ts";
 import { runTask, type Task } from "./task.ts";
 
 /** A program occupies its keys for at most this long. */
@@ -186,7 +185,7 @@ class ProgramSession implements TransactionSession, Keyspace {
     if (watched.length > 0) {
       const keys = watched.map(([key]) => key);
       const versions = await runTask(watchVersions(this, keys));
-      const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
+      const isSame = watched.every(([, version], at) => isUnchanged(version, versions[at]!));
       if (!isSame) return { replies: null, messages: [], writtenKeys: [] };
     }
     const replies: RespReply[] = [];
