@@ -40,10 +40,10 @@ test("http: inspecting data", async (t) => {
     await db.fieldMap("user").set("name", "Ada");
     for (let n = 0; n < 101; n++) await db.sortedSet("top").set(`m${n}`, n);
     const lines: string[] = [];
-    for (let cursor: string | null = "0"; cursor !== null;) {
-      const page: string[] = (await (await send(`kv/default?limit=2&cursor=${cursor}`)).text())
-        .trim()
-        .split("\n");
+    for (let cursor: string | null = ""; cursor !== null;) {
+      const response = await send(`kv/default?limit=2${cursor && `&cursor=${cursor}`}`);
+      assert.equal(response.status, 200);
+      const page: string[] = (await response.text()).trim().split("\n");
       cursor = (JSON.parse(page.pop()!) as { next: string | null }).next;
       lines.push(...page);
     }

@@ -11,7 +11,7 @@ test("WATCH: the collection of a tombstone is no change, but the delete before i
   await before.send("SET k 1", "WATCH k");
   await after.send("DEL k", "WATCH k");
   await eventually("the tombstone is collected", async () => {
-    assert.equal(node.server.host.row(keyOf("db0", "k")), undefined);
+    assert.equal(node.host.row(keyOf("db0", "k")), undefined);
   });
   assert.equal(await before.send("MULTI", "GET k", "EXEC"), "+OK\r\n+QUEUED\r\n*-1\r\n");
   assert.equal(await after.send("MULTI", "GET k", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n$-1\r\n");

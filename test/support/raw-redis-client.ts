@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
-import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { runRedisProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { RespSettings } from "#src/gateway/redis/resp-settings.ts";
@@ -15,6 +15,7 @@ export interface RedisNode extends AsyncDisposable {
   /** The address of the native port. */
   readonly address: string;
   readonly server: RespServer;
+  readonly host: RunningNode["host"];
 }
 
 export async function redisNode(
@@ -35,6 +36,7 @@ export async function redisNode(
     port: server.port,
     address: node.address,
     server,
+    host: node.host,
     [Symbol.asyncDispose]: async () => {
       await server.close();
       await node.stop();

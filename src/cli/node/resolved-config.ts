@@ -106,7 +106,12 @@ export async function readStartConfig(command: Command): Promise<ResolvedConfig>
 function addStoredEngine(configured: Map<string, SourcedValue>): void {
   const dataDir = configured.get("dataDir")?.value;
   if (typeof dataDir !== "string" || configured.has("storage.engine")) return;
-  const stored = hasIdentityFile(dataDir) ? storedEngines(dataDir)[0] : undefined;
+  let stored: string | undefined;
+  try {
+    stored = hasIdentityFile(dataDir) ? storedEngines(dataDir)[0] : undefined;
+  } catch {
+    // The node reports an unreadable directory when it opens it.
+  }
   if (stored !== "lmdb" && stored !== "rocksdb") return;
   configured.set("storage.engine", { value: stored, source: dataDir });
 }
