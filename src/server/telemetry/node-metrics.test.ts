@@ -5,7 +5,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
@@ -207,7 +206,11 @@ function numbers(text: string, { name }: MetricDescriptor): string {
   return (text.match(own) ?? []).join("\n");
 }
 
-test("metrics: every metric is exported and changes with its input", async () => {
+test("metrics: every metric is exported and changes with its input", (t) => {
+  let usage = 1;
+  t.mock.method(process, "cpuUsage", () => ({ user: usage, system: usage }));
+  t.mock.method(process, "memoryUsage", () => ({ rss: usage, heapUsed: usage }));
+  t.mock.timers.enable({ apis: ["setInterval"] });
   const metrics = new NodeMetrics();
   const http = new HttpMetrics(metrics.registry);
   const before = metrics.text(report(1));
@@ -215,7 +218,8 @@ test("metrics: every metric is exported and changes with its input", async () =>
   http.onConnection(1);
   http.onResponse("/v1/status", "200", 1);
   // The event loop delay is sampled by a timer.
-  await sleep(150);
+  t.mock.timers.tick(100);
+  usage = 2;
   const after = metrics.text(report(2));
   metrics.stop();
   for (const described of metrics.registry.descriptors) {
