@@ -22,6 +22,8 @@ import {
   type BucketSettingsChange,
   DECLARED_MODES,
   KEYSPACE_EVENT_FLAGS,
+  MOVE_FAILURES,
+  type MoveFailure,
   LIMIT_POLICIES,
   QUORUM_KINDS,
 } from "../core/model/ring/catalogue.ts";
@@ -38,7 +40,6 @@ import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { checkPartitionCount, PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
-import type { EmptyBucketProof, PlacementSettings } from "../core/model/ring/unsharded.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import { EVENT_LEVELS, type EventFilter, type EventList } from "../core/node/cluster-view.ts";
 import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/history.ts";
@@ -68,14 +69,11 @@ interface UpgradeFinalized {
   readonly formatVersion: number;
 }
 
-/** The state of a bucket on one member. */
-export interface BucketProbe extends PlacementSettings {
-  readonly kind: "probed";
-  /** The layout epoch at which the bucket was closed, or 0 if it is open. */
-  readonly closedAt: number;
-  /** Tombstones and hints count as rows. */
-  readonly hasRows: boolean;
-}
+/** The state of a bucket move. `share` is how much of its rows the member has sent. */
+type MoveStatus =
+  | { readonly kind: "moving"; readonly share: number }
+  | { readonly kind: "moved"; readonly epoch: number }
+  | { readonly kind: "canceled"; readonly failure?: MoveFailure | undefined };
 
 export interface ClientsResult {
   /** The number of connections that were closed or unblocked. */
@@ -176,19 +174,16 @@ interface AdminApi {
   "layout.resume": (params: NoParams) => LayoutCommandResult;
   /** Waits a bounded time for the node to adopt this epoch, and returns the node's epoch. */
   "layout.await": (params: { readonly epoch: number }) => { readonly epoch: number };
+  /** After `moving`, the caller awaits the move, and then repeats the change. */
   "bucket.change": (params: {
     readonly bucket: string;
     readonly change: BucketSettingsChange;
-    /** It is required if the change moves the keys of the bucket. */
-    readonly proof?: EmptyBucketProof | undefined;
-  }) => LayoutCommandResult | { readonly kind: "unchanged"; readonly epoch: number };
-  /** Makes a bucket refuse writes, unless it is where these settings place it. */
-  "bucket.close": (params: PlacementSettings & { readonly bucket: string }) => LayoutCommandResult;
-  /** Waits a bounded time for the node to adopt this epoch, and then examines the bucket. */
-  "bucket.probe": (params: {
+  }) => LayoutCommandResult | { readonly kind: "unchanged" | "moving"; readonly epoch: number };
+  /** Waits a bounded time for the end of the move that was in progress at this epoch. */
+  "bucket.await": (params: {
     readonly bucket: string;
     readonly epoch: number;
-  }) => BucketProbe | LayoutRejection;
+  }) => MoveStatus | LayoutRejection;
   "keyspace-events.change": (params: { readonly flags: string }) => LayoutCommandResult;
   "subscribers.report": (params: {
     readonly node: NodeId;
@@ -282,7 +277,6 @@ const LAYOUT_CHANGE = v.strictObject({
   lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
 });
 
-const PLACEMENT_SETTINGS = { sharded: v.boolean(), group: v.optional(v.string()) };
 const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 
 /** The catalogue checks the ranges and the combinations. */
@@ -579,26 +573,21 @@ const METHODS: {
     params: v.strictObject({
       bucket: v.string(),
       change: BUCKET_SETTINGS_CHANGE,
-      proof: v.optional(
-        v.strictObject({ closedAt: COUNT, members: list(NODE_ID, LAYOUT_NODES_MAX) }),
-      ),
     }),
-    result: v.union([LAYOUT_RESULT, v.object({ kind: v.literal("unchanged"), epoch: COUNT })]),
+    result: v.union([
+      LAYOUT_RESULT,
+      v.object({ kind: v.picklist(["unchanged", "moving"]), epoch: COUNT }),
+    ]),
   },
-  "bucket.close": {
-    permission: "admin",
-    params: v.strictObject({ bucket: v.string(), ...PLACEMENT_SETTINGS }),
-    result: LAYOUT_RESULT,
-  },
-  "bucket.probe": {
+  "bucket.await": {
     permission: "admin",
     params: v.strictObject({ bucket: v.string(), epoch: COUNT }),
     result: v.variant("kind", [
+      v.object({ kind: v.literal("moving"), share: v.number() }),
+      v.object({ kind: v.literal("moved"), epoch: COUNT }),
       v.object({
-        kind: v.literal("probed"),
-        ...PLACEMENT_SETTINGS,
-        closedAt: COUNT,
-        hasRows: v.boolean(),
+        kind: v.literal("canceled"),
+        failure: v.optional(v.object({ node: NODE_ID, reason: v.picklist(MOVE_FAILURES) })),
       }),
       LAYOUT_REJECTION,
     ]),

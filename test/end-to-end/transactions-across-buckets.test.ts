@@ -157,15 +157,14 @@ test("a group: each bucket keeps its unique index, size limit, TTL and feed", as
   assert.deepEqual(keys, ["a", "c"]);
 });
 
-test("a group: the first bucket keeps its data, and another one must be empty", async () => {
+test("a group: buckets join it with their data", async () => {
   const unsharded = (name: string) => declared(`join-${name}`, { sharded: false });
   const [first, full, empty] = [await unsharded("a"), await unsharded("b"), await unsharded("c")];
   for (const bucket of [first, full]) await bucket.put("k", ADA);
-  for (const bucket of [first, empty]) await bucket.configure({ group: "join" });
-  await assert.rejects(full.configure({ group: "join" }), /has data, so group cannot change/);
+  for (const bucket of [first, empty, full]) await bucket.configure({ group: "join" });
   await assert.rejects(declared("join-d", { group: "join" }), /set sharded to false/);
-  await first.transaction(async (tx) => tx.in(empty).put("copy", (await tx.get("k"))!));
-  assert.deepEqual([await empty.get("copy"), await full.get("k")], [ADA, ADA]);
+  await first.transaction(async (tx) => tx.in(empty).put("copy", (await tx.in(full).get("k"))!));
+  assert.deepEqual([await empty.get("copy"), await first.get("k")], [ADA, ADA]);
 });
 
 test("several buckets: any other combination fails with the declaration to make", async () => {

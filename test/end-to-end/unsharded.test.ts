@@ -8,7 +8,7 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
-import { type Bucket, connect, GrammeError, open } from "#src/index.ts";
+import { type Bucket, connect, open } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 
@@ -63,37 +63,28 @@ test("unsharded: every interface declares it, and each bucket gets its own coord
   assert.match(stdout, /^n1 +4 of 4 +[\d.]+ KiB +[\d.]+ × +by-/m);
 });
 
-test("unsharded: a bucket with data keeps its setting, even with force or after a drop", async () => {
+test("unsharded: a bucket with data changes its setting in both directions", async () => {
   await using db = await connect(dev.addresses);
   for (const sharded of [true, false]) {
     const bucket = db.bucket(`full-${sharded}`);
     await bucket.configure({ sharded, ttlMs: 3_600_000 });
     await fill(bucket);
-    await assert.rejects(bucket.configure({ sharded: !sharded }), /has data/);
-    await fill(bucket);
+    await bucket.configure({ sharded: !sharded });
+    for (const key of KEYS) assert.equal(await bucket.get(key), key);
+    assert.equal(await fill(bucket), sharded ? 1 : 3);
     assert.equal(await bucket.drop(), KEYS.length);
-    assert.deepEqual(bucket.settings(), sharded ? {} : UNSHARDED);
   }
 });
 
-test("unsharded: a write that races with the change is refused, or stays readable", async () => {
+test("unsharded: a write that races with the change succeeds, and stays readable", async () => {
   await using admin = await connect(dev.addresses);
   await using db = await connect(dev.addresses);
   for (let round = 0; round < 30; round++) {
     const bucket = db.bucket(`race-${round}`);
-    const change = admin
-      .bucket(bucket.name)
-      .configure(UNSHARDED)
-      .catch((error: Error) => {
-        assert.match(error.message, /has data/);
-      });
+    const change = admin.bucket(bucket.name).configure(UNSHARDED);
     await new Promise((resolve) => setTimeout(resolve, round));
-    const puts = await Promise.allSettled(KEYS.map((key) => bucket.put(key, key)));
-    await change;
-    for (const [index, put] of puts.entries()) {
-      if (put.status === "rejected") assert.ok(GrammeError.is(put.reason));
-      else assert.equal(await bucket.get(KEYS[index]!), KEYS[index]);
-    }
+    await Promise.all([fill(bucket), change]);
+    for (const key of KEYS) assert.equal(await bucket.get(key), key);
     await fill(bucket);
   }
 });

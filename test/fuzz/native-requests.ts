@@ -471,8 +471,7 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
       );
       return { bucket: values.textNamed("bucket"), change: Object.fromEntries(settings) as object };
     },
-    "bucket.close": (values) => ({ bucket: values.textNamed("bucket"), sharded: values.flag() }),
-    "bucket.probe": (values) => {
+    "bucket.await": (values) => {
       return { bucket: values.textNamed("bucket"), epoch: values.bounded(1) };
     },
     "clients.command": (values) => ({

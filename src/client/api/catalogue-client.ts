@@ -2,19 +2,19 @@
  * Changes the settings of buckets, for the client API, the gateways and the CLI.
  *
  *     bucket.change ─▶ layout.await
+ *        ▲    └─ the keys must move ─▶ bucket.await ─┐
+ *        └───────────────────────────────────────────┘
  *
  * `layout.await` makes a change visible through every reachable node before the call returns.
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
-import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import type {
+  BucketSettings,
+  BucketSettingsChange,
+  MoveFailure,
+} from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import {
-  type EmptyBucketProof,
-  movesKeys,
-  type PlacementSettings,
-  placementSettingsOf,
-} from "../../core/model/ring/unsharded.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
@@ -37,7 +37,14 @@ export interface AdminBackend {
 /** Longer than the node's own attempts to get the change agreed. */
 const CHANGE_TIMEOUT_MS = 10_000;
 const ADOPTION_TIMEOUT_MS = 1_000;
-const PROBE_TIMEOUT_MS = 3_000;
+const POLL_TIMEOUT_MS = 3_000;
+
+const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string, hint: string]> = {
+  down: ["QUORUM_NOT_MET", "is down", "Restart, reconnect or remove that member"],
+  full: ["OVERLOADED", "has no space for a copy of its keys", "Give that member more space"],
+  damaged: ["DAMAGED", "has damaged rows", "Follow the advice of gramme status"],
+  slow: ["OVERLOADED", "could not keep up", "Check gramme status, or write less to the bucket"],
+};
 
 export class CatalogueClient {
   readonly #backend: AdminBackend;
@@ -51,6 +58,7 @@ export class CatalogueClient {
     bucket: string,
     input: BucketSettingsChange,
     client?: RequestClient,
+    onProgress?: (share: number) => void,
   ): Promise<BucketSettings> {
     const { checkAdminParams } = await import("../../net/admin-methods.ts");
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
@@ -58,13 +66,13 @@ export class CatalogueClient {
     const { catalogue } = this.#backend.layout();
     const planned = catalogue.with(bucket, checked.params.change);
     if ("problem" in planned) throw invalid(planned.problem);
-    const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
-    const wanted = placementSettingsOf(planned, bucket);
-    const epoch = movesKeys(catalogue, bucket, wanted)
-      ? await this.#switch(checked.params, wanted, before, client)
-      : await this.#agree("bucket.change", checked.params, client);
+    let result = await this.#agree("bucket.change", checked.params, client);
+    while (result.kind === "moving") {
+      await this.#awaitAdoption(await this.#awaitMove(bucket, result.epoch, onProgress));
+      result = await this.#agree("bucket.change", checked.params, client);
+    }
     const layout = this.#backend.layout();
-    return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
+    return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
   }
 
   /** Sets `Catalogue.keyspaceEvents`. */
@@ -72,72 +80,35 @@ export class CatalogueClient {
     await this.#agree("keyspace-events.change", { flags }, client);
   }
 
-  /**
-   * Applies a change that moves keys, with the steps that `core/model/ring/unsharded.ts` describes.
-   * The first check keeps a bucket that has data from being closed at all.
-   */
-  async #switch(
-    params: AdminParams<"bucket.change">,
-    wanted: PlacementSettings,
-    before: BucketSettings,
-    client: RequestClient | undefined,
-  ): Promise<number> {
-    const { bucket } = params;
-    const wasEmpty = await this.#proveEmpty(bucket, wanted, 0);
-    if (wasEmpty === undefined) return this.#agree("bucket.change", params, client);
-    const epoch = await this.#agree("bucket.close", { bucket, ...wanted }, client);
-    try {
-      const proof = await this.#proveEmpty(bucket, wanted, epoch);
-      return await this.#agree("bucket.change", { ...params, proof }, client);
-    } catch (error) {
-      // If this fails too, the error of each refused write says how to open the bucket.
-      const change = { sharded: before.sharded ?? null };
-      await this.#agree("bucket.change", { bucket, change }, client).catch(() => undefined);
-      throw error;
-    }
-  }
-
-  /** Returns undefined if another client has made the same change meanwhile. */
-  async #proveEmpty(
+  /** Returns the epoch of the switch. The cluster finishes or cancels the move by itself. */
+  async #awaitMove(
     bucket: string,
-    wanted: PlacementSettings,
     epoch: number,
-  ): Promise<EmptyBucketProof | undefined> {
+    onProgress: ((share: number) => void) | undefined,
+  ): Promise<number> {
     const backend = this.#backend;
-    const members = backend.layout().nodes.map(({ id }) => id);
-    const probes = await Promise.all(
-      members.map((id) => backend.admin(id, "bucket.probe", { bucket, epoch }, PROBE_TIMEOUT_MS)),
-    );
-    const answers = probes.filter((probe) => probe.kind === "probed");
-    const alike = answers.filter(({ sharded }) => sharded === wanted.sharded);
-    if (alike.some(({ group }) => group === (wanted.group ?? group))) return undefined;
-    if (answers.some(({ hasRows }) => hasRows)) {
-      throw new GrammeError(
-        "INVALID_ARGUMENT",
-        `bucket ${bucket} has data, so ${alike.length > 0 ? "group" : "sharded"} cannot change`,
-        {
-          hint:
-            "Declare a new bucket, and copy the keys with " +
-            `gramme export -b ${bucket} - | gramme import -b NEW -`,
-        },
+    for (;;) {
+      const members = backend.layout().nodes.map(({ id }) => id);
+      const states = await Promise.all(
+        members.map((id) => backend.admin(id, "bucket.await", { bucket, epoch }, POLL_TIMEOUT_MS)),
       );
+      const shares: number[] = [];
+      for (const state of states) {
+        if (state.kind === "moved") return state.epoch;
+        if (state.kind === "canceled") throw canceled(bucket, state.failure);
+        if (state.kind === "moving") shares.push(state.share);
+      }
+      if (shares.length === 0) throw toError({ kind: "unknown" });
+      onProgress?.(Math.min(...shares));
     }
-    const silent = members.filter((_, at) => probes[at]!.kind !== "probed");
-    if (silent.length === 0) {
-      return { closedAt: Math.min(...answers.map(({ closedAt }) => closedAt)), members };
-    }
-    const problem = `changing sharded needs every member, but ${silent.join(", ")} did not reply`;
-    const hint = "Restart, reconnect or remove the unavailable members, then retry";
-    const counts = { needed: members.length, got: answers.length };
-    throw new GrammeError("QUORUM_NOT_MET", problem, { ...counts, retryable: true, hint });
   }
 
-  /** Returns the epoch of the change, once the reachable members have adopted it. */
-  async #agree<Method extends "bucket.change" | "bucket.close" | "keyspace-events.change">(
+  /** Returns once the reachable members have adopted the change. */
+  async #agree<Method extends "bucket.change" | "keyspace-events.change">(
     method: Method,
     params: AdminParams<Method>,
     client: RequestClient | undefined,
-  ): Promise<number> {
+  ): Promise<{ readonly kind: string; readonly epoch: number }> {
     const backend = this.#backend;
     const result: AdminResult<"bucket.change"> | CallFailure = await backend.admin(
       undefined,
@@ -146,16 +117,30 @@ export class CatalogueClient {
       CHANGE_TIMEOUT_MS,
       client,
     );
-    if (result.kind === "unchanged") return result.epoch;
-    if (result.kind !== "agreed") throw toError(result);
-    const adoption = { epoch: result.epoch };
+    if (!("epoch" in result) || result.kind === "outdated") throw toError(result);
+    if (result.kind === "agreed") await this.#awaitAdoption(result.epoch);
+    return result;
+  }
+
+  async #awaitAdoption(epoch: number): Promise<void> {
+    const backend = this.#backend;
     await Promise.all(
       backend.layout().nodes.map(({ id }) => {
-        return backend.admin(id, "layout.await", adoption, ADOPTION_TIMEOUT_MS);
+        return backend.admin(id, "layout.await", { epoch }, ADOPTION_TIMEOUT_MS);
       }),
     );
-    return result.epoch;
   }
+}
+
+function canceled(bucket: string, failure: MoveFailure | undefined): GrammeError {
+  const unchanged = `bucket ${bucket} is unchanged: its move was canceled`;
+  if (failure === undefined) {
+    const problem = `${unchanged} by a layout change, or by another change of its settings`;
+    return new GrammeError("CONFLICT", problem, { retryable: true, hint: "Repeat the change" });
+  }
+  const [code, problem, advice] = MOVE_PROBLEMS[failure.reason];
+  const details = { retryable: true, hint: `${advice}, then repeat the change` };
+  return new GrammeError(code, `${unchanged}, because ${failure.node} ${problem}`, details);
 }
 
 function toError(

@@ -25,7 +25,7 @@ import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-l
 import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
-import type { Key } from "../model/ring/key.ts";
+import { bucketOf, type Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { Completions } from "../protocol/completions.ts";
@@ -165,8 +165,13 @@ export class Node {
     },
     load: (keys) => this.#loader.load(keys),
     hasHint: (partition, key) =>
-      this.#handoff.hasHint(partition, key) || this.logs.holds(partition, key),
+      this.#handoff.hasHint(partition, key) ||
+      this.logs.holds(partition, key) ||
+      this.mayHaveMisplacedRows(bucketOf(key)),
     mergeCopy: (partition, key, record, isTransfer) => {
+      if (this.layout.partitioner.isMisplaced(partition, key)) {
+        return this.#layouts.mover.store(partition, key, record) ? "merged" : "rejected";
+      }
       if (this.logs.hasLogs && this.#replica.recordBytes(partition, key) === DAMAGED) {
         this.logs.recovery.onRowLost(this.#now, partition);
       }
@@ -750,6 +755,15 @@ export class Node {
     return this.#layouts.isRefilling(partition);
   }
 
+  mayHaveMisplacedRows(bucket: string): boolean {
+    return this.#layouts.misplaced.mayHave(bucket);
+  }
+
+  /** See `BucketMover.shareOf`. */
+  movedShare(bucket: string): number {
+    return this.#layouts.mover.shareOf(bucket);
+  }
+
   /** See `ClusterLayout.isStaleDataHandedOver`. */
   get isStaleDataHandedOver(): boolean {
     return this.#layouts.isStaleDataHandedOver;
@@ -854,6 +868,22 @@ export class Node {
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
       moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
       handoffCount: () => this.#handoff.hintCount + this.#journals.handover.pendingCount,
+      writes: {
+        hasHints: (bucket) => this.#handoff.hasHintsOf(bucket),
+        hasOpenWrites: (bucket) =>
+          this.#coordinator.hasWritesOf(bucket) || this.logs.holdsBucket(bucket),
+        hasLostKeys: () =>
+          deps.rows.hasLostKeys === true &&
+          partitionsWhere(
+            this.layout,
+            (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
+          ).length > 0,
+        callFences: () => ({
+          voteFenceMs: this.#votes.latestCallMs,
+          logFenceMs: this.logs.latestMs,
+        }),
+      },
+      onErased: (now) => this.#tombstoneGc.searchAgain(now),
       onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
     });
   }
@@ -1019,6 +1049,7 @@ export class Node {
       recordBytesMax: deps.config.recordBytesMax,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onDamaged: (partition, key) => {
+        if (this.layout.partitioner.isMisplaced(partition, key)) return;
         if (this.#collections.isTracked(key)) {
           this.#collections.onRow(this.#now, partition, key, DAMAGED, DAMAGED);
         }
@@ -1026,6 +1057,8 @@ export class Node {
       onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
+        if (this.layout.partitioner.isMisplaced(partition, key)) return;
+        this.#layouts.mover.onWritten(rowId);
         if (!this.#pending.isMerging) this.#coordinator.openKeys.onRow(key);
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.#now, partition);
@@ -1037,6 +1070,7 @@ export class Node {
       },
       onWritten: ({ partition, key }, before, after) => {
         const { layout } = this;
+        if (after === undefined && layout.partitioner.isMisplaced(partition, key)) return;
         if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
           this.#antiEntropy.onChanged(this.#now, partition, key);
         }

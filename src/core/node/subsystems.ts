@@ -58,7 +58,7 @@ export function createAntiEntropy(
     onRepaired,
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),
-    store: antiEntropyStore(deps, keepers),
+    store: antiEntropyStore(deps, keepers, layout),
     effects: {
       send: (to, payload) => deps.effects.send(to, antiEntropyEnvelope(payload)),
       emit: (event) => deps.effects.emit(event),
@@ -161,7 +161,11 @@ export interface RowAccess extends KeyLoader {
   readonly confirmedWallMs: () => number;
 }
 
-function antiEntropyStore({ rows }: NodeDeps, access: RowAccess): AntiEntropyStore {
+function antiEntropyStore(
+  { rows }: NodeDeps,
+  access: RowAccess,
+  layout: () => Layout,
+): AntiEntropyStore {
   const { replica, mergeCopy, load } = access;
   return {
     load,
@@ -170,7 +174,14 @@ function antiEntropyStore({ rows }: NodeDeps, access: RowAccess): AntiEntropySto
     merge: (partition, key, record) => void mergeCopy(partition, key, record),
     tree: (partition) => rows.tree(partition),
     hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
-    scanLeaves: (partition, leaves, from, limit) => rows.scanLeaves(partition, leaves, from, limit),
+    scanLeaves: (partition, leaves, from, limit) => {
+      const { entries, next } = rows.scanLeaves(partition, leaves, from, limit);
+      const { partitioner } = layout();
+      return {
+        entries: entries.filter(({ key }) => !partitioner.isMisplaced(partition, key)),
+        next,
+      };
+    },
   };
 }
 
@@ -213,7 +224,9 @@ export function transferStore(
 ): RowStore {
   return {
     get: (partition, key) => rows.get(partition, key),
-    scan: (partition, from, limit) => rows.scan(partition, from, limit),
+    scan: (partition, from, limit, keyspace) => rows.scan(partition, from, limit, keyspace),
+    keyspaces: (partition) => rows.keyspaces(partition),
+    storeCopy: (partition, key, record) => replica().storeCopy({ partition, key }, record),
     // A malformed record counts as merged: the source replica has no usable copy of it either.
     merge: (partition, key, record) => mergeCopy(partition, key, record, true) !== "rejected",
     dominates: (partition, key, metadata) => {

@@ -8,7 +8,11 @@
  *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
- *     placement   name · the partition plus 1 (u16) · closedAt (varint)
+ *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, voteFenceMs,
+ *                 logFenceMs (varint) · move · failure
+ *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
+ *                 empty text · startedAt, stageAt (varint)
+ *     failure     reason u8, and unless that is 0, the node
  *
  * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
  * level is its index in `NAMED_LEVELS` plus 1, or 6 + n for the number n.
@@ -25,6 +29,8 @@ import {
   type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
+  MOVE_FAILURES,
+  MOVE_STAGES,
   QUORUM_KINDS,
 } from "../model/ring/catalogue.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
@@ -34,7 +40,8 @@ import {
   stageOf,
   UNIQUE_STAGES,
 } from "../model/ring/index-definition.ts";
-import { readName } from "./field-codec.ts";
+import { readName, readNameOrNone } from "./field-codec.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
 const BOOLEANS = [false, true];
@@ -62,10 +69,9 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
-  for (const [bucket, { partition = -1, closedAt = 0 }] of placements) {
+  for (const [bucket, placement] of placements) {
     writer.binary(bucket);
-    writer.u16(partition + 1);
-    writer.varint(closedAt);
+    writePlacement(writer, placement);
   }
 }
 
@@ -94,13 +100,50 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   const flags = reader.binary();
   const placements: [string, BucketPlacement][] = [];
   for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
-    const [bucket, code, closedAt] = [readName(reader), reader.u16(), reader.varint() || undefined];
+    const bucket = readName(reader);
     if (bucket <= (placements.at(-1)?.[0] ?? "")) reader.fail();
-    placements.push([bucket, { partition: code === 0 ? undefined : code - 1, closedAt }]);
+    placements.push([bucket, readPlacement(reader)]);
   }
   const isValid =
     !reader.failed && KEYSPACE_EVENT_FLAGS.test(flags) && checkCatalogue(entries) === undefined;
   return isValid ? new Catalogue(entries, flags, placements) : undefined;
+}
+
+function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
+  const { partition = -1, movedAt, endedAt, voteFenceMs, logFenceMs, move, failure } = placement;
+  writer.u16(partition + 1);
+  for (const each of [movedAt, endedAt, voteFenceMs, logFenceMs]) writer.varint(each);
+  writer.u8(codeOf(MOVE_STAGES, move?.stage));
+  if (move !== undefined) {
+    writer.u16((move.partition ?? -1) + 1);
+    writer.binary(move.group ?? "");
+    writer.varint(move.startedAt);
+    writer.varint(move.stageAt);
+  }
+  writer.u8(codeOf(MOVE_FAILURES, failure?.reason));
+  if (failure !== undefined) writer.binary(failure.node);
+}
+
+/** The fields must keep their order, because catalogues are compared as JSON. */
+function readPlacement(reader: ByteReader): BucketPlacement {
+  const [partition, movedAt, endedAt] = [readPartition(reader), reader.varint(), reader.varint()];
+  const [voteFenceMs, logFenceMs] = [reader.varint(), reader.varint()];
+  const stage = readChoice(reader, MOVE_STAGES);
+  const move = stage && {
+    partition: readPartition(reader),
+    group: readNameOrNone(reader) || undefined,
+    stage,
+    startedAt: reader.varint(),
+    stageAt: reader.varint(),
+  };
+  const reason = readChoice(reader, MOVE_FAILURES);
+  const failure = reason && { node: readName(reader) as NodeId, reason };
+  return { partition, movedAt, endedAt, voteFenceMs, logFenceMs, move, failure };
+}
+
+function readPartition(reader: ByteReader): number | undefined {
+  const code = reader.u16();
+  return code === 0 ? undefined : code - 1;
 }
 
 function readDatabase(reader: ByteReader): number | undefined {

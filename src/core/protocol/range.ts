@@ -71,8 +71,8 @@ export function checkRangePrefix(partitioner: Partitioner, prefix: Key): string 
   const bucket = bucketOf(prefix);
   return (
     `bucket ${bucket} is sharded, so a range needs the first part of its tuple keys as a prefix; ` +
-    `to list any keys in order, declare db.bucket("${bucket}").configure({ sharded: false }) ` +
-    "while the bucket is empty, or use a scan, which has no order"
+    `to list any keys in order, declare db.bucket("${bucket}").configure({ sharded: false }), ` +
+    "or use a scan, which has no order"
   );
 }
 

@@ -433,6 +433,26 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       rows: [{ key: KEY, record: BYTES }],
     }),
   ],
+  [
+    "copy-request",
+    rebalanceEnvelope({
+      kind: "copy-request",
+      id: 7,
+      startedAt: 300,
+      rows: [{ key: KEY, record: BYTES }],
+    }),
+  ],
+  ["copy-ack", rebalanceEnvelope({ kind: "copy-ack", id: 7 })],
+  [
+    "move-report",
+    rebalanceEnvelope({
+      kind: "move-report",
+      stageAt: 300,
+      state: "ready",
+      voteFenceMs: 7,
+      logFenceMs: 8,
+    }),
+  ],
   ["layout-talk-refused", rebalanceEnvelope({ kind: "rows-rejected", id: 7 })],
   [
     "layout-talk-progress",
@@ -703,7 +723,14 @@ function declaredLayout(): Layout {
       },
     ],
     ["locks", { mode: "linearizable", sharded: false }],
-  ]).withPlacement("locks", { partition: 3, closedAt: 300 });
+  ]).withPlacement("locks", {
+    partition: 3,
+    movedAt: 200,
+    endedAt: 250,
+    voteFenceMs: 7,
+    logFenceMs: 8,
+    move: { partition: 5, group: "shop", stage: "closed", startedAt: 299, stageAt: 300 },
+  });
   return new Layout({ ...smallLayout().data, catalogue });
 }
 

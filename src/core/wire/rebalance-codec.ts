@@ -2,7 +2,11 @@
  * The wire format of the messages that members exchange during a layout change.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { LayoutMessage, TransferPageResponse } from "../cluster/rebalance/messages.ts";
+import {
+  type LayoutMessage,
+  MOVE_STATES,
+  type TransferPageResponse,
+} from "../cluster/rebalance/messages.ts";
 import type { PaxosMessage } from "../consensus/paxos/messages.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
@@ -17,6 +21,7 @@ import {
   keyRecord,
   list,
   nextFlag,
+  oneOf,
   restList,
   u16,
   u64,
@@ -66,6 +71,15 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
       hasLogs: nextFlag(1),
       partitions: restList(u16, PARTITION_COUNT_MAX),
     },
+  },
+  "copy-request": {
+    code: 14,
+    fields: { id: u64, startedAt: varint, rows: restList(keyRecord, Infinity) },
+  },
+  "copy-ack": { code: 15, fields: { id: u64 } },
+  "move-report": {
+    code: 16,
+    fields: { stageAt: varint, state: oneOf(MOVE_STATES), voteFenceMs: varint, logFenceMs: varint },
   },
 });
 

@@ -19,22 +19,16 @@ import {
   withKeyspaceEvents,
   withPause,
 } from "../../core/model/ring/change-steps.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
+import { namesPlacement } from "../../core/model/ring/catalogue.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
-import {
-  checkSwitch,
-  placementSettingsOf,
-  withBucketClosed,
-} from "../../core/model/ring/unsharded.ts";
 import type { MemberTopReport } from "../../core/node/top-report.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import {
   type AdminHandlers,
@@ -125,14 +119,17 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": ({ bucket, change, proof }) =>
-      queueChange((layout) => {
-        const problem = checkSwitch(layout, bucket, change, proof);
-        return problem === undefined ? withBucketSettings(layout, bucket, change) : { problem };
-      }),
-    "bucket.close": ({ bucket, ...wanted }) =>
-      queueChange((layout) => withBucketClosed(layout, bucket, wanted)),
-    "bucket.probe": ({ bucket, epoch }) => probeBucket(host, bucket, epoch),
+    "bucket.change": async ({ bucket, change }) => {
+      let isMoving = false;
+      const result = await queueChange((layout) => {
+        const next = withBucketSettings(layout, bucket, change);
+        isMoving =
+          namesPlacement(change) && "catalogue" in next && next.catalogue.moves.has(bucket);
+        return next;
+      });
+      return result.kind === "agreed" && isMoving ? { ...result, kind: "moving" } : result;
+    },
+    "bucket.await": ({ bucket, epoch }) => awaitMove(host, bucket, epoch),
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
@@ -181,8 +178,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.resume": layout,
     "layout.await": () => ({ epoch: 0 }),
     "bucket.change": layout,
-    "bucket.close": layout,
-    "bucket.probe": layout,
+    "bucket.await": layout,
     "keyspace-events.change": layout,
     "subscribers.report": () => ({ isApplied: false }),
     "clients.command": () => NO_CLIENTS,
@@ -309,26 +305,18 @@ async function controlChange(
   }
 }
 
-async function probeBucket(
+/** Waits a bounded time for the end of the move that was in progress at this epoch. */
+async function awaitMove(
   host: Host,
   bucket: string,
   epoch: number,
-): Promise<AdminResult<"bucket.probe">> {
-  if ((await awaitEpoch(host, epoch)) < epoch) return rejection("it has an old layout");
-  const { rows } = host;
-  if (rows === undefined) return rejection("it has stopped");
-  const { catalogue, partitionCount } = host.layout();
-  const isStored = [0, HINT_PARTITIONS].some((first) => {
-    for (let partition = first; partition < first + partitionCount; partition++) {
-      for (const name of rows.keyspaces(partition).keys()) {
-        if (bucketOf(name) === bucket) return true;
-      }
-    }
-    return false;
-  });
-  const hasRows = isStored || host.node.logs.holdsBucket(bucket);
-  const closedAt = catalogue.placements.get(bucket)?.closedAt ?? 0;
-  return { kind: "probed", ...placementSettingsOf(catalogue, bucket), closedAt, hasRows };
+): Promise<AdminResult<"bucket.await">> {
+  const hasEnded = (): boolean => host.layout().catalogue.placementOf(bucket).endedAt > epoch;
+  await adoptionWait(host)(hasEnded);
+  if (host.layout().epoch < epoch) return rejection("it has an old layout");
+  if (!hasEnded()) return { kind: "moving", share: host.node.movedShare(bucket) };
+  const { movedAt, failure } = host.layout().catalogue.placementOf(bucket);
+  return movedAt > epoch ? { kind: "moved", epoch: movedAt } : { kind: "canceled", failure };
 }
 
 type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string };

@@ -25,7 +25,7 @@ const UNRECORDED: ReadonlySet<AdminMethod> = new Set([
   "log-recovery.list",
   "layout.status",
   "layout.await",
-  "bucket.probe",
+  "bucket.await",
   "subscribers.report",
   "kademlia.rpc",
   // This method emits its own event.

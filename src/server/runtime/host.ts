@@ -169,6 +169,8 @@ export type NodeQueries = Pick<
   | "layoutWaitReason"
   | "clockWaitReason"
   | "load"
+  | "mayHaveMisplacedRows"
+  | "movedShare"
   | "openRequests"
   | "wall"
   | "refillReport"
@@ -176,7 +178,7 @@ export type NodeQueries = Pick<
   | "tombstones"
   | "verifiedPartitions"
 > & {
-  readonly logs: Pick<CommitLogs, "unmergedSequence" | "holdsBucket"> & {
+  readonly logs: Pick<CommitLogs, "unmergedSequence"> & {
     readonly recovery: Pick<CommitLogs["recovery"], "hasAllVotes">;
   };
 };
@@ -736,9 +738,18 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   persist(writes: readonly RowWrite[], token: number): boolean {
-    if (this.memory.allows(writes)) return this.#engine.write(writes, token);
+    if (this.memory.allows(writes, this.#isCopy(writes[0])))
+      return this.#engine.write(writes, token);
     this.completed(token, "full");
     return false;
+  }
+
+  #isCopy(write: RowWrite | undefined): boolean {
+    const { catalogue, partitioner } = this.#node.layout;
+    if (catalogue.moves.size === 0 || write === undefined) return false;
+    return (
+      write.partition < partitioner.count && partitioner.isMisplaced(write.partition, write.key)
+    );
   }
 
   reply(id: number, outcome: Outcome, timing: RequestTiming): void {

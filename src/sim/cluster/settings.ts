@@ -9,6 +9,7 @@ import {
 } from "../../core/cluster/rebalance/layout-config.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import { withBucketPlaced } from "../../core/model/ring/bucket-move.ts";
 import { withBucketSettings } from "../../core/model/ring/change-steps.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
@@ -182,7 +183,9 @@ export function clusterLayout(
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");
   const { catalogue } = Object.entries(settings.buckets).reduce((before, [bucket, change]) => {
-    const next = withBucketSettings(before, bucket, change);
+    const sharded = change.sharded ?? before.catalogue.isSharded(bucket);
+    const placed = withBucketPlaced(before, bucket, { sharded, group: change.group ?? undefined });
+    const next = "problem" in placed ? placed : withBucketSettings(placed, bucket, change);
     assert(!("problem" in next), "problem" in next ? next.problem : "");
     return next;
   }, layout);

@@ -7,6 +7,8 @@
  *                                  ├─▶ Refill             plans transfers after a lost disk
  *       page requests ─────────────┼─▶ TransferSender     serves its partitions to new owners
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
+ *                                  ├─▶ BucketMover        copies the rows of moving buckets
+ *                                  ├─▶ MisplacedRows      erases what those moves leave behind
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
 import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
@@ -22,6 +24,8 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
+import { BucketMover, type BucketWrites } from "./bucket-mover.ts";
+import { MisplacedRows } from "./misplaced-rows.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
@@ -84,6 +88,9 @@ export interface ClusterLayoutDeps {
   readonly moveLog: (now: Instant, partition: number, done: (now: Instant) => void) => void;
   /** The number of hints and journals that this node must hand over before it can leave. */
   readonly handoffCount: () => number;
+  readonly writes: BucketWrites;
+  /** See `MisplacedRowsDeps`. */
+  readonly onErased: (now: Instant) => void;
   /** Called when a new layout is durable and takes effect. */
   readonly onAdopted: (now: Instant, layout: Layout, before: Layout) => void;
 }
@@ -105,6 +112,8 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
 const FENCES_MAX = 1_024;
 
 export class ClusterLayout implements Subsystem {
+  readonly mover: BucketMover;
+  readonly misplaced: MisplacedRows;
   readonly #deps: ClusterLayoutDeps;
   readonly #systemRows: SystemRows;
   readonly #downtime: DowntimeTracker;
@@ -182,23 +191,13 @@ export class ClusterLayout implements Subsystem {
     const hasSent = (partition: number, epoch: number): boolean =>
       this.#sender.hasSent(partition, epoch);
     this.#cleanup = new PartitionCleanup({ ...shared, downtime, hasSent, job }, this.current);
-    this.#register = new LayoutRegister({
-      self,
-      systemRows: this.#systemRows,
-      random,
-      layout,
-      firstElection: () => this.#persisted.firstElection,
-      isUp,
-      onFound: (agreed) => this.#onAgreed(agreed),
-      onLost: (now) => this.#progressReporter.scheduleNow(now),
-      send,
-    });
+    this.misplaced = new MisplacedRows({ ...deps, ...shared, layout });
+    this.mover = this.#createMover(firstId);
+    this.#register = this.#createRegister(isUp);
     this.#leader = new RebalanceLeader({
-      self,
-      config,
+      ...shared,
       register: this.#register,
       layout,
-      isUp,
       downtime,
       resendLayout: (member) => effects.send(member, layoutResponse(this.current)),
       onAgreed: (_now, agreed) => this.#onAgreed(agreed),
@@ -256,6 +255,7 @@ export class ClusterLayout implements Subsystem {
     this.#register.start(now);
     this.#cleanup.start(now);
     this.#receiver.onLayout(now, this.current);
+    this.mover.start(now);
     this.#leader.start(now);
     this.#progressReporter.scheduleNow(now);
     this.#timer.start(now);
@@ -296,6 +296,7 @@ export class ClusterLayout implements Subsystem {
     this.#freshness.onConnected(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
     this.#refill.onConnected(now, peer);
+    this.mover.onConnected(now);
     this.#endInput(now);
     const { latest } = this.#persisted;
     if (latest === this.current || epoch >= latest.epoch) return;
@@ -337,6 +338,8 @@ export class ClusterLayout implements Subsystem {
     this.#receiver.advance(now);
     this.#pageRequests.advance(now);
     this.#cleanup.advance(now);
+    this.mover.advance(now);
+    this.misplaced.advance(now);
     this.#leader.advance(now);
     if (now >= this.#progressReporter.nextAt) this.#reportProgress(now);
     this.#endInput(now);
@@ -351,6 +354,8 @@ export class ClusterLayout implements Subsystem {
       this.#pages.nextDeadline,
       this.#pageRequests.nextDeadline,
       this.#cleanup.nextDeadline,
+      this.mover.nextDeadline,
+      this.misplaced.nextDeadline,
       this.#leader.nextDeadline,
       this.#progressReporter.nextAt,
       this.#servesRefillUntil ?? Number.POSITIVE_INFINITY,
@@ -371,6 +376,32 @@ export class ClusterLayout implements Subsystem {
   #createTimer(): WorkTimer {
     const work = { dueAt: () => this.#dueAt(), run: (now: Instant) => this.#run(now) };
     return new WorkTimer(this.#deps.deadlines, work);
+  }
+
+  #createRegister(isUp: (node: NodeId) => boolean): LayoutRegister {
+    return new LayoutRegister({
+      self: this.#deps.self,
+      systemRows: this.#systemRows,
+      random: this.#deps.random,
+      layout: () => this.current,
+      firstElection: () => this.#persisted.firstElection,
+      isUp,
+      onFound: (agreed) => this.#onAgreed(agreed),
+      onLost: (now) => this.#progressReporter.scheduleNow(now),
+      send: (to, message) => this.#send(to, message),
+    });
+  }
+
+  #createMover(firstId: number): BucketMover {
+    let lastId = firstId;
+    return new BucketMover({
+      ...this.#deps,
+      systemRows: this.#systemRows,
+      layout: () => this.current,
+      nextId: () => ++lastId,
+      send: (to, message) => this.#send(to, message),
+      hasStalePartitions: () => !this.#cleanup.isScanned || this.#cleanup.partitions.length > 0,
+    });
   }
 
   #createFreshness(): LayoutFreshness {
@@ -432,6 +463,12 @@ export class ClusterLayout implements Subsystem {
         return this.#onStaleRowsOffer(now, from, message);
       case "stale-rows-ack":
         return this.#cleanup.onAck(now, from, message);
+      case "copy-request":
+        return this.mover.onRequest(now, from, message);
+      case "copy-ack":
+        return this.mover.onAck(from, message);
+      case "move-report":
+        return this.#leader.onMoveReport(now, from, message);
       case "vote-rejected":
         // The leader resends layouts to lagging members, but no node does that for the leader.
         if (message.epoch > this.current.epoch) this.onPeerEpoch(now, from, message.epoch);
@@ -480,7 +517,9 @@ export class ClusterLayout implements Subsystem {
   /** A refill is urgent on both sides, because its partitions lack a replica until it ends. */
   #reportBacklog(now: Instant): void {
     if (now >= (this.#servesRefillUntil ?? now)) this.#servesRefillUntil = undefined;
-    const isUrgent = this.#receiver.hasRefills || this.#servesRefillUntil !== undefined;
+    const isRefill = this.#receiver.hasRefills || this.#servesRefillUntil !== undefined;
+    // A bucket move must be faster than the writes of its bucket.
+    const isUrgent = isRefill || this.current.catalogue.moves.size > 0;
     this.#deps.job.setBacklog(isUrgent ? BACKLOG_URGENT : 0);
   }
 
@@ -521,7 +560,9 @@ export class ClusterLayout implements Subsystem {
     for (const { from, request } of fences) this.#onFenceRequest(now, from, request);
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
+    this.misplaced.onLayout();
     this.#deps.onAdopted(now, layout, before);
+    this.mover.onLayout(now);
     this.#refill.plan(now);
     if (!layout.catalogue.equals(before.catalogue)) this.#leader.onCatalogueChanged(now);
     this.#progressReporter.scheduleNow(now);

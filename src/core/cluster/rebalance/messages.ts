@@ -20,11 +20,17 @@
  *        │── refill-request ────────────────▶│  pages are then requested as above, without a fence
  *        │◀──────────────── refill-response ─│  the shared partitions that have any rows
  *
+ *     any member, in a bucket move       future owners, and voters
+ *        │── copy-request ──────────────────▶│  a page of rows for their future partitions
+ *        │◀─────────────────────── copy-ack ─│  once they are durable
+ *        │── move-report ───────────────────▶│  whether it is ready for the next stage
+ *
  * The Paxos messages of the layout register travel in the same envelope.
  *
  * Requests are repeated until they get a response, and any response may arrive twice.
  */
 import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
+import type { CallFences } from "../../model/ring/bucket-move.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 
@@ -126,7 +132,34 @@ export interface RefillResponse {
   readonly partitions: readonly number[];
 }
 
+export interface CopyRequest {
+  readonly kind: "copy-request";
+  readonly id: number;
+  /** Identifies the move. */
+  readonly startedAt: number;
+  readonly rows: readonly TransferredRow[];
+}
+
+export interface CopyAck {
+  readonly kind: "copy-ack";
+  readonly id: number;
+}
+
+/** With `needs-fence`, the member may have passed a write on since the last fence. */
+export const MOVE_STATES = ["working", "ready", "needs-fence", "full", "damaged", "slow"] as const;
+export type MoveState = (typeof MOVE_STATES)[number];
+
+export interface MoveReport extends CallFences {
+  readonly kind: "move-report";
+  /** Identifies the move and its stage. */
+  readonly stageAt: number;
+  readonly state: MoveState;
+}
+
 export type LayoutMessage =
+  | CopyRequest
+  | CopyAck
+  | MoveReport
   | RefillRequest
   | RefillResponse
   | FenceRequest

@@ -10,10 +10,11 @@ import { withVoters } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nextVoters } from "../../model/ring/voters.ts";
+import { BucketMoveLeader } from "./bucket-move-leader.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
-import type { ProgressMessage } from "./messages.ts";
+import type { MoveReport, ProgressMessage } from "./messages.ts";
 import { nextStep, type MemberProgress, type RebalanceWait } from "./next-step.ts";
 
 export interface RebalanceLeaderDeps {
@@ -39,6 +40,7 @@ const PROPOSAL_TIMEOUT_MS = 2_000;
 export class RebalanceLeader {
   readonly #deps: RebalanceLeaderDeps;
   readonly #progress: Map<NodeId, ReportedProgress> = new Map();
+  readonly #moves: BucketMoveLeader;
   #isProposing = false;
   /** The last proposal found no majority and is being retried. */
   #lacksVotes = false;
@@ -52,6 +54,7 @@ export class RebalanceLeader {
 
   constructor(deps: RebalanceLeaderDeps) {
     this.#deps = deps;
+    this.#moves = new BucketMoveLeader(deps);
   }
 
   /** The nodes that the change is waiting for. It is empty unless this node is the leader. */
@@ -66,6 +69,13 @@ export class RebalanceLeader {
 
   start(now: Instant): void {
     this.#at = now;
+    this.#moves.onLayout(now, this.#deps.layout());
+  }
+
+  /** The steps of a move are not throttled, because writes wait for some of them. */
+  onMoveReport(now: Instant, from: NodeId, report: MoveReport): void {
+    this.#moves.onReport(from, report);
+    if (!this.#lacksVotes) this.#at = Math.min(this.#at, now);
   }
 
   onProgress(now: Instant, from: NodeId, reported: ProgressMessage): void {
@@ -77,6 +87,7 @@ export class RebalanceLeader {
   }
 
   onCatalogueChanged(now: Instant): void {
+    this.#moves.onLayout(now, this.#deps.layout());
     this.#isCatalogueUnconfirmed = true;
     this.#resendAt = now + this.#deps.config.repeatMs;
     this.#at = Math.min(this.#at, this.#resendAt);
@@ -94,7 +105,8 @@ export class RebalanceLeader {
     if (next === undefined) {
       // Members that are down send no reports to trigger a step, so keep a timer running.
       const lagging = this.#lagging;
-      if (layout().change === undefined && lagging.length === 0) return;
+      const { change, catalogue } = layout();
+      if (change === undefined && catalogue.moves.size === 0 && lagging.length === 0) return;
       this.#at = now + config.stepEveryMs;
       if (now >= this.#resendAt) this.#resendLayout(now, lagging);
       return;
@@ -151,8 +163,8 @@ export class RebalanceLeader {
     const { downtime, config, isUp, layout } = this.#deps;
     const current = layout();
     const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
-    const voters = this.#nextVoters(current, isLongDown);
-    if (voters !== undefined) return voters;
+    const first = this.#moves.next(now, current) ?? this.#nextVoters(current, isLongDown);
+    if (first !== undefined) return first;
     const { next, waits } = nextStep(current, {
       progress: (node) => this.#progress.get(node),
       isUp,

@@ -111,7 +111,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       layout,
       isUp: (node) => node === self || deps.isUp(node),
       gcEpoch: deps.gcEpoch,
-      wallMs: deps.wallMs,
+      // The fencing tokens of a key must also rise when its bucket moves to another log.
+      wallMs: () => Math.max(deps.wallMs(), layout().catalogue.logFenceMs),
       canVote: (partition) => this.#canVote(partition),
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
@@ -132,6 +133,18 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   get hasLogs(): boolean {
     return this.#env.store.hasLogs;
+  }
+
+  /** No call ID or fencing token in the logs of this node stands for a later time. */
+  get latestMs(): number {
+    const { layout, store } = this.#env;
+    let latestMs = 0;
+    for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
+      const entry = store.log(partition).tail?.entry ?? NO_ENTRY;
+      const tokenMs = Math.ceil((entry.token + entry.groupSizes.length + 1) / 1_000);
+      latestMs = Math.max(latestMs, entry.fenceMs, tokenMs);
+    }
+    return latestMs;
   }
 
   start(now: Instant): void {

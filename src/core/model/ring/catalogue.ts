@@ -17,6 +17,7 @@ import {
 } from "./index-definition.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
 import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
+import type { NodeId } from "./node-id.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
 export const DECLARED_MODES = ["overwrite", "siblings", "lww", "linearizable"] as const;
@@ -38,12 +39,12 @@ export interface BucketSettings {
   readonly mode?: DeclaredMode;
   /**
    * False keeps all keys on one set of replicas with one coordinator, so that a transaction can
-   * cover any of them. It can change only while the bucket is empty.
+   * cover any of them. A change moves the existing keys.
    */
   readonly sharded?: boolean;
   /**
    * Unsharded buckets with the same group share their replicas and coordinator, so that a
-   * transaction can cover all of them. Only the first one may have data when it joins.
+   * transaction can cover all of them. A bucket that joins a group moves to it.
    */
   readonly group?: string;
   /** The read quorum of requests that specify none. */
@@ -103,7 +104,7 @@ export const SETTING_NAMES = [
   "database",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 KiB at most. */
-const DECLARED_BUCKETS_MAX = 1_024;
+export const DECLARED_BUCKETS_MAX = 1_024;
 /** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 export const JOURNAL_BYTES_DEFAULT: number = 256 * 1024 * 1024;
@@ -127,13 +128,51 @@ const CLUSTER_DATABASE_BUCKET = "db-cluster";
 const REDIS_BUCKETS = new Set([...DATABASE_OF_BUCKET.keys(), CLUSTER_DATABASE_BUCKET]);
 const REDIS_DEFAULTS: BucketSettings = { mode: "linearizable" };
 
-/** Where the keys of a bucket are, unless it is sharded and open, or holds a Redis database. */
-export interface BucketPlacement {
-  /** The partition of an unsharded bucket. */
+export const MOVE_STAGES = ["copying", "closed", "fenced"] as const;
+export const MOVE_FAILURES = ["down", "full", "damaged", "slow"] as const;
+
+/** A bucket move in progress (see `bucket-move.ts`). Its times are layout epochs. */
+export interface BucketMove {
+  /** The future partition, or undefined if the bucket becomes sharded. */
   readonly partition: number | undefined;
-  /** The layout epoch since which the bucket refuses writes, so that `sharded` can change. */
-  readonly closedAt: number | undefined;
+  readonly group: string | undefined;
+  readonly stage: (typeof MOVE_STAGES)[number];
+  readonly startedAt: number;
+  readonly stageAt: number;
 }
+
+/** The member because of which a move was canceled. */
+export interface MoveFailure {
+  readonly node: NodeId;
+  readonly reason: (typeof MOVE_FAILURES)[number];
+}
+
+/** Where the keys of a bucket are, and what its moves have left behind. */
+export interface BucketPlacement {
+  /** The partition of an unsharded bucket, unless it is the default of a Redis database. */
+  readonly partition: number | undefined;
+  /** The layout epoch of the last switch, or 0. */
+  readonly movedAt: number;
+  /** The layout epoch at which the last move was switched or canceled, or 0. */
+  readonly endedAt: number;
+  /** No call with a later time was accepted by a replica before the last switch. */
+  readonly voteFenceMs: number;
+  /** The same for the calls and fencing tokens of commit logs. */
+  readonly logFenceMs: number;
+  readonly move: BucketMove | undefined;
+  readonly failure: MoveFailure | undefined;
+}
+
+const NEVER_MOVED: BucketPlacement = {
+  partition: undefined,
+  movedAt: 0,
+  endedAt: 0,
+  voteFenceMs: 0,
+  logFenceMs: 0,
+  move: undefined,
+  failure: undefined,
+};
+const PLACEMENTS_MAX = 2 * DECLARED_BUCKETS_MAX;
 
 export type CatalogueEntry = readonly [bucket: string, settings: BucketSettings];
 
@@ -146,6 +185,9 @@ export class Catalogue {
   readonly keyspaceEvents: string;
   /** Sorted by the name of the bucket. */
   readonly placements: ReadonlyMap<string, BucketPlacement>;
+  readonly moves: ReadonlyMap<string, BucketMove>;
+  /** The latest `logFenceMs` of any bucket. */
+  readonly logFenceMs: number;
   readonly hasIndexes: boolean;
   /** The bucket of each Redis database. */
   readonly databases: readonly string[];
@@ -161,6 +203,9 @@ export class Catalogue {
     placements: Iterable<readonly [string, BucketPlacement]> = [],
   ) {
     this.placements = new Map([...placements].sort(([one], [other]) => (one < other ? -1 : 1)));
+    const placed = [...this.placements];
+    this.moves = new Map(placed.flatMap(([bucket, { move }]) => (move ? [[bucket, move]] : [])));
+    this.logFenceMs = Math.max(0, ...placed.map(([, { logFenceMs }]) => logFenceMs));
     this.keyspaceEvents = keyspaceEvents;
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
@@ -209,14 +254,38 @@ export class Catalogue {
     return databaseOf(bucket) === undefined && this.get(bucket)?.sharded !== false;
   }
 
-  /** Whether the key's bucket refuses writes, because its setting `sharded` is about to change. */
-  isClosed(key: Key): boolean {
-    return this.placements.size > 0 && this.placements.get(bucketOf(key))?.closedAt !== undefined;
+  placementOf(bucket: string): BucketPlacement {
+    return this.placements.get(bucket) ?? NEVER_MOVED;
   }
 
-  withPlacement(bucket: string, { partition, closedAt }: BucketPlacement): Catalogue {
-    const placements = new Map(this.placements).set(bucket, { partition, closedAt });
-    if (partition === undefined && closedAt === undefined) placements.delete(bucket);
+  /** Returns the layout epoch since which the keys of a bucket have their partitions. */
+  movedAt(bucket: string): number {
+    return this.placementOf(bucket).movedAt;
+  }
+
+  moveOf(key: Key): BucketMove | undefined {
+    return this.moves.size === 0 ? undefined : this.moves.get(bucketOf(key));
+  }
+
+  /**
+   * Whether the key's bucket refuses writes, because its move is about to end. A resent write is
+   * accepted until the fence, so that it can find its reply.
+   */
+  isClosed(key: Key, isResent = false): boolean {
+    const stage = this.moveOf(key)?.stage;
+    return stage === "fenced" || (stage === "closed" && !isResent);
+  }
+
+  /** At the limit, this forgets the sharded bucket whose move has ended first. */
+  withPlacement(bucket: string, change: Partial<BucketPlacement>): Catalogue {
+    const placements = new Map(this.placements);
+    placements.set(bucket, { ...this.placementOf(bucket), ...change });
+    if (placements.size > PLACEMENTS_MAX) {
+      const idle = [...placements].filter(
+        ([, each]) => (each.move ?? each.partition) === undefined,
+      );
+      placements.delete(idle.sort(([, one], [, other]) => one.endedAt - other.endedAt)[0]![0]);
+    }
     return new Catalogue(this.entries, this.keyspaceEvents, placements);
   }
 
@@ -240,7 +309,7 @@ export class Catalogue {
     const current = this.get(bucket) ?? {};
     return (
       Object.keys(change).length > 0 &&
-      this.placements.get(bucket)?.closedAt === undefined &&
+      !(this.moves.has(bucket) && namesPlacement(change)) &&
       JSON.stringify(changedSettings(current, change)) === JSON.stringify(current)
     );
   }
@@ -284,6 +353,11 @@ function withDefaultMode(bucket: string, settings: BucketSettings): BucketSettin
   return REDIS_BUCKETS.has(bucket) ? changedSettings(REDIS_DEFAULTS, settings) : settings;
 }
 
+/** Such a change cancels a move in progress, unless it asks for the same one. */
+export function namesPlacement({ sharded, group }: BucketSettingsChange): boolean {
+  return sharded !== undefined || group !== undefined;
+}
+
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {
   return maxBytes !== undefined || maxKeys !== undefined;
 }
@@ -313,9 +387,10 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
 /** Returns an error message unless exactly the declared unsharded buckets have a partition. */
 export function checkPlacements(catalogue: Catalogue, partitionCount: number): string | undefined {
   const { entries, placements } = catalogue;
-  if (placements.size > 2 * DECLARED_BUCKETS_MAX) return "too many buckets are closed";
+  if (placements.size > PLACEMENTS_MAX) return "too many buckets have a placement";
   for (const bucket of [...placements.keys(), ...entries.map(([name]) => name)]) {
-    const partition = placements.get(bucket)?.partition;
+    const { partition, move } = catalogue.placementOf(bucket);
+    if ((move?.partition ?? 0) >= partitionCount) return `bucket ${bucket} is misplaced`;
     const needsPartition = !catalogue.isSharded(bucket) && databaseOf(bucket) === undefined;
     const isValid =
       partition === undefined ? !needsPartition : needsPartition && partition < partitionCount;

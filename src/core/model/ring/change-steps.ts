@@ -11,14 +11,15 @@
  * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../base/assert.ts";
-import { type BucketSettingsChange, Catalogue } from "./catalogue.ts";
+import { withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
+import { type BucketSettingsChange, Catalogue, namesPlacement } from "./catalogue.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import { replicasOfMembers } from "./regions.ts";
-import { movesKeys, placementSettingsOf, withBucketSwitched } from "./unsharded.ts";
+import { movesKeys, placementSettingsOf } from "./unsharded.ts";
 import type { LayoutVoters } from "./voters.ts";
 
 /** Starts a change from a stable layout to the planned layout `to`. */
@@ -149,25 +150,24 @@ export function withLostRegions(
 }
 
 /**
- * Changes the settings of a bucket, or returns `layout` itself if they stay the same. Unless
- * its keys move, no partition gets a new epoch, so requests and transfers in flight continue.
- * The caller must first apply `checkSwitch`. A change that names `sharded` opens a closed bucket.
+ * Changes the settings of a bucket, or returns `layout` itself if they stay the same. No partition
+ * gets a new epoch, so requests and transfers in flight continue. If the keys must move, this only
+ * starts that move, and the caller repeats the change after it.
  */
 export function withBucketSettings(
   layout: Layout,
   bucket: string,
   change: BucketSettingsChange,
 ): Layout | { readonly problem: string } {
-  const changed = layout.catalogue.with(bucket, change);
-  if ("problem" in changed) return changed;
-  const opened = { partition: changed.placements.get(bucket)?.partition, closedAt: undefined };
-  const catalogue = change.sharded === undefined ? changed : changed.withPlacement(bucket, opened);
-  if (catalogue.equals(layout.catalogue)) return layout;
+  const catalogue = layout.catalogue.with(bucket, change);
+  if ("problem" in catalogue) return catalogue;
+  const cancelsMove = catalogue.moves.has(bucket) && namesPlacement(change);
+  if (catalogue.equals(layout.catalogue) && !cancelsMove) return layout;
   const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
   if (problem !== undefined) return { problem };
-  if (movesKeys(layout.catalogue, bucket, placementSettingsOf(catalogue, bucket))) {
-    return withBucketSwitched(layout, bucket, catalogue);
-  }
+  const wanted = placementSettingsOf(catalogue, bucket);
+  if (movesKeys(layout.catalogue, bucket, wanted)) return withMoveStarted(layout, bucket, wanted);
+  if (cancelsMove) return withMoveCanceled(new Layout({ ...layout.data, catalogue }), bucket);
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 

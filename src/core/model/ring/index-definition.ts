@@ -97,8 +97,7 @@ export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): str
     return (
       `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
       `bucket: set sharded to false, or start its paths with ${PARTITION_KEY_PATH} to make it ` +
-      "unique among the keys with the same first part. If the bucket has data, first copy it to " +
-      "a new unsharded bucket with gramme export -b OLD - | gramme import -b NEW -"
+      "unique among the keys with the same first part"
     );
   }
   return undefined;

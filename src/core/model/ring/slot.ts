@@ -54,7 +54,17 @@ export class Partitioner {
   }
 
   of(key: Key): number {
-    return this.unshardedPartitionOf(key) ?? slotOf(key) >>> this.#shift;
+    return this.unshardedPartitionOf(key) ?? this.shardedPartitionOf(key);
+  }
+
+  /** Returns the partition that the key has if its bucket is sharded. */
+  shardedPartitionOf(key: Key): number {
+    return slotOf(key) >>> this.#shift;
+  }
+
+  /** Whether a row is a copy for a bucket move, or is left over from one. No read may see it. */
+  isMisplaced(partition: number, key: Key): boolean {
+    return this.#placements.size > 0 && this.of(key) !== partition;
   }
 
   /** Returns undefined if the bucket of the key is sharded. It also accepts a keyspace. */

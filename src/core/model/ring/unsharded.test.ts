@@ -7,7 +7,8 @@ import type { Layout } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { planLayout } from "./placement.ts";
 import { tupleKeyOf } from "./tuple.ts";
-import { checkSwitch, declaredUnsharded, withBucketClosed } from "./unsharded.ts";
+import { withMoveSwitched } from "./bucket-move.ts";
+import { declaredUnsharded } from "./unsharded.ts";
 
 const UNSHARDED = { sharded: false };
 
@@ -27,6 +28,9 @@ function plan(count: number, previous?: Layout): Layout {
 function declare(layout: Layout, count: number): Layout {
   for (let at = 0; at < count; at++) {
     layout = valid(withBucketSettings(layout, `b${at}`, UNSHARDED));
+  }
+  for (const bucket of layout.catalogue.moves.keys()) {
+    layout = withMoveSwitched(layout, bucket, { voteFenceMs: 0, logFenceMs: 0 });
   }
   return layout;
 }
@@ -58,28 +62,21 @@ test("unsharded: keys of every kind have one partition, and other buckets are un
   assert.ok("problem" in withBucketSettings(before, "db0", { sharded: true }));
 });
 
-test("unsharded: a switch needs the word of every member about the current closing", () => {
+test("unsharded: a move survives other settings, and the current placement cancels it", () => {
   const open = plan(3);
-  const members = open.nodes.map(({ id }) => id);
-  const closed = valid(withBucketClosed(open, "b", { sharded: false }));
-  const proof = { closedAt: closed.epoch, members };
-  assert.equal(checkSwitch(closed, "b", UNSHARDED, proof), undefined);
-  const reopened = valid(withBucketSettings(closed, "b", { sharded: null }));
-  assert.ok(reopened.catalogue.equals(open.catalogue));
-  for (const problem of [
-    checkSwitch(open, "b", UNSHARDED, undefined),
-    checkSwitch(closed, "b", UNSHARDED, { ...proof, members: members.slice(1) }),
-    checkSwitch(reopened, "b", UNSHARDED, proof),
-    checkSwitch(valid(withBucketClosed(reopened, "b", { sharded: false })), "b", UNSHARDED, proof),
-  ]) {
-    assert.match(problem ?? "", /not every member/);
-  }
-  const switched = valid(withBucketSettings(closed, "b", UNSHARDED));
-  assert.ok(!switched.catalogue.isClosed(keyOf("b", "k")));
-  for (const { epochs, epoch } of [closed, switched]) assert.ok(epochs.every((at) => at === epoch));
-  assert.ok(
-    "problem" in withBucketClosed(startChange(open, plan(4, open)), "b", { sharded: false }),
-  );
+  const moving = valid(withBucketSettings(open, "b", UNSHARDED));
+  assert.ok(moving.catalogue.isSharded("b"));
+  assert.equal(withBucketSettings(moving, "b", UNSHARDED), moving);
+  assert.equal(valid(withBucketSettings(moving, "b", { ttlMs: 1 })).catalogue.moves.size, 1);
+  assert.equal(valid(withBucketSettings(moving, "b", { sharded: null })).catalogue.moves.size, 0);
+  assert.ok("problem" in withBucketSettings(startChange(open, plan(4, open)), "b", UNSHARDED));
+});
+
+test("unsharded: buckets that move into a new group at once get the same partition", () => {
+  const { catalogue } = ["a", "b", "c"].reduce((layout, bucket) => {
+    return valid(withBucketSettings(layout, bucket, { sharded: false, group: "shop" }));
+  }, plan(5));
+  assert.equal(new Set([...catalogue.moves.values()].map(({ partition }) => partition)).size, 1);
 });
 
 test("unsharded: buckets are spread when they are declared, and when nodes join or leave", () => {

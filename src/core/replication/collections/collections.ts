@@ -11,6 +11,7 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
 import { chunkNumberOf } from "../../model/ring/collection-row.ts";
 import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { RowRead } from "../../storage/engine.ts";
@@ -84,7 +85,10 @@ export class Collections implements Subsystem, SyncRegistry {
     const { config, deadlines } = this.#env;
     const collection =
       this.#loaded.get(key) ??
-      new LoadedCollection(this.#env, partition, key, (bytes) => (this.#memoryBytes += bytes));
+      new LoadedCollection(this.#env, partition, key, (bytes) => {
+        // A load may go on after `onLayout` has dropped its collection.
+        if (!this.#env.layout().partitioner.isMisplaced(partition, key)) this.#memoryBytes += bytes;
+      });
     collection.usedAt = now;
     this.#loaded.delete(key);
     this.#loaded.set(key, collection);
@@ -139,11 +143,20 @@ export class Collections implements Subsystem, SyncRegistry {
   }
 
   start(now: Instant): void {
-    this.onLayout(now);
+    this.#markers.onLayout(now, true);
   }
 
-  onLayout(now: Instant): void {
-    this.#markers.onLayout(now);
+  /** After a bucket move, a collection has other rows than those that were loaded. */
+  onLayout(now: Instant, { catalogue, partitioner }: Layout, before: Layout): void {
+    const hasMoved = [...catalogue.placements.values()].some((each) => each.movedAt > before.epoch);
+    this.#markers.onLayout(now, hasMoved);
+    if (!hasMoved) return;
+    this.#liveChunks.reset();
+    for (const { partition, key, memoryBytes } of this.#loaded.values()) {
+      if (!partitioner.isMisplaced(partition, key)) continue;
+      this.#loaded.delete(key);
+      this.#memoryBytes -= memoryBytes;
+    }
   }
 
   onWriteRejected(): void {

@@ -63,13 +63,13 @@ export class MarkerChecks {
   }
 
   /** Call this at startup and after every layout change. */
-  onLayout(now: Instant): void {
+  onLayout(now: Instant, searchesAll: boolean): void {
     const { layout, store, deadlines, config } = this.#env;
     const led = new Set<number>();
     for (let partition = 0; partition < layout().partitionCount; partition++) {
       if (!this.#isLed(partition)) continue;
       led.add(partition);
-      if (this.#led.has(partition)) continue;
+      if (this.#led.has(partition) && !searchesAll) continue;
       for (const name of store.keyspaces(partition)) {
         if (kindOf(name) === "chunk") this.#unsearched.push({ partition, ...prefixBounds(name) });
       }

@@ -1,6 +1,7 @@
 /** What a coordinator does with the ID of a call. See docs/internals/exactly-once.md. */
 import { ByteReader, ByteWriter, copyTransient } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import { bucketOf } from "../../model/ring/key.ts";
 import type { CallId } from "../../protocol/call-id.ts";
 import type { LogProposal } from "../../protocol/log-term.ts";
 import { readOutcome, writeOutcome } from "../../protocol/outcome-codec.ts";
@@ -26,9 +27,20 @@ export function checkCallTime(
   fenceMs: number,
 ): Failed | undefined {
   const { timeMs, isResent } = request.call!;
+  const { logFenceMs } = env.layout().catalogue;
   const isEarly = !isResent && timeMs < Math.min(request.wallMs, env.wall.ms) - TOLERANCE_MS;
-  const isLate = timeMs > Math.max(env.wall.ms + TOLERANCE_MS, fenceMs + 1);
+  const isLate = timeMs > Math.max(env.wall.ms + TOLERANCE_MS, fenceMs + 1, logFenceMs + 1);
   return isEarly || isLate ? staleCall(env, fenceMs) : undefined;
+}
+
+/** Refuses a call that may have run before its bucket moved. Its reply has not moved with it. */
+export function checkMoveFence(env: CoordinatorEnv, request: ClientRequest): Failed | undefined {
+  const { catalogue } = env.layout();
+  if (catalogue.placements.size === 0) return undefined;
+  const { logFenceMs, voteFenceMs } = catalogue.placementOf(bucketOf(request.key));
+  const fenceMs = request.mode === "linearizable" ? logFenceMs : voteFenceMs;
+  if (request.call!.timeMs > fenceMs) return undefined;
+  return request.call!.isResent ? { ...unknownCall(), isSettled: true } : staleCall(env, fenceMs);
 }
 
 /** Whether this node may vote for its own proposal of a call to an available bucket. */

@@ -45,6 +45,7 @@ import {
   withCallId,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
+import { checkMoveFence } from "./calls.ts";
 import { BatchPlan } from "./batch-plan.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import { CollectionRead } from "./collection-read.ts";
@@ -82,7 +83,7 @@ import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
-import { isKeyspace, kindOf } from "../../model/ring/key.ts";
+import { bucketOf, isKeyspace, kindOf } from "../../model/ring/key.ts";
 import { checkRangePrefix, decodeRangeQuery } from "../../protocol/range.ts";
 import { RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
@@ -574,6 +575,15 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return roles;
   }
 
+  hasWritesOf(bucket: string): boolean {
+    for (const id of this.#operations.ids()) {
+      const open = this.#operations.get(id)!;
+      const { key, operation } = (open instanceof FastRequest ? open : open.admitted).request;
+      if (!isReadOnly(operation) && bucketOf(key) === bucket) return true;
+    }
+    return false;
+  }
+
   earlierRequestOf(now: Instant, own: number, call: CallId): CoordinatorOperation | undefined {
     if (this.#openCalls?.at !== now) {
       const ids = new Map<number, number[]>();
@@ -640,7 +650,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const replicaSet =
       this.layout().partitioner.of(rowId.key) === rowId.partition
         ? resolveReplicaSet(this.layout(), rowId.partition, request, this)
-        : failed("NOT_OWNER", "the bucket's setting sharded has changed; repeat the request");
+        : failed("NOT_OWNER", "the bucket has moved; repeat the request");
     before.retire(now);
     before.admitted.timer.begin(now, "queue");
     if ("kind" in replicaSet) {
@@ -981,7 +991,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (isReadOnly(operation) || mode === "siblings" || mode === "merge") {
       return failed("INVALID_REQUEST", `a ${operation} in mode ${mode} cannot have a call ID`);
     }
-    if (call.isResent || takesCallId(request, this.layout(), this.config)) return undefined;
+    if (call.isResent || takesCallId(request, this.layout(), this.config)) {
+      return checkMoveFence(this, request);
+    }
     const isDueToDefaults = takesCallId(request, this.layout());
     const cause = this.config.sloppyQuorums ? SLOPPY_DEFAULT : LOW_DEFAULT;
     const counts = { needed: 0, got: isDueToDefaults ? cause : 0 };

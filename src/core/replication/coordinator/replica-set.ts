@@ -63,7 +63,10 @@ export function resolveReplicaSet(
 ): ReplicaSet | Failed {
   const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
-  if (layout.catalogue.isClosed(request.key) && !isReadOnly(request.operation)) {
+  if (
+    layout.catalogue.isClosed(request.key, request.call?.isResent) &&
+    !isReadOnly(request.operation)
+  ) {
     return closedBucket(request.key);
   }
   const defaults = defaultsOf(layout, request, config);
@@ -137,9 +140,7 @@ export function needsCoordinator(
 }
 
 export function closedBucket(key: Key): Failed {
-  const detail =
-    `bucket ${bucketOf(key)} refuses writes while its setting sharded changes; if this persists, ` +
-    "the change was interrupted, so set sharded again";
+  const detail = `bucket ${bucketOf(key)} refuses writes for a moment, at the end of its move`;
   return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
 }
 

@@ -94,6 +94,7 @@ export class Votes implements Subsystem {
   /** The numbers of each coordinator's proposals, which are negated if they were refused. */
   readonly #answers: Map<NodeId, Float64Array> = new Map();
   #floorAt: Instant = Infinity;
+  #latestVoteMs = 0;
   /** The floor, if no write from before it exists. */
   #emptyAt: Instant | undefined = undefined;
   /** By partition, oldest first. */
@@ -145,6 +146,12 @@ export class Votes implements Subsystem {
     return Math.floor(at + (agreedOrigin ?? ownOrigin ?? 0));
   }
 
+  /** This node has voted for no call with a later time, in this boot or an earlier one. */
+  get latestCallMs(): number {
+    const forgottenMs = this.#floorAt === this.#emptyAt ? 0 : this.timeAt(this.#floorAt) + LEAD_MS;
+    return Math.max(this.#latestVoteMs, forgottenMs);
+  }
+
   floorMs(partition: number): number {
     return this.timeAt(Math.max(this.#floorAt, this.#knownSince[partition] ?? -Infinity));
   }
@@ -190,6 +197,7 @@ export class Votes implements Subsystem {
     reply: Uint8Array,
     rows: readonly RowDelta[],
   ): Vote {
+    this.#latestVoteMs = Math.max(this.#latestVoteMs, call.timeMs);
     let bytes = STATE_BYTES + varintBytes(reply.length) + reply.length;
     for (const { key } of rows) bytes += varintBytes(key.length) + key.length;
     const losses = this.#losses[partition] ?? 0;

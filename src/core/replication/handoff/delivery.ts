@@ -311,6 +311,11 @@ export class HintDelivery implements DeadlineTarget {
     // Read the hint again: one that was removed since the scan must not be sent.
     const hinted = hints.recordFor(partition, key, this.target);
     if (hinted === undefined) return;
+    // A bucket moves only once its hints are delivered, so this one is a duplicate.
+    if (this.#deps.layout().partitioner.isMisplaced(partition, key)) {
+      const always = (): boolean => true;
+      return void hints.removeTarget(partition, key, this.target, always, () => {});
+    }
     const { recipients, needed } = this.#recipients(partition);
     const record = hinted.slice();
     const id = inFlightById.nextId();

@@ -237,6 +237,10 @@ export class Handoff implements Subsystem, DeadlineTarget {
     return this.#hints.countFor(target).keys > 0;
   }
 
+  hasHintsOf(bucket: string): boolean {
+    return this.#hints.hasHintsOf(bucket);
+  }
+
   /** Whether a hint exists for this key, for any target. */
   hasHint(partition: number, key: Key): boolean {
     return this.#hints.hasHint(partition, key);

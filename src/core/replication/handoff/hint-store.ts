@@ -13,7 +13,7 @@
 import { SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { Completions, CompletionTarget, OnCompleted } from "../../protocol/completions.ts";
@@ -33,7 +33,7 @@ import { type HintRow, decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-
 /** The first hint partition. Ring partitions always have lower numbers. */
 export const HINT_PARTITIONS: number = PARTITION_COUNT_MAX;
 
-export type HintRows = Pick<Engine, "get" | "scan">;
+export type HintRows = Pick<Engine, "get" | "scan" | "keyspaces">;
 
 export interface HintStoreDeps {
   readonly rows: HintRows;
@@ -174,6 +174,16 @@ export class HintStore {
       this.#replace(partition, [{ key, before: undefined, after: undefined }], () => {});
     }
     return row !== undefined;
+  }
+
+  hasHintsOf(bucket: string): boolean {
+    const { rows, partitions } = this.#deps;
+    for (let partition = 0; partition < partitions; partition++) {
+      for (const name of rows.keyspaces(HINT_PARTITIONS + partition).keys()) {
+        if (bucketOf(name) === bucket) return true;
+      }
+    }
+    return false;
   }
 
   /** Returns a cursor over the hints of all partitions, numbered as on the ring. */

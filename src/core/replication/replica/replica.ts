@@ -21,6 +21,7 @@
  * of numbers that it has reserved on disk ("leased").
  */
 import { assert } from "../../base/assert.ts";
+import { bytesEqual } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { type CausalContext, highestDotOf } from "../../model/causality/context.ts";
@@ -47,7 +48,7 @@ import {
 } from "../../model/causality/simple-overwrite.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Completions, CompletionTarget } from "../../protocol/completions.ts";
+import { type Completions, type CompletionTarget, NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
 import type { RejectReason, RowDelta } from "../../protocol/messages.ts";
@@ -590,8 +591,29 @@ export class Replica {
   }
 
   /** Removes a row that this node no longer owns, once the new replicas have its data. */
-  erase(rowId: RowId): void {
-    this.#persist(rowId, undefined, undefined, undefined);
+  erase(rowId: RowId): boolean {
+    // The last row that was read may be that of the same key in another partition.
+    this.#lastKey = undefined;
+    return this.#persist(rowId, undefined, undefined, undefined);
+  }
+
+  /**
+   * Merges a record into a misplaced row, which replaces the key's row after a bucket move. Any dot
+   * of this node reserves a new epoch, because the current row may still get later ones.
+   */
+  storeCopy({ partition, key }: RowId, bytes: Uint8Array): "stored" | "full" | "later" {
+    const before = this.#rows.get(partition, key);
+    if (typeof before === "object" && bytesEqual(recordBytesOf(before), bytes)) return "stored";
+    const row = (typeof before === "object" && decodeRow(before)) || EMPTY_ROW;
+    const joined = row.record.join(decodeRecord(bytes) ?? EMPTY_RECORD);
+    if (joined === row.record) return "stored";
+    const own = highestDotOf(joined.context, this.#identity);
+    const kept = this.#reservedIn(row);
+    const isAheadOfRow = own !== undefined && own.epoch >= kept;
+    const reserved = isAheadOfRow ? this.#startEpoch(key, "replica-ahead")?.epoch : kept;
+    if (reserved === undefined) return "later";
+    const write = { partition, key, row: encodeRow(reserved, joined) };
+    return this.#effects.persist([write], NO_TOKEN) ? "stored" : "full";
   }
 
   #tokenFor(pending: Pending): number {

@@ -33,6 +33,13 @@ import {
 /** The JSON objects among the siblings of a row. */
 export type RowObjects = readonly JsonObject[] | typeof DAMAGED;
 
+interface WriteOptions {
+  readonly hasOld: boolean;
+  readonly canUseReserve: boolean;
+  /** The objects of another row of the key, whose index rows must stay. */
+  readonly kept?: RowObjects | undefined;
+}
+
 export const STATES: string = orderedPrefix("0", "tuple", "");
 const PRESENT = Uint8Array.of(1);
 
@@ -96,11 +103,12 @@ export class LocalIndex {
   addWrites(
     key: Key,
     [before, after]: readonly [RowObjects, RowObjects],
-    { hasOld, canUseReserve }: { readonly hasOld: boolean; readonly canUseReserve: boolean },
+    { hasOld, canUseReserve, kept }: WriteOptions,
     writes: RowWrite[],
   ): void {
     const [old, next] = [this.#rowKeysOf(key, before), this.#rowKeysOf(key, after)];
-    for (const each of without(old, next)) writes.push(indexWrite(each, undefined, false));
+    const needed = kept === undefined ? next : [...next, ...this.#rowKeysOf(key, kept)];
+    for (const each of without(old, needed)) writes.push(indexWrite(each, undefined, false));
     for (const each of hasOld ? without(next, old) : next) {
       writes.push(indexWrite(each, PRESENT, canUseReserve));
     }

@@ -12,6 +12,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
+import { targetOf } from "../../model/ring/bucket-move.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import { objectOf } from "../../base/json-fields.ts";
 import {
@@ -127,12 +128,23 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
       const indexes = this.#byBucket.get(bucketOf(key));
       if (indexes === undefined || kindOf(key) === "chunk") continue;
       const objects = [objectsIn(this.#deps.rows.get(partition, key)), objectsIn(row)] as const;
+      const kept = this.#objectsElsewhere(partition, key);
       for (const index of indexes) {
-        const hasOld = partition < index.nextPartition;
-        index.addWrites(key, objects, { hasOld, canUseReserve }, (all ??= writes.slice()));
+        const hasOld = partition < index.nextPartition && kept === undefined;
+        index.addWrites(key, objects, { hasOld, canUseReserve, kept }, (all ??= writes.slice()));
       }
     }
     return all ?? writes;
+  }
+
+  /** Around a bucket move, a key has rows in two partitions, which share their index rows. */
+  #objectsElsewhere(partition: number, key: Key): RowObjects | undefined {
+    const layout = this.#deps.layout();
+    const { partitioner } = layout;
+    const other = partitioner.isMisplaced(partition, key)
+      ? partitioner.of(key)
+      : (targetOf(layout, key) ?? partition);
+    return other === partition ? undefined : objectsIn(this.#deps.rows.get(other, key));
   }
 
   read(query: IndexQuery): IndexResult {
@@ -325,8 +337,10 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     const keys = index.unindexedKeys(rows, UNINDEXED_KEYS_MAX + 1);
     const writes: RowWrite[] = [];
     for (const key of keys) {
-      const objects = objectsIn(rows.get(layout().partitioner.of(key), key));
-      index.addWrites(key, [DAMAGED, objects], { hasOld: true, canUseReserve: false }, writes);
+      const partition = layout().partitioner.of(key);
+      const kept = this.#objectsElsewhere(partition, key);
+      const objects = [DAMAGED, objectsIn(rows.get(partition, key))] as const;
+      index.addWrites(key, objects, { hasOld: true, canUseReserve: false, kept }, writes);
     }
     if (writes.length > 0) this.#write(writes);
     return keys;

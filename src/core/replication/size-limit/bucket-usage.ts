@@ -32,6 +32,7 @@ export class BucketUsage implements Size {
   #indexes: IndexDefinitions | undefined = undefined;
   /** The scan visits each keyspace of each partition in turn. This counts the finished ones. */
   #scanStep = 0;
+  #movedAt = 0;
   #scanPosition: ScanPosition | undefined = undefined;
 
   constructor(deps: SizeLimitDeps, bucket: string, coordinators: Coordinators) {
@@ -52,9 +53,15 @@ export class BucketUsage implements Size {
   /** A partition that moves away keeps its last size until its new coordinator reports. */
   onLayout(): void {
     const layout = this.#deps.layout();
-    const before = this.#indexes;
+    const before = JSON.stringify([this.#indexes, this.#movedAt]);
+    const movedAt = layout.catalogue.movedAt(this.#bucket);
+    // The last reports about the former partitions would count the keys twice.
+    if (movedAt !== this.#movedAt) {
+      for (const partition of this.#isLocal.keys()) this.#count(partition, { keys: 0, bytes: 0 });
+    }
+    this.#movedAt = movedAt;
     this.#indexes = layout.catalogue.get(this.#bucket)?.indexes;
-    if (JSON.stringify(before) !== JSON.stringify(this.#indexes)) return this.recount();
+    if (before !== JSON.stringify([this.#indexes, this.#movedAt])) return this.recount();
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       this.#isLocal[partition] = this.#coordinators.isCountedBy(this.#deps.self, partition) ? 1 : 0;
       this.#countLocal(partition);
@@ -84,6 +91,7 @@ export class BucketUsage implements Size {
 
   scanSlice(now: Instant): void {
     const { rows, job } = this.#deps;
+    const { partitioner } = this.#deps.layout();
     let cost = 0;
     let bytes = 0;
     while (cost < SLICE_ROWS && !this.isCounted) {
@@ -92,7 +100,7 @@ export class BucketUsage implements Size {
       const { entries, next } = rows.scan(partition, this.#scanPosition, SLICE_ROWS, space);
       for (const { key, row } of entries) {
         bytes += row.length;
-        this.onRow(now, partition, key, row);
+        if (!partitioner.isMisplaced(partition, key)) this.onRow(now, partition, key, row);
       }
       cost += 1 + entries.length;
       this.#scanPosition = next;

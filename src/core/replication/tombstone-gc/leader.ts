@@ -162,6 +162,11 @@ export class GcLeader {
     return Math.max(this.#workAt(), this.#deps.job.readyAt);
   }
 
+  searchAgain(now: Instant): void {
+    this.#index.setPartitions(now, []);
+    this.onLayout(now);
+  }
+
   onLayout(now: Instant): void {
     const { self, layout } = this.#deps;
     const led: number[] = [];

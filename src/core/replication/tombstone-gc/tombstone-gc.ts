@@ -120,6 +120,12 @@ export class TombstoneGc implements Subsystem {
     this.#timer.update(now);
   }
 
+  /** Finds the collectable rows that a bucket move has brought into this node's partitions. */
+  searchAgain(now: Instant): void {
+    this.#leader.searchAgain(now);
+    this.#timer.update(now);
+  }
+
   /** Handles a row that is written or removed. */
   onRow(
     now: Instant,
