@@ -164,3 +164,34 @@ test("change feeds: an acceptor that has missed commits journals the same rows a
   assert.deepEqual(theirs, ours);
   assert.deepEqual(theirs!.rows[0]!.paths, [PATH]);
 });
+
+test("change feeds: each expiry in a linearizable bucket arrives once, with a position", () => {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+  const { record } = new FeedConsumer(sim, new Random(1), mode);
+  sim.runFor(10_000);
+  // These are more keys than tombstone GC deletes at once.
+  const keys = Array.from({ length: 300 }, (_, at) => keyIn(mode, `{tag}${at}`));
+  const [leader, , behind] = sim.replicas(keys[0]!);
+  for (const key of keys) {
+    const put = { operation: "put", key, mode, value: utf8Encode("1"), ttlMs: 3_000 } as const;
+    sim.client("c").send(clientRequest(put), leader!);
+    sim.runFor(1);
+  }
+  sim.runFor(2_000);
+  // The first deletes fail, and one replica then gets the tombstones only from a repair.
+  const failsUntil = sim.now + 8_000;
+  const heal = dropMessages(sim, ({ kind }, to) => {
+    return kind === "commit-log" && (to === behind || sim.now < failsUntil);
+  });
+  sim.runFor(20_000);
+  heal();
+  sim.runFor(90_000);
+  const expired = record.writes.flatMap(({ commit, changes }) => {
+    assert.ok(commit);
+    return changes.flatMap((each) => (each.kind === "removal" && each.isExpiry ? each.key : []));
+  });
+  assert.deepEqual(expired.sort(), keys.sort());
+  assert.ok(keys.every((key) => sim.row(behind!, key) === undefined));
+});

@@ -34,7 +34,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly endsWrite: boolean;
   /** True for the contents with which a feed with `snapshot` begins. */
   readonly isSnapshot: boolean;
-  /** Set in a linearizable bucket, except for a snapshot, a restore or most expiries. */
+  /** Set in a linearizable bucket, except for a snapshot or a restore. */
   readonly position?: ChangePosition | undefined;
 }
 

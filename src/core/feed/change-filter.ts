@@ -167,7 +167,7 @@ export class ChangeFilter {
     return passed.filter(({ paths, record }) => paths.length > 0 || record.isTombstone);
   }
 
-  /** Expiries and restores bypass the log, so the window must know what has replaced them. */
+  /** Restored records bypass the log, so the window must know what has replaced them. */
   #rememberCommit({ time, rows }: JournalEntry): FeedRow[] {
     const writes = rows.flatMap((row) => decodeWrite(time, row, true) ?? []);
     for (const write of writes) {

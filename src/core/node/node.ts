@@ -181,6 +181,8 @@ export class Node {
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
     },
+    hasCommitFeed: (key) => this.#journals.hasCommitFeed(key),
+    coordinator: () => this.#coordinator,
     wallMs: () => this.#wall.ms,
     confirmedWallMs: () => this.#wall.confirmedMs,
   };
@@ -233,7 +235,7 @@ export class Node {
       this.#lostKeys,
       (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
     );
-    this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
+    this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps());
     this.#collections = this.#createCollections(deps);
     const replies = new ReplyStore(deps.replyBytesMax);
     this.logs = this.#createLogs(deps, replies);

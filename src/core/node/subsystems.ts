@@ -97,8 +97,8 @@ export function createTombstoneGc(
 export function createSizeLimits(
   deps: NodeDeps,
   { keepers, layout, isUp, scheduler, deadlines }: BackgroundDeps,
-  coordinator: () => Coordinator,
 ): SizeLimits {
+  const { coordinator } = keepers;
   return new SizeLimits({
     self: deps.id,
     secret: { high: deps.secret.k0Hi ^ deps.actor.high, low: deps.secret.k1Lo ^ deps.actor.low },
@@ -155,6 +155,9 @@ export interface RowAccess extends KeyLoader {
   readonly mergeCopy: ReplicaHandler["repair"];
   /** See `TombstoneGcStore.onVisit`. */
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
+  /** See `Journals.hasCommitFeed`. */
+  readonly hasCommitFeed: (key: Key) => boolean;
+  readonly coordinator: () => Coordinator;
   /** Returns the wall-clock time. */
   readonly wallMs: () => number;
   /** See `WallTime.confirmedMs`. */
@@ -210,6 +213,13 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     kindOf,
     digestOf: rowDigest,
     onVisit: access.onVisit,
+    expiresInLog: (key) => keyKindOf(key) !== "chunk" && access.hasCommitFeed(key),
+    expireInLog: (now, key, onOutcome) => {
+      // Any linearizable request first deletes the expired keys that it finds.
+      const wallMs = access.wallMs();
+      const request = clientRequest({ operation: "get", key, mode: "linearizable", wallMs });
+      access.coordinator().requestInternal(now, request, { context: undefined, onOutcome });
+    },
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
     hasHint,
     collect: (partition, key, digest, kind, isConfirmed) =>

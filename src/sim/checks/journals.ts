@@ -13,8 +13,9 @@
  *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
  *               except to one that a quorum read returns, to repeat writes after a resume, or to
  *               deliver a write for the first time while the clocks differ
- *     commits   in a linearizable bucket, each such value has a position, the sequences of a
- *               partition rise across all resumes, and a put has its fencing token as its sequence
+ *     commits   in a linearizable bucket, each such value and each expiry has a position, the
+ *               sequences of a partition rise across all resumes, and a put has its fencing token
+ *               as its sequence
  *     repeats   no hint or repair gives a running consumer the value that it already has
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
@@ -272,8 +273,9 @@ class FeedChecker extends BaseChecker {
     const isLater = (key: Key, dot: Dot): boolean => {
       return (this.#evidence.proposedAt.get(valueName(key, dot)) ?? Infinity) > openedAt;
     };
-    for (const { commit, rows, time } of writes) {
+    for (const { commit, rows, time, isExpiry } of writes) {
       if (commit === undefined) {
+        if (isExpiry) this.violations.push(`an expiry has no position at ${time}`);
         const put = rows.find(({ key, record }) =>
           valueDots(record).some((dot) => isLater(key, dot)),
         );

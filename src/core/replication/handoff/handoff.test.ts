@@ -168,7 +168,6 @@ test("handoff: a local hint of a transaction is journaled whole", () => {
   const entrySizes: number[] = [];
   const journals: JournalWriter = {
     covers: () => true,
-    stampOfRepair: () => assert.fail("a hint is not a repair"),
     persist: (effects, writes, token, { rows }) => {
       entrySizes.push(rows.length);
       return effects.persist(writes, token);

@@ -14,8 +14,6 @@ import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/de
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
-import { isDead } from "../../model/causality/register.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -34,7 +32,6 @@ import {
   type JournalEntry,
   type JournalRow,
   NO_STAMP,
-  OLDEST_STAMP,
   writeEntry,
 } from "./entry.ts";
 import { JournalHandover } from "./handover.ts";
@@ -66,7 +63,7 @@ export interface JournalsDeps {
 export type JournaledWrite = Omit<JournalEntry, "time">;
 
 /** The part of `Journals` that the write paths use. */
-export type JournalWriter = Pick<Journals, "covers" | "stampOfRepair" | "persist" | "append">;
+export type JournalWriter = Pick<Journals, "covers" | "persist" | "append">;
 
 const RESERVED_KEY = "@/reserved" as Key;
 /** A reader polls at least once per second, so it never waits for a reservation. */
@@ -159,10 +156,9 @@ export class Journals implements Subsystem, DeadlineTarget {
     return this.covers(key) && this.#on.has(bucketOf(key));
   }
 
-  /** No commit log has an expiry, and the member that has journaled it may lose its disk. */
-  stampOfRepair(before: CausalRecord, after: CausalRecord): number {
-    const isRemoval = after.isTombstone && !before.isTombstone;
-    return isRemoval && isDead(before, this.#deps.wall.ms) ? OLDEST_STAMP : NO_STAMP;
+  /** Whether the key's bucket has a feed that gets its changes from the commit logs. */
+  hasCommitFeed(key: Key): boolean {
+    return this.hasFeed(key) && this.#omitsRepairs(bucketOf(key));
   }
 
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */

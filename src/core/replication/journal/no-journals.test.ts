@@ -1,11 +1,9 @@
 /** The journals of a node on which none is on, for the tests of other modules. */
 import assert from "node:assert/strict";
-import { NO_STAMP } from "./entry.ts";
 import type { JournalWriter } from "./journals.ts";
 
 export const NO_JOURNALS: JournalWriter = {
   covers: () => false,
-  stampOfRepair: () => NO_STAMP,
   persist: () => assert.fail("no journal is on"),
   append: () => assert.fail("no journal is on"),
 };

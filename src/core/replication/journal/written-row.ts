@@ -116,6 +116,6 @@ function compareOrEnd(left: Dot | undefined, right: Dot | undefined): number {
   return right === undefined ? -1 : compareDots(left, right);
 }
 
-export function recordIn(row: RowRead): CausalRecord {
+function recordIn(row: RowRead): CausalRecord {
   return (typeof row === "object" ? decodeRow(row)?.record : undefined) ?? EMPTY_RECORD;
 }

@@ -83,7 +83,7 @@ import {
 import type { LogRow } from "../../protocol/log-term.ts";
 import { type CommitId, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
-import { recordIn, rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
+import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
@@ -433,9 +433,9 @@ export class Replica {
       if (!this.#journals.covers(key)) continue;
       const planned = rowOfResult(row);
       if (planned !== undefined) {
+        // The delete of an absent key is no change.
         const unchanged = planned.paths.length === 0 ? decodeRecord(planned.record) : undefined;
         if (unchanged?.isTombstone !== true) rows.push(planned);
-        else if (!this.#journalMissedExpiry(partition, row, unchanged)) return false;
         continue;
       }
       const isOverwrite = this.#replacesRow({ partition, key }, delta);
@@ -535,8 +535,7 @@ export class Replica {
           : encodeRow(reserved, joined);
       const dot = this.#unpersisted.seenBy(joined.context, rowId.key);
       const isMoved = isTransfer && loaded === EMPTY_ROW;
-      const stamp = this.#journals.stampOfRepair(row.record, joined);
-      const entry = isMoved ? undefined : this.#entryOf(rowId, recordBytesOf(bytes), stamp);
+      const entry = isMoved ? undefined : this.#entryOf(rowId, recordBytesOf(bytes), NO_STAMP);
       this.#persist(rowId, bytes, undefined, dot, entry);
     }
     return true;
@@ -633,15 +632,6 @@ export class Replica {
     if (result === "durable") waiter.vote?.onDurable();
     this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
   };
-
-  /** The delete of an absent key is no change, but it may bring an expiry, as a repair does. */
-  #journalMissedExpiry(partition: number, { key, delta }: LogRow, after: CausalRecord): boolean {
-    const before = this.#read(partition, key);
-    const stamp = this.#journals.stampOfRepair(recordIn(before), after);
-    if (stamp === NO_STAMP) return true;
-    const rows = rowsAfter(key, before, delta);
-    return this.#journals.append({ rows, stamp, origin: "expiry" }, true);
-  }
 
   #mergeRows(
     partition: number,

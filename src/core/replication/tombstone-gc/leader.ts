@@ -48,6 +48,8 @@ export interface GcLeaderDeps {
   readonly wallMs: () => number;
   readonly advanceGcEpoch: (now: Instant, gcEpoch: number) => void;
   readonly onCollectMissed: (now: Instant, peer: NodeId) => void;
+  /** Called when `sliceAt` may have changed outside an input of tombstone GC. */
+  readonly reschedule: (now: Instant) => void;
   readonly send: (to: NodeId, message: GcMessage) => void;
   readonly emit: (event: GcEvent) => void;
 }
@@ -124,6 +126,8 @@ export class GcLeader {
   #load: { readonly loading: Loading; readonly next: (now: Instant) => void } | undefined;
   #checkLoadAt: Instant = 0;
   #watchedBytes = 0;
+  /** The number of keys that are being deleted through their commit logs. */
+  #expiring = 0;
   #nextId: number;
   /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
   #allUpSince: Instant = NEVER;
@@ -220,13 +224,13 @@ export class GcLeader {
     }
     this.#barrier.advance(now);
     if (now >= this.sliceAt) this.#runSlice(now);
-    else if (this.#rounds.size === 0) return;
+    else if (this.#rounds.size + this.#expiring === 0) return;
     this.#reportBacklog(now);
   }
 
   report(now: Instant): GcLeaderReport {
     const { collectable, blocked, isScanned } = this.#index.report(now);
-    let tombstones = collectable + this.#batch.size;
+    let tombstones = collectable + this.#batch.size + this.#expiring;
     for (const { rows } of this.#rounds) tombstones += rows.length;
     const since = now - UNRESPONSIVE_RESENDS * this.#deps.config.resendMs;
     const waitingFor = [...new Set([...this.#downMembers(), ...this.#unresponsive(since)])];
@@ -262,6 +266,7 @@ export class GcLeader {
     if (this.#finished.length > 0) return 0;
     if (this.#requests.size >= REQUESTS_MAX) return NEVER;
     if (this.#released.length > 0) return 0;
+    if (this.#expiring >= this.#deps.config.keysMax) return NEVER;
     if (this.#watchedBytes > 0 && this.#watchedBytes >= this.#watchedBytesMax()) return NEVER;
     return Math.max(this.#batch.size > 0 ? 0 : this.#index.dueAt, this.#checkMembersAt);
   }
@@ -358,6 +363,10 @@ export class GcLeader {
         this.#index.onRow(now, partition, key, row);
         continue;
       }
+      if (kind === "expired" && store.expiresInLog(key)) {
+        this.#expireInLog(now, { partition, key, attempts });
+        continue;
+      }
       const { high, low } = store.digestOf(row);
       if (!byKind.has(kind)) byKind.set(kind, []);
       byKind.get(kind)!.push({ key, high, low, partition, attempts });
@@ -369,6 +378,20 @@ export class GcLeader {
       this.#watchedBytes += watchBytes(rows);
       this.#request(now, round);
     }
+  }
+
+  #expireInLog(now: Instant, tracked: TrackedRow): void {
+    const { store, reschedule } = this.#deps;
+    this.#expiring++;
+    store.expireInLog(now, tracked.key, (at) => {
+      this.#expiring--;
+      const row = store.get(tracked.partition, tracked.key);
+      if (typeof row === "object") {
+        if (store.kindOf(row) === "expired") this.#index.retry(at, tracked);
+        else this.#index.onRow(at, tracked.partition, tracked.key, row);
+      }
+      reschedule(at);
+    });
   }
 
   #request(now: Instant, round: Round): void {

@@ -1,4 +1,5 @@
 /** The interface through which tombstone GC accesses this node's rows and hints. */
+import type { Instant } from "../../base/instant.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
@@ -18,6 +19,10 @@ export interface TombstoneGcStore extends RowReader, Pick<IndexReader, "scanDue"
   kindOf(row: Uint8Array): Collectable | undefined;
   /** Reports a row that is due but not collectable, such as the header of an expired collection. */
   onVisit?(partition: number, key: Key, row: Uint8Array): void;
+  /** Whether the key must expire through its commit log, so that a change feed has it in order. */
+  expiresInLog(key: Key): boolean;
+  /** Tries to delete an expired key through its commit log. `done` may be called at once. */
+  expireInLog(now: Instant, key: Key, done: (now: Instant) => void): void;
   digestOf(row: Uint8Array): RecordDigest;
   /** Returns the kind of this node's row if it is collectable and has exactly that digest. */
   match(partition: number, key: Key, digest: RecordDigest): Collectable | undefined;

@@ -82,6 +82,7 @@ export class TombstoneGc implements Subsystem {
     this.#leader = new GcLeader({
       ...shared,
       participant: this.#participant,
+      reschedule: (now) => this.#timer.update(now),
       advanceGcEpoch: (now, gcEpoch) => this.#advanceGcEpoch(now, gcEpoch),
       emit: (event) => deps.effects.emit(event),
     });

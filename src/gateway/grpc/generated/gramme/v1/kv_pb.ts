@@ -1192,7 +1192,7 @@ export type Change = Message<"gramme.v1.Change"> & {
   removed: Uint8Array[];
 
   /**
-   * Set in a linearizable bucket, except for a snapshot, a restore or most expiries.
+   * Set in a linearizable bucket, except for a snapshot or a restore.
    *
    * @generated from field: gramme.v1.ChangePosition position = 13;
    */
