@@ -277,6 +277,34 @@ test("follow: archives a key that is restored after its tombstone is gone", asyn
   assert.equal(await db.removeConsumer("indexer"), true, "the restore has kept the consumer");
 });
 
+test("follow: a new cluster gets the dead letters, but not the cursor, of a consumer", async (t) => {
+  const [lost, spare] = [
+    await LocalCluster.start({ count: 1 }),
+    await LocalCluster.start({ count: 1 }),
+  ];
+  t.after(() => Promise.all([lost.stop(), spare.stop()]));
+  await using db = await connect(lost.addresses);
+  await db.configure({ journal: { retentionMs: WITHIN_MS } });
+  const options = { untilCaughtUp: true, retries: 0, onError: () => {} };
+  const failAt = async (key: string, length: number): Promise<void> => {
+    await db.put(key, "x".repeat(length));
+    await db.consume("worker", () => assert.fail(), { ...options, snapshot: true });
+  };
+  const dir = newDirectory();
+  await failAt("in the base", 1);
+  const running = await follow(t, dir, "--node", lost.addresses[0]!);
+  await failAt("in the journal", 300_000);
+  assert.equal(await running.stop(), 0, running.stderr);
+  await grammeJson(["restore", dir, "--node", spare.addresses[0]!]);
+
+  await using restored = await connect(spare.addresses);
+  const letters = restored.deadLetters("worker");
+  for await (const { id } of letters) await letters.replay(id);
+  const lengths = new Set<number>();
+  await restored.consume("worker", ({ value }) => lengths.add((value as string).length), options);
+  assert.deepEqual([lengths, await letters.toArray()], [new Set([1, 300_000]), []]);
+});
+
 test("follow: starts over after a damaged manifest or last segment", async (t) => {
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   t.after(() => cluster.stop());

@@ -238,20 +238,31 @@ test("consume: a dead letter keeps every kind of change", async () => {
   );
 });
 
-test("consume: a change that is too large for a dead letter does not stop the consumer", async () => {
-  const listen = at((await freePorts(1))[0]!);
-  await using small = await open({ node: { id: "n0", listen, request: { valueBytesMax: 1_024 } } });
-  await small.configure(JOURNAL);
-  await small.put("a", "x".repeat(1_000));
-  await small.consume("worker", fail, {
-    snapshot: true,
-    untilCaughtUp: true,
-    retries: 0,
-    onError: () => {},
+for (const valueBytesMax of [1_024, 2 ** 20]) {
+  test(`consume: a dead letter can exceed a value limit of ${valueBytesMax} bytes`, async () => {
+    const listen = at((await freePorts(1))[0]!);
+    await using node = await open({ node: { id: "n0", listen, request: { valueBytesMax } } });
+    await using client = await connect([listen]);
+    await client.configure(JOURNAL);
+    const value = "x".repeat(valueBytesMax - 2);
+    for (const key of ["a", "b", "c"]) await client.put(key, value);
+    const options = { snapshot: true, untilCaughtUp: true, retries: 0, onError: () => {} };
+    await client.consume("worker", fail, options);
+    const count = (prefix: string): Promise<number> => node.bucket("_consumers").count({ prefix });
+    const stored = await count("default/worker/{dead-letters}");
+    const letters = client.deadLetters("worker");
+    const [first, second] = await letters.toArray();
+    await letters.replay(first!.id);
+    await letters.discard(second!.id);
+    const replayed: boolean[] = [];
+    await client.consume("worker", (change) => replayed.push(change.value === value), options);
+    assert.deepEqual([first!.change!.value === value, replayed], [true, [true]]);
+    assert.equal(await count("default/worker/{dead-letters}"), stored / 3);
+    await client.removeConsumer("worker");
+    assert.equal(await count("default/"), 0);
+    await assert.rejects(letters.toArray(), /has no consumer worker/);
   });
-  const [letter] = await small.deadLetters("worker").toArray();
-  assert.deepEqual([letter!.key, letter!.change], ["a", undefined]);
-});
+}
 
 test("consume: the retries of processes that stop during the backoff add up", async () => {
   const it = await Fixture.create();
@@ -277,6 +288,54 @@ test("consume: a write counts once around a snapshot, until the consumer is remo
   assert.equal(await records.count({ prefix: it.source.name }), 0);
   await it.run(it.copy, { snapshot: true });
   assert.deepEqual(await it.copies(), [2, 3, 4, 4]);
+});
+
+test("consume: a snapshot that starts again skips a key that the journal has brought", async () => {
+  const it = await Fixture.create("linearizable", true);
+  await it.source.put("a", 1);
+  const stop = new AbortController();
+  const handler: Handler = async (change, tx) => {
+    it.copy(change, tx);
+    if (change.key === "a") await tx.outside(() => it.source.put("b", 2));
+    else stop.abort();
+  };
+  await it.run(handler, { untilCaughtUp: false, signal: stop.signal });
+  await it.rewind();
+  await it.run();
+  assert.deepEqual(await it.copies(), [1, 2]);
+});
+
+test("consume: a replaced owner commits no key that the next snapshot has lacked", async () => {
+  const it = await Fixture.create("linearizable", true);
+  await it.source.put("a", 1);
+  const copy: Handler = (change, tx) => change.type === "put" && it.copy(change, tx);
+  let takeover: Promise<void> | undefined;
+  await it.run(async (change, tx) => {
+    copy(change, tx);
+    await (takeover ??= tx.outside(async () => {
+      await it.source.delete("a");
+      await it.rewind();
+      await it.run(copy);
+    }));
+  });
+  assert.deepEqual(await it.copies(), [1]);
+});
+
+test("consume: the markers of a snapshot stay until an hour after its end", async () => {
+  const it = await Fixture.create("linearizable", true);
+  await it.source.put("a", 1);
+  for (let run = 0; run < 3; run++) await it.run();
+  const keysWith = async (text: string): Promise<string[]> => {
+    const keys = await records.keys({ prefix: it.source.name }).toArray();
+    return keys.map(String).filter((key) => key.includes(text));
+  };
+  const [marker] = await keysWith("/snapshot/");
+  assert.equal(await records.ttl(marker!), Infinity);
+  const state = (await keysWith("/snapshot")).find((key) => key.endsWith("/snapshot"))!;
+  const { endedAt } = (await records.get(state)) as { endedAt: number };
+  await records.put(state, { endedAt: endedAt - 3_700_000 });
+  await it.run();
+  assert.deepEqual([await keysWith("/snapshot"), await it.copies()], [[], [1]]);
 });
 
 test("consume: a gap becomes a dead letter, unless onError stops the consumer", async () => {

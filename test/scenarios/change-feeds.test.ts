@@ -168,7 +168,8 @@ test("change feeds: an acceptor that has missed commits journals the same rows a
 test("change feeds: each expiry in a linearizable bucket arrives once, with a position", () => {
   const mode = "linearizable";
   const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
-  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+  const config = { antiEntropyIntervalMs: 20_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets, config });
   const { record } = new FeedConsumer(sim, new Random(1), mode);
   sim.runFor(10_000);
   // These are more keys than tombstone GC deletes at once.

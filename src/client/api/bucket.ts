@@ -94,7 +94,7 @@ import type {
 import { SecondaryIndex } from "./indexes/secondary-index.ts";
 import type { ConsumerRecords } from "./consumer-records.ts";
 import type { ValueDecoding } from "./change.ts";
-import { DeadLetters, type StoredLetter } from "./handlers/dead-letters.ts";
+import { DeadLetters } from "./handlers/dead-letters.ts";
 import type { ConsumeOptions, HandledChange } from "./handlers/handler-contract.ts";
 import { Changes } from "./changes.ts";
 import type { ChangesOptions, ChangesSource, WatchOptions } from "./feed-contract.ts";
@@ -981,8 +981,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   /** Returns a handle to the dead letters of a {@link Bucket.consume}. It sends no request. */
   deadLetters(consumer: string): DeadLetters<V, K> {
-    const letters = consumerRecords<StoredLetter>(this.#scope);
-    return new DeadLetters(letters, this.#consumer(consumer), this.#decoding);
+    const records = <Value>(): ConsumerRecords<Value> => consumerRecords(this.#scope);
+    return new DeadLetters(records, this.#consumer(consumer), this.#decoding);
   }
 
   get #decoding(): ValueDecoding<V> {

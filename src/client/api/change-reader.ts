@@ -35,8 +35,13 @@ export function timeOfCursor(cursor: string, bucket: string): number {
   return parseCursor(withoutMark(cursor), bucket).time;
 }
 
+/** Whether a feed that resumes from this cursor begins with a snapshot. */
+export function isSnapshotCursor(cursor: string): boolean {
+  return cursor.startsWith(SNAPSHOT_MARK);
+}
+
 function withoutMark(cursor: string): string {
-  return cursor.startsWith(SNAPSHOT_MARK) ? cursor.slice(SNAPSHOT_MARK.length) : cursor;
+  return isSnapshotCursor(cursor) ? cursor.slice(SNAPSHOT_MARK.length) : cursor;
 }
 
 export class ChangeReader<V> {
@@ -63,7 +68,7 @@ export class ChangeReader<V> {
     const reader = await this.#open(undefined);
     reader.close();
     const now = Math.max(...reader.start.members.values());
-    return (cursor) => !cursor.startsWith(SNAPSHOT_MARK) && this.timeOf(cursor) >= now;
+    return (cursor) => !isSnapshotCursor(cursor) && this.timeOf(cursor) >= now;
   }
 
   timeOf(cursor: string): number {
@@ -93,7 +98,7 @@ export class ChangeReader<V> {
     const reader = await this.#open(cursor);
     try {
       onOpened?.(reader);
-      if (cursor.startsWith(SNAPSHOT_MARK)) yield* this.#snapshot(cursor);
+      if (isSnapshotCursor(cursor)) yield* this.#snapshot(cursor);
       const filter = new ChangeFilter(reader.start);
       const delivered = new DeliveredStates();
       for (;;) {

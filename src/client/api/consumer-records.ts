@@ -1,4 +1,5 @@
 /** The methods of `Bucket` with which a named consumer uses its keys in `_consumers`. */
+import type { UserKey } from "../request/user-key.ts";
 import type { AtomicBatchItem, AtomicBatchOptions, AtomicBatchResult } from "./atomic-batch.ts";
 import type { Counter } from "./collections/counter.ts";
 import type { MemberSet } from "./collections/member-set.ts";
@@ -20,5 +21,6 @@ export interface ConsumerRecords<V> extends Pick<SingleKeyOps<V>, "put" | "delet
   counter(key: string): Counter;
   memberSet(key: string): MemberSet;
   scan(options: { readonly prefix: string }): AsyncIterable<{ readonly value: V }>;
+  keys(options: { readonly prefix: string }): AsyncIterable<UserKey>;
   clear(options: { readonly prefix: string }): Promise<number>;
 }

@@ -52,6 +52,7 @@ class World {
         if (faultOf() === "no-response") throw new GrammeError("OUTCOME_UNKNOWN", "");
         return [{ type: "put", version: `${this.#version}` } as AtomicBatchResult];
       },
+      keys: () => assert.fail("the consumer was removed"),
       clear: () => assert.fail("the consumer was removed"),
       delete: () => assert.fail("the consumer was removed"),
     };

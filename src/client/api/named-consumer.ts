@@ -10,10 +10,15 @@
  * The owner counts from before it sent that renewal, so it stops delivering first.
  */
 import { checkNodeName } from "../../core/model/ring/node-id.ts";
-import { BACKUP_CONSUMER, FROM_NOW } from "../../core/replication/journal/reads.ts";
+import {
+  BACKUP_CONSUMER,
+  DEAD_LETTERS_TAG,
+  FROM_NOW,
+} from "../../core/replication/journal/reads.ts";
 import type { ClientClock } from "../request/clock.ts";
 import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { AtomicBatchItem } from "./atomic-batch.ts";
 import type { ConsumerRecords } from "./consumer-records.ts";
@@ -24,7 +29,7 @@ export interface ConsumerState {
   readonly cursor: string;
   /** The ID of the latest lease. It stays after a release, so that a last commit still works. */
   readonly lease: string;
-  /** Tells the markers and dead letters from those of a removed consumer with the same name. */
+  /** Tells the markers from those of a removed consumer with the same name. */
   readonly generation: string;
   /** True until the latest lease is released, even if it has expired. */
   readonly isHeld?: boolean;
@@ -34,7 +39,7 @@ export interface ConsumerDeps {
   /** The bucket `CONSUMERS_BUCKET`. */
   readonly states: Pick<
     ConsumerRecords<ConsumerState>,
-    "atomicBatch" | "clear" | "delete" | "getVersioned" | "has"
+    "atomicBatch" | "clear" | "delete" | "getVersioned" | "has" | "keys"
   >;
   readonly rows: RowBackend;
   readonly clock: ClientClock;
@@ -57,6 +62,9 @@ export class NamedConsumer {
   readonly clock: ClientClock;
   /** The lease that this object has acquired last. */
   lease: Lease | undefined = undefined;
+  /** See `handlers/dead-letters.ts` for these two. */
+  readonly lettersPrefix: string;
+  readonly replaysKey: string;
   readonly #deps: ConsumerDeps;
   readonly #bucket: string;
   readonly #key: string;
@@ -76,9 +84,11 @@ export class NamedConsumer {
     this.#bucket = bucket;
     this.#key = `${bucket}/${name}`;
     this.#heldKey = `${this.#key}/held/{${this.#key}}`;
+    this.lettersPrefix = `${this.#key}/${DEAD_LETTERS_TAG}`;
+    this.replaysKey = `${this.#key}/replays/${DEAD_LETTERS_TAG}`;
   }
 
-  /** Returns the text with which the keys of the markers and dead letters start. */
+  /** Returns the text with which the keys of the markers start. */
   prefixOf({ generation }: ConsumerState): string {
     return `${this.#key}/${generation}/`;
   }
@@ -140,11 +150,14 @@ export class NamedConsumer {
   async remove(): Promise<boolean> {
     const { states } = this.#deps;
     let first: Stored | undefined;
+    const letters: UserKey[] = [this.replaysKey];
     for (;;) {
       const { value, version } = await states.getVersioned(this.#key);
       if (value === undefined) break;
       first ??= { state: value, version };
       if (!(await states.has(this.#heldKey))) {
+        // A later listing could have the dead letters of a new consumer with this name.
+        for await (const key of states.keys({ prefix: this.lettersPrefix })) letters.push(key);
         await states.delete(this.#key, { ifVersion: version }).catch(ignoreConflict);
       } else if (version === first.version) await pause(this.clock, RENEW_MS);
       else {
@@ -153,6 +166,7 @@ export class NamedConsumer {
         });
       }
     }
+    for (const key of letters) await states.delete(key);
     // Without a state, this finishes a removal that has failed.
     await states.clear({ prefix: first ? this.prefixOf(first.state) : `${this.#key}/` });
     await this.#removeLag();

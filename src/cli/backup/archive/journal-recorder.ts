@@ -14,7 +14,7 @@ import { bytesEqual } from "../../../core/base/bytes.ts";
 import { digestOf } from "../../../core/model/causality/record-codec.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
-import { BACKUP_CONSUMER, CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
+import { BACKUP_CONSUMER, isConsumerProgress } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";
@@ -169,7 +169,7 @@ export class JournalRecorder implements AsyncDisposable {
     for (const { time, rows } of entries) {
       for (const { key, record } of rows) {
         // A restore leaves the cursors of consumers alone, and they change every second.
-        if (key.startsWith(`${CONSUMERS_BUCKET}/`)) continue;
+        if (isConsumerProgress(key)) continue;
         const { high, low } = digestOf(record);
         let id = `${high} ${low} ${key}`;
         // A digest covers only the dots of a record, so the bytes are compared too.

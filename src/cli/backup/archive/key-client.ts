@@ -14,7 +14,7 @@ import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
-import { FROM_NOW } from "../../../core/replication/journal/reads.ts";
+import { CONSUMERS_BUCKET, FROM_NOW } from "../../../core/replication/journal/reads.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}
@@ -80,7 +80,8 @@ export class KeyClient {
       this.#isFailingFast ? FAIL_FAST_TIMEOUT_MS : TIMEOUT_MS,
       this.#timeoutMsMax,
     );
-    const mode = defaultMode(this.#scope.backend, bucketOf(fields.key));
+    const bucket = bucketOf(fields.key);
+    const mode = bucket === CONSUMERS_BUCKET ? "linearizable" : defaultMode(this.#backend, bucket);
     const request = clientRequest({ ...fields, mode, session: mode !== "linearizable", timeoutMs });
     const retries = this.#isFailingFast ? 0 : RETRIES;
     try {

@@ -7,7 +7,7 @@
  */
 import { createHash } from "node:crypto";
 import { inspect } from "node:util";
-import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import { bucketOf } from "../../../core/model/ring/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { BucketMode } from "../../../core/protocol/requests.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
@@ -19,15 +19,10 @@ import type { Changes } from "../changes.ts";
 import type { ChangesOptions } from "../feed-contract.ts";
 import { isTemporary, type Lease, type NamedConsumer, pause } from "../named-consumer.ts";
 import type { Transaction } from "../transaction.ts";
-import {
-  letterKey,
-  replaysKey,
-  restoreChange,
-  storeChange,
-  type StoredLetter,
-} from "./dead-letters.ts";
+import { encodeChange, LetterRecords, restoreChange, type StoredLetter } from "./dead-letters.ts";
 import type { ConsumeFailure, ConsumeOptions, HandledChange } from "./handler-contract.ts";
 import { type MarkedChange, MarkerConflict, Markers } from "./markers.ts";
+import { IN_SNAPSHOT, SnapshotMarkers } from "./snapshot-markers.ts";
 
 /** What a handler needs of its bucket and its store. */
 export interface HandlerSource<V> {
@@ -63,7 +58,9 @@ const DOUBLINGS_MAX = 6;
 const OUTAGE_PAUSE_MS = 1_000;
 /** The change that has caused a crash is about a second of work after the committed cursor. */
 const CRASH_COUNTING_MS = 30_000;
-const REPLAY_POLL_MS = 1_000;
+const POLL_MS = 1_000;
+/** The length of a dead letter's parts falls until they fit into `request.valueBytesMax`. */
+const PART_LENGTH = { max: 2 ** 18, min: 64 };
 /** A journal drops its entries some time after its retention. */
 const RETENTION_MARGIN_MS = 3_600_000;
 const MESSAGE_LENGTH_MAX = 1_000;
@@ -115,7 +112,8 @@ class Owner<V> {
   readonly #source: HandlerSource<V>;
   readonly #options: ConsumeOptions;
   readonly #markers: Markers;
-  readonly #letters: ConsumerRecords<StoredLetter>;
+  readonly #snapshotMarkers: SnapshotMarkers;
+  readonly #letters: LetterRecords;
   #firstRunAt: number | undefined = undefined;
   /** A run that an outage has left counted must not count twice. */
   #countedRun: string | undefined = undefined;
@@ -126,12 +124,13 @@ class Owner<V> {
     this.#source = source;
     this.#options = options;
     this.#markers = new Markers(source.records(), lease.prefix, source.layout().partitioner);
-    this.#letters = source.records();
+    this.#snapshotMarkers = new SnapshotMarkers(source.records(), lease, source.bucket.name);
+    this.#letters = new LetterRecords(() => source.records(), source.consumer);
   }
 
   async process(changes: readonly Change<V>[]): Promise<void> {
     try {
-      await this.#untilDone(() => this.#replayQueued());
+      await this.#untilDone(() => this.#poll());
       for (const change of changes) {
         await this.#untilDone(() =>
           change.type === "gap" ? this.#recordGap(change) : this.#deliver(change),
@@ -170,36 +169,55 @@ class Owner<V> {
     const { position } = change;
     // One write can end a collection and start one of another type.
     const kind = encoded.kind === "collection" ? encoded.dataType : encoded.kind;
-    const id = idOf(key, kind, change.id, position);
-    if (position !== undefined) {
-      const inSnapshot = await this.#markers.find(this.#inSnapshot(encoded));
-      if (position.sequence <= (inSnapshot?.readAt ?? -1)) return;
+    const id = idOf(this.lease.prefix, key, kind, change.id, position);
+    if (position !== undefined && position.sequence <= (await this.#readInSnapshotAt(encoded))) {
+      return;
     }
     const marked = this.#marked(id, change, encoded);
     const failure = await this.#runWithRetries(id, change, marked);
     if (failure === undefined) return;
-    const letter = { id, key, ...failure };
-    try {
-      await this.#store({ ...letter, change: storeChange(change, encoded) }, marked);
-    } catch (error) {
-      if (!GrammeError.is(error, "VALUE_TOO_LARGE")) throw error;
-      await this.#store(letter, marked);
+    const text = encodeChange(change, encoded);
+    for (let length = PART_LENGTH.max; ; length /= 4) {
+      try {
+        const stored = await this.#letters.split(id, text, length, idOf(text, length));
+        return await this.#store({ id, key, ...failure, change: stored }, marked);
+      } catch (error) {
+        if (!GrammeError.is(error, "VALUE_TOO_LARGE") || length <= PART_LENGTH.min) throw error;
+      }
     }
   }
 
-  #marked(id: string, { position }: HandledChange<V>, encoded: EncodedChange): MarkedChange {
+  /** Returns the sequence up to which the handler has written for a key in the snapshot, or -1. */
+  async #readInSnapshotAt(encoded: EncodedChange): Promise<number> {
+    if (!this.#snapshotMarkers.areInUse) return -1;
+    const marked = this.#inSnapshot(encoded);
+    const marker = await this.#markers.find(marked);
+    if (marker === undefined) {
+      // The snapshot of another owner may include this change, so it must skip the key.
+      const records = this.#source.records();
+      await records.transaction((tx) => this.#markers.add(tx, marked, marked.partition));
+    }
+    return marker?.readAt ?? -1;
+  }
+
+  #marked(
+    id: string,
+    { position, isSnapshot }: HandledChange<V>,
+    encoded: EncodedChange,
+  ): MarkedChange {
     if (position !== undefined) {
       const { partition, sequence, index } = position;
       return { name: `partition/${partition}`, partition, position: [sequence, index] };
     }
     if (encoded.readAt !== undefined) return this.#inSnapshot(encoded);
-    return { name: `change/${id}`, partition: this.#partitionOf(encoded.key), ttlMs: this.#ttlMs };
+    const partition = this.#markers.partitionOf(encoded.key);
+    if (isSnapshot) return { name: IN_SNAPSHOT + id, partition };
+    return { name: `change/${id}`, partition, ttlMs: this.#ttlMs };
   }
 
   /** A snapshot that starts again skips a key even if it has changed, because the log has that. */
   #inSnapshot({ key, readAt }: EncodedChange): MarkedChange {
-    const partition = this.#partitionOf(key);
-    return { name: `snapshot/${idOf(key)}`, partition, readAt, ttlMs: this.#ttlMs };
+    return { name: IN_SNAPSHOT + idOf(key), partition: this.#markers.partitionOf(key), readAt };
   }
 
   get #ttlMs(): number {
@@ -207,15 +225,11 @@ class Owner<V> {
     return (settings?.journal?.retentionMs ?? 0) + RETENTION_MARGIN_MS;
   }
 
-  #partitionOf(key: Key): number {
-    return this.#source.layout().partitioner.of(key);
-  }
-
   #store(letter: StoredLetter, marked: MarkedChange): Promise<void> {
-    const key = letterKey(this.lease.prefix, letter.id);
-    return this.#letters.transaction(async (tx) => {
+    const [{ bucket }, key] = [this.#letters, this.#letters.keyOf(letter.id)];
+    return bucket.transaction(async (tx) => {
       tx.put(key, letter);
-      await this.#markers.add(tx, marked, this.#partitionOf(toFullKey(this.#letters.name, key)));
+      await this.#markers.add(tx, marked, this.#markers.partitionOf(toFullKey(bucket.name, key)));
     });
   }
 
@@ -223,32 +237,34 @@ class Owner<V> {
     const error = new Error("the journal lost changes before the consumer could read them");
     await this.#report({ type: "gap", error, key: undefined });
     const id = idOf(cursor);
-    await this.#letters.put(letterKey(this.lease.prefix, id), { id, ...failureOf(error, 0) });
+    await this.#letters.bucket.put(this.#letters.keyOf(id), { id, ...failureOf(error, 0) });
   }
 
-  async #replayQueued(): Promise<void> {
+  async #poll(): Promise<void> {
     const { clock } = this.#source.consumer;
     if (clock.now() < this.#pollAt) return;
-    for await (const id of this.#letters.memberSet(replaysKey(this.lease.prefix)).scan()) {
-      await this.#replay(id);
-    }
-    this.#pollAt = clock.now() + REPLAY_POLL_MS;
+    await this.#snapshotMarkers.step();
+    const { bucket, replaysKey } = this.#letters;
+    for await (const id of bucket.memberSet(replaysKey).scan()) await this.#replay(id);
+    this.#pollAt = clock.now() + POLL_MS;
   }
 
   async #replay(id: string): Promise<void> {
-    const key = letterKey(this.lease.prefix, id);
-    const letter = await this.#letters.get(key);
+    const [{ bucket, replaysKey }, key] = [this.#letters, this.#letters.keyOf(id)];
+    const letter = await bucket.get(key);
+    const text = letter && (await this.#letters.join(letter));
     let failure: Failure | undefined;
-    if (letter?.change !== undefined) {
-      const change = restoreChange(letter.change, this.#source.rules);
-      const marked = { name: `replay/${id}`, partition: this.#partitionOf(letter.key!) };
+    if (letter !== undefined && text !== undefined) {
+      const change = restoreChange(text, this.#source.rules);
+      const marked = { name: `replay/${id}`, partition: this.#markers.partitionOf(letter.key!) };
       failure = await this.#runWithRetries(`${id}/${letter.attempts}`, change, marked);
+      if (failure === undefined) await this.#letters.delete(id);
     }
-    await this.#letters.transaction(async (tx) => {
+    await bucket.transaction(async (tx) => {
       const current = await tx.get(key);
-      tx.memberSet(replaysKey(this.lease.prefix)).delete(id);
-      if (current === undefined || failure === undefined) tx.delete(key);
-      else tx.put(key, { ...current, ...failure, attempts: current.attempts + failure.attempts });
+      tx.memberSet(replaysKey).delete(id);
+      if (current === undefined || failure === undefined) return;
+      tx.put(key, { ...current, ...failure, attempts: current.attempts + failure.attempts });
     });
   }
 
@@ -332,10 +348,10 @@ class Owner<V> {
         if (bucket.mode !== "linearizable") {
           throw needsLinearizable("a handler that writes has a snapshot of", bucket.name);
         }
-        // The next owner's snapshot may lack this key, and then leaves no marker for it.
+        // A later owner may have removed the markers of the snapshot.
         await this.#confirmLease();
       }
-      await this.#markers.add(tx, marked, this.#partitionOf(written));
+      await this.#markers.add(tx, marked, this.#source.layout().partitioner.of(written));
     });
   }
 

@@ -11,6 +11,7 @@
  *       ─▶ rewrite the marker in the partition that was named before, which fails runs there
  *       ─▶ name the written partition, with a conditional write ─▶ commit
  */
+import type { Key } from "../../../core/model/ring/key.ts";
 import { type Partitioner, slotOf } from "../../../core/model/ring/slot.ts";
 import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
@@ -21,7 +22,7 @@ import type { Transaction } from "../transaction.ts";
 /** Identifies a change among those that share a marker. */
 export interface MarkedChange {
   readonly name: string;
-  /** The partition of the change. */
+  /** The partition of the position, or else `Markers.partitionOf` the key. */
   readonly partition: number;
   /** It is absent if the change has a marker of its own. */
   readonly position?: readonly [sequence: number, index: number] | undefined;
@@ -51,6 +52,11 @@ export class Markers {
     this.#bucket = bucket;
     this.#prefix = prefix;
     this.#partitioner = partitioner;
+  }
+
+  /** Returns the partition of a key's slot, which stays the same if its bucket moves. */
+  partitionOf(key: Key): number {
+    return Math.floor(slotOf(key) / this.#partitioner.slotsPerPartition);
   }
 
   /** Returns the marker that shows that the change is done, if it is. */
@@ -105,12 +111,16 @@ export class Markers {
 
   #key({ name }: MarkedChange, partition: number): string {
     for (; !this.#tags.has(partition); this.#nextTag++) {
-      const found = slotOf(toFullKey(CONSUMERS_BUCKET, `${this.#nextTag}`));
-      const at = Math.floor(found / this.#partitioner.slotsPerPartition);
+      const at = this.partitionOf(toFullKey(CONSUMERS_BUCKET, `${this.#nextTag}`));
       if (!this.#tags.has(at)) this.#tags.set(at, this.#nextTag);
     }
-    return `${this.#prefix}markers/${name}/{${this.#tags.get(partition)}}`;
+    return `${markerPrefix(this.#prefix, name)}/{${this.#tags.get(partition)}}`;
   }
+}
+
+/** Returns the start of the keys of a consumer's markers whose names start with `name`. */
+export function markerPrefix(prefix: string, name: string): string {
+  return `${prefix}markers/${name}`;
 }
 
 function isDone(marker: Marker | undefined, change: MarkedChange): boolean {

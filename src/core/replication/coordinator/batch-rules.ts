@@ -95,6 +95,13 @@ function checkKeys(
   const [first, ...others] = keys.filter((key) => bucketOf(key) !== CONSUMERS_BUCKET);
   const problem = others.map((key) => checkTogether(layout, first!, key)).find(Boolean);
   if (problem !== undefined) return failed("CROSS_PARTITION", problem);
+  const marker = keys.find((key) => bucketOf(key) === CONSUMERS_BUCKET);
+  if (first && marker && partitioner.of(marker) !== partitioner.of(first)) {
+    const detail =
+      `bucket ${bucketOf(first)} is not in the partition of the consumer's marker, so it has ` +
+      "probably just moved; nothing was written";
+    return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
+  }
   for (const key of keys) {
     if (kindOf(key) === "chunk") {
       return invalid("an atomic batch can use only plain keys and tuple keys");

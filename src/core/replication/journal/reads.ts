@@ -1,4 +1,5 @@
 /** What a reader asks of one member's journal, and what it gets. */
+import { bucketOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { JournalSlice } from "./journal.ts";
 
@@ -10,6 +11,15 @@ export const WATCH_LEASE_MS = 60_000;
 
 /** The linearizable bucket that has the key "bucket/name" for each named consumer. */
 export const CONSUMERS_BUCKET = "_consumers";
+
+/** The keys of a consumer's dead letters have this hash tag right after "bucket/name/". */
+export const DEAD_LETTERS_TAG = "{dead-letters}";
+
+/** Whether the key records how far a consumer has come. A restore leaves it alone. */
+export function isConsumerProgress(key: string): boolean {
+  if (bucketOf(key) !== CONSUMERS_BUCKET) return false;
+  return key.split("/")[3]?.startsWith(DEAD_LETTERS_TAG) !== true;
+}
 
 /** The continuous backup reports under this name how far it has archived its journal. */
 export const BACKUP_CONSUMER = "backup";
