@@ -111,8 +111,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       layout,
       isUp: (node) => node === self || deps.isUp(node),
       gcEpoch: deps.gcEpoch,
-      // The fencing tokens of a key must also rise when its bucket moves to another log.
-      wallMs: () => Math.max(deps.wallMs(), layout().catalogue.logFenceMs),
+      wallMs: deps.wallMs,
       canVote: (partition) => this.#canVote(partition),
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),

@@ -400,7 +400,9 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#round = undefined;
     this.sequence = sequence;
     this.#roundMs = now - this.#sentAt;
-    this.token = entry.token + entry.groupSizes.length - 1;
+    // The tokens of a key must not decrease when its bucket moves to this log.
+    const floor = positionAt(this.#env.layout().catalogue.logFenceMs);
+    this.token = Math.max(entry.token + entry.groupSizes.length - 1, floor);
     this.fenceMs = entry.fenceMs;
     env.replies.add(now, this.#owner.partition, sequence, entry);
     const changes = changesOf(proposals);
