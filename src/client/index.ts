@@ -41,6 +41,7 @@ export type {
   Bucket,
   BucketOptions,
   ClearOptions,
+  ConfigureOptions,
   CountOptions,
   DropOptions,
   EntriesOptions,

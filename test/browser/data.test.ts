@@ -363,6 +363,15 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
 });
 
+browserTest("data: a bucket move needs a confirmation", async (page) => {
+  await page.goto(`${base}/#/data?bucket=moved`);
+  await click(page, "Settings");
+  await page.getByLabel("Sharded").selectOption("false");
+  await click(page, "Save settings");
+  await click(page, "Move keys");
+  await page.getByText("The settings are saved.").waitFor();
+});
+
 browserTest("overview: shows the journals and the age of the backup", async (page) => {
   await reportLags(dev.addresses);
   await page.goto(base);

@@ -118,6 +118,7 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
   const mayEvict = isLimitEdited && after.policy === "lru" && (after.maxBytes ?? after.maxKeys);
+  const isMove = (after.sharded === false) !== (settings.sharded === false);
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);
@@ -126,7 +127,7 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
     });
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
-    if (mayEvict) setConfirming(true);
+    if (mayEvict || isMove) setConfirming(true);
     else save();
   };
   return (
@@ -153,12 +154,14 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
       </div>
       {isConfirming && (
         <ConfirmDialog
-          title={`Evict keys from ${bucket}?`}
-          confirmLabel="Evict keys"
+          title={mayEvict ? `Evict keys from ${bucket}?` : `Move the keys of ${bucket}?`}
+          confirmLabel={mayEvict ? "Evict keys" : "Move keys"}
           onConfirm={save}
           onClose={() => setConfirming(false)}
         >
-          Whenever the bucket exceeds its limit, the least recently used keys are deleted.
+          {isMove && "All keys are copied to other partitions, and writes pause briefly. "}
+          {Boolean(mayEvict) &&
+            "Whenever the bucket exceeds its limit, the least recently used keys are deleted."}
         </ConfirmDialog>
       )}
     </form>

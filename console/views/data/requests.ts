@@ -190,7 +190,8 @@ export function loadSettings(bucket: string): Promise<BucketSettings> {
 /** `null` removes a setting. */
 export async function changeSettings(bucket: string, change: object): Promise<void> {
   const [headers, body] = [{ "content-type": "application/json" }, JSON.stringify(change)];
-  await request(bucketUrl(bucket, "/settings"), { method: "PATCH", headers, body });
+  const timeoutMs = WHOLE_BUCKET_TIMEOUT_MS;
+  await request(bucketUrl(bucket, "/settings"), { method: "PATCH", headers, body, timeoutMs });
 }
 
 /** Adds an index, or removes it for null. */

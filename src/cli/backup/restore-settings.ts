@@ -1,16 +1,20 @@
 /**
  * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
  * TTL or a size limit does not alter them on their way in. Only `sharded` and `group` come first,
- * because they cannot change once the bucket has keys.
+ * so that the keys need not move. A bucket that already has keys moves only with `overwrite`.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   type CatalogueEntry,
   changedSettings,
+  databaseOf,
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
+import { movesKeys } from "../../core/model/ring/unsharded.ts";
+import { configureWithProgress } from "../kv/configure.ts";
 import { bucketOf } from "../kv/scan.ts";
+import { printStderr } from "../shared/output.ts";
 
 export interface SettingsResult {
   readonly bucket: string;
@@ -28,11 +32,11 @@ interface SettingsOptions {
 export async function restorePlacements(
   client: RemoteClient,
   entries: readonly CatalogueEntry[],
-  options: SettingsOptions,
+  { dryRun }: SettingsOptions,
 ): Promise<void> {
   for (const [bucket, { sharded, group }] of entries) {
     if (sharded !== false || client.layout().catalogue.declared(bucket) !== undefined) continue;
-    await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], options);
+    await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], { dryRun });
   }
 }
 
@@ -63,13 +67,19 @@ async function restoreBucket(
     JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded, group: saved.group });
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
-    if (dryRun) return { bucket, result: "restored" };
     const target = bucketOf(client, { bucket });
+    const sharded = saved.sharded ?? databaseOf(bucket) === undefined;
+    const isMove = movesKeys(client.layout().catalogue, bucket, { sharded, group: saved.group });
+    if (isMove && (await target.keys({ limit: 1 }).toArray()).length > 0) {
+      if (!overwrite) return { bucket, result: "changed" };
+      printStderr(`the backup's settings ${dryRun ? "would move" : "move"} the keys of ${bucket}`);
+    }
+    if (dryRun) return { bucket, result: "restored" };
     for (const [name, index] of Object.entries(current?.indexes ?? {})) {
       const isSaved = JSON.stringify(index) === JSON.stringify(saved.indexes?.[name]);
       if (!isSaved) await target.removeIndex(name);
     }
-    await target.configure(replacementBy(saved));
+    await configureWithProgress(target, replacementBy(saved));
     return { bucket, result: "restored" };
   } catch (error) {
     if (!GrammeError.is(error)) throw error;

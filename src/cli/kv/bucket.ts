@@ -11,7 +11,7 @@ import {
   type JournalSettings,
   LIMIT_POLICIES,
   QUORUM_KINDS,
-  replacementBy,
+  removalOf,
   SETTING_NAMES,
 } from "../../core/model/ring/catalogue.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE } from "../../server/config/quantity.ts";
@@ -27,6 +27,7 @@ import {
 import { formatBytes, formatTable, print, printJson, printStderr } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { defineCount, defineDrop } from "./bucket-contents.ts";
+import { configureWithProgress } from "./configure.ts";
 import { ttlOption } from "./request-flags.ts";
 import { bucketOf } from "./scan.ts";
 
@@ -108,11 +109,7 @@ function defineShow(command: Command): void {
 function defineSet(command: Command): void {
   clusterFlags(command.argument("<bucket>"))
     .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(DECLARED_MODES))
-    .option(
-      "--sharded <boolean>",
-      "false keeps an empty bucket on one set of replicas",
-      parseBoolean,
-    )
+    .option("--sharded <boolean>", "false moves the bucket to one set of replicas", parseBoolean)
     .option("--group <name>", "unsharded buckets of one group share transactions")
     .option(
       "-r, --r <level>",
@@ -182,7 +179,7 @@ function defineSet(command: Command): void {
       const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";
       throw new CommandError(EXIT.usage, "there is nothing to set", hint);
     }
-    await changeSettings(bucket, change, flags);
+    await changeSettings(bucket, () => change, flags);
   });
 }
 
@@ -200,7 +197,7 @@ function defineUnset(command: Command): void {
   clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
-    ["gramme bucket unset cache", "remove all settings"],
+    ["gramme bucket unset cache", "remove all settings except sharded false"],
   ]);
   command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {
@@ -208,18 +205,19 @@ function defineUnset(command: Command): void {
       if (name !== undefined) return [name, null] as const;
       throw new CommandError(EXIT.usage, `unknown setting ${text}`, `choose from ${names}`);
     });
-    const change = given.length === 0 ? replacementBy({}) : Object.fromEntries(removals);
-    await changeSettings(bucket, change, flags);
+    const changeOf = given.length === 0 ? removalOf : () => Object.fromEntries(removals);
+    await changeSettings(bucket, changeOf, flags);
   });
 }
 
 async function changeSettings(
   bucket: string,
-  change: BucketSettingsChange,
+  changeOf: (current: BucketSettings) => BucketSettingsChange,
   flags: ClusterFlags,
 ): Promise<void> {
   const settings = await withCluster(flags, (client) => {
-    return bucketOf(client, { bucket }).configure(change);
+    const target = bucketOf(client, { bucket });
+    return configureWithProgress(target, changeOf(target.settings()));
   });
   printSettings(bucket, settings, flags);
 }

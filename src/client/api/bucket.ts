@@ -102,7 +102,7 @@ import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
 import { json } from "../request/json-codec.ts";
 import { CONSUMERS_BUCKET, WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
-import { replacementBy } from "../../core/model/ring/catalogue.ts";
+import { removalOf } from "../../core/model/ring/catalogue.ts";
 import type { TransactionOptions } from "../request/call-options.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
 import { runAudited } from "./audited-operation.ts";
@@ -173,6 +173,15 @@ export type CountOptions<K extends UserKey = UserKey> = Pick<
   "prefix" | "signal" | "r"
 >;
 
+/** Options for {@link Bucket.configure}. */
+export interface ConfigureOptions {
+  /**
+   * Called with a number from 0 to 1 while the call waits for a bucket move, or for the build of
+   * the unique index that `index` names.
+   */
+  readonly onProgress?: ((progress: number, index?: string) => void) | undefined;
+}
+
 /** Options for {@link Bucket.drop}. `timeoutMs` applies to each delete. */
 export type DropOptions = Pick<ReadWriteOptions, "signal" | "timeoutMs">;
 
@@ -191,6 +200,7 @@ const WATCH_OPTIONS: ReadonlySet<string> = new Set<keyof WatchOptions>([
   "prefix",
   "signal",
 ]);
+const CONFIGURE_OPTIONS: ReadonlySet<string> = new Set<keyof ConfigureOptions>(["onProgress"]);
 const DROP_OPTIONS: ReadonlySet<string> = new Set<keyof DropOptions>(["signal", "timeoutMs"]);
 
 /** The state shared by all buckets of a store. */
@@ -272,22 +282,31 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   /**
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs a majority of the layout voters, and the `admin`
-   * grant unless the bucket has these settings already. A change of `sharded` needs an empty bucket
-   * and a response from every member. `indexes` adds to the existing ones. A new index is built in
-   * the background, but the call waits for a unique one.
+   * grant unless the bucket has these settings already. A change of `sharded` or `group` moves the
+   * bucket's keys, which needs every member, and the call waits for that. `indexes` adds to the
+   * existing ones. A new index is built in the background, but the call waits for a unique one.
    *
    * @example
    * ```ts
    * await sessions.configure({ ttlMs: 30 * 60_000, maxKeys: 100_000, policy: "lru" });
    * ```
    */
-  configure(change: BucketSettingsChange): Promise<BucketSettings> {
-    return this.#configure(change, {});
+  async configure(
+    change: BucketSettingsChange,
+    options: ConfigureOptions = {},
+  ): Promise<BucketSettings> {
+    checkNames("configure", options, CONFIGURE_OPTIONS);
+    const { onProgress } = options;
+    if (onProgress !== undefined && typeof onProgress !== "function") {
+      throw invalidOption("onProgress", "a function", onProgress);
+    }
+    return this.#configure(change, options, onProgress);
   }
 
   async #configure(
     change: BucketSettingsChange,
     options: IndexReadyOptions,
+    onMoveProgress?: (progress: number) => void,
   ): Promise<BucketSettings> {
     const scope = this.#scope;
     if (scope.isClosed) throw closed();
@@ -298,7 +317,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     }
     const { catalogue, client } = scope;
     const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
-      catalogue.change(this.name, each, client);
+      catalogue.change(this.name, each, client, onMoveProgress);
     if (!change?.indexes) return apply(change);
     const { configureIndexes } = await import("./indexes/configure-indexes.ts");
     return configureIndexes(this.#indexSource(), change, apply, options);
@@ -900,7 +919,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   async #drop(options: DropOptions): Promise<number> {
     const isDeclared = this.#scope.backend.layout?.()?.catalogue.declared(this.name) !== undefined;
     // An empty change checks the grant before any key is deleted.
-    const { mode = this.mode, sharded } = isDeclared ? await this.configure({}) : {};
+    const { mode = this.mode } = isDeclared ? await this.configure({}) : {};
     const bucket = new Bucket(this.#scope, this.name, this.#codec, {
       mode: mode === "merge" ? "siblings" : mode,
     });
@@ -909,9 +928,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const deleted = await bucket.#clear(
       mode === "linearizable" ? options : { ...options, ...levels },
     );
-    // The tombstones of an unsharded bucket must stay in its partition.
-    const removal = { ...replacementBy({}), ...(sharded === false && { sharded }) };
-    if (isDeclared) await this.configure(removal);
+    if (isDeclared) await this.configure(removalOf(this.settings()));
     return deleted;
   }
 

@@ -69,6 +69,7 @@ export class CatalogueClient {
     let result = await this.#agree("bucket.change", checked.params, client);
     while (result.kind === "moving") {
       await this.#awaitAdoption(await this.#awaitMove(bucket, result.epoch, onProgress));
+      onProgress?.(1);
       result = await this.#agree("bucket.change", checked.params, client);
     }
     const layout = this.#backend.layout();

@@ -42,8 +42,9 @@ const LISTING_TIMEOUT_MS = 2_000;
 
 export async function countKeyspaces(
   members: AdminBackend,
-  { keyspaces, partitions: all, choose, timeoutMs }: CountQuery,
+  query: CountQuery,
 ): Promise<CountedKeyspaces> {
+  const { keyspaces, partitions: all, choose, timeoutMs } = query;
   const layout = members.layout();
   const counts: KeyCounts[] = [];
   const missing: number[] = [];
@@ -65,7 +66,9 @@ export async function countKeyspaces(
     await Promise.all(asking);
   };
   await count(all, []);
-  return { counts, missing };
+  const placements = [...members.layout().catalogue.placements.values()];
+  const hasMoved = placements.some(({ movedAt }) => movedAt > layout.epoch);
+  return hasMoved ? countKeyspaces(members, query) : { counts, missing };
 }
 
 /** Lists the buckets that have keys or settings, sorted by name. */

@@ -5,8 +5,8 @@
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { formatKeyCursor, type KeyCursor, parseKeyCursor } from "./key-cursor.ts";
-import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
+import { formatKeyCursor, parseKeyCursor } from "./key-cursor.ts";
+import type { KeyPage, KeyPages, LastKeys } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
 import { checkNames, checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
@@ -45,6 +45,11 @@ export interface ScanDeps<Item> {
   readonly assertOpen: () => void;
 }
 
+interface ScanCursor {
+  readonly after: LastKeys;
+  readonly isDone: boolean;
+}
+
 export const GONE: unique symbol = Symbol("gone");
 
 const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
@@ -76,7 +81,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
   #remaining: number;
-  #cursor: KeyCursor;
+  #cursor: ScanCursor;
 
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
     const { prefix, limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
@@ -99,7 +104,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
    * of the same cluster. Resuming a complete scan returns no items.
    */
   get cursor(): string {
-    return formatKeyCursor(this.#cursor);
+    return formatCursor(this.#cursor);
   }
 
   /** Yields the remaining items. Iterating again continues from the current position. */
@@ -107,13 +112,14 @@ export class Scan<Item> implements AsyncIterable<Item> {
     const { read } = this.#deps;
     while (!this.isDone && this.#remaining > 0) {
       const page = await this.#fetchPage();
-      const { keys, types } = page;
+      const { keys, order, types } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
         const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
         for (const [index, item] of items.entries()) {
           if (this.#remaining === 0) return;
-          this.#cursor = { after: chunk[index], isDone: false };
+          const after = { ...this.#cursor.after, [order]: chunk[index] };
+          this.#cursor = { after, isDone: false };
           if (item === GONE) continue;
           this.#remaining--;
           yield item;
@@ -166,9 +172,18 @@ export function checkScanOptions(options: ScanOptions): void {
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-function parseCursor(text: string | undefined, bucket: string): KeyCursor {
-  const cursor = parseKeyCursor(bucket, text);
-  if (cursor !== undefined) return cursor;
+/** The text is the key cursor of the sharded order, then any of the unsharded one after a dot. */
+function formatCursor({ after: { sharded, unsharded }, isDone }: ScanCursor): string {
+  const keys = isDone || unsharded === undefined ? [sharded] : [sharded, unsharded];
+  return keys.map((after) => formatKeyCursor({ after, isDone })).join(".");
+}
+
+function parseCursor(text: string | undefined, bucket: string): ScanCursor {
+  const parts = typeof text === "string" ? text.split(".", 2) : [];
+  const [sharded, unsharded] = parts.map((part) => parseKeyCursor(bucket, part));
+  const after = { sharded: sharded?.after, unsharded: unsharded?.after };
+  const cursor = { after, isDone: sharded?.isDone === true };
+  if (text === undefined || text === formatCursor(cursor)) return cursor;
   const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
   throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
 }

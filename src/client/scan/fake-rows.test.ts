@@ -101,7 +101,12 @@ export class FakeRows implements RowBackend {
         .slice(0, count)
         .map((key) => ({ key, row: EMPTY_BYTES }));
     const { rows, next } = listRows(
-      { rows: { range, keyspaces: () => new Map() }, open: (each) => each, isTimeUp: () => false },
+      {
+        rows: { range, keyspaces: () => new Map() },
+        open: (each) => each,
+        isMisplaced: () => false,
+        isTimeUp: () => false,
+      },
       { ...request, limit: Math.min(request.limit, this.#sliceRows) },
       bytesToBinary(request.position),
     );

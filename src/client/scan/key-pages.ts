@@ -3,6 +3,10 @@
  *
  * Keys are listed by partition and then in key order, so a page can start at any key. Each replica
  * reads about as many rows as the page has keys, and nothing is kept between pages.
+ *
+ * A bucket therefore has one order while it is sharded, and another one while it is not. A scan
+ * keeps its last key in each order. After a bucket move, it continues in the new order, and skips
+ * the keys that it has passed in the other one.
  */
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import { boundAfter, isOrdered, type Key } from "../../core/model/ring/key.ts";
@@ -23,6 +27,10 @@ import type { RowBackend } from "./row-backend.ts";
 
 export type PartitionFilter = (layout: Layout, partition: number) => boolean;
 
+type ListingOrder = "sharded" | "unsharded";
+/** The last key that a scan has passed in each order. */
+export type LastKeys = { readonly [Order in ListingOrder]?: Key | undefined };
+
 export interface KeyQuery {
   readonly bucket: string;
   /** Selects keys of the bucket, as for `isSelected`. The default selects all of them. */
@@ -38,10 +46,10 @@ export interface KeyQuery {
 }
 
 export interface KeyPageQuery extends KeyQuery {
-  /** The key at which the page starts. It need not exist. */
+  /** The key at which the page starts, in the bucket's present order. It need not exist. */
   readonly start?: Key | undefined;
-  /** Like `start`, but omits this key. */
-  readonly after?: Key | undefined;
+  /** Omits these keys, and those before them. */
+  readonly after?: LastKeys | undefined;
   /** The page size. Only the last page has fewer keys. */
   readonly count: number;
   /** Also returns the types of the keys, which requires decoding their metadata. */
@@ -50,6 +58,7 @@ export interface KeyPageQuery extends KeyQuery {
 
 export interface KeyPage {
   readonly keys: readonly Key[];
+  readonly order: ListingOrder;
   /** If requested, the type of each key. It is unknown for damaged keys. */
   readonly types?: readonly (KeyType | undefined)[];
   /** The first key of the next page, or undefined after the last page. */
@@ -77,17 +86,38 @@ export class KeyPages {
   }
 
   /** Rejects with a ScanFailure if too few nodes are reachable. */
-  async page(query: KeyPageQuery): Promise<KeyPage> {
-    const { start, after, count, withTypes = false } = query;
-    const { partitioner } = this.#backend.layout();
-    const first = start ?? after;
+  page(query: KeyPageQuery): Promise<KeyPage> {
+    return this.#repeatIfMoved(query, () => this.#page(query));
+  }
+
+  /** Extrapolates from some partitions if they have many keys. Rejects like `page`. */
+  count(query: KeyQuery): Promise<number> {
+    return this.#repeatIfMoved(query, () => this.#count(query));
+  }
+
+  async #repeatIfMoved<T>({ bucket }: KeyQuery, read: () => Promise<T>): Promise<T> {
+    for (;;) {
+      const { epoch } = this.#backend.layout();
+      const result = await read();
+      if (this.#backend.layout().catalogue.movedAt(bucket) <= epoch) return result;
+    }
+  }
+
+  async #page(query: KeyPageQuery): Promise<KeyPage> {
+    const { bucket, start, after = {}, count, withTypes = false } = query;
+    const layout = this.#backend.layout();
+    const { partitioner } = layout;
+    const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "unsharded";
+    const isPassed = passedInOtherOrder(layout, order, after);
+    const first = start ?? after[order];
     const from =
       first === undefined ? "" : listingPosition(partitioner.of(first), start ?? boundAfter(first));
     const keys: Key[] = [];
     const types: (KeyType | undefined)[] = [];
-    const page = withTypes ? { keys, types } : { keys };
+    const page = withTypes ? { keys, order, types } : { keys, order };
     for await (const union of this.#unions(query, from, () => count + 1 - keys.length)) {
       for (const key of union.present()) {
+        if (isPassed(key)) continue;
         if (keys.length === count) return { ...page, next: key };
         keys.push(key);
         if (withTypes) types.push(union.typeOf(key));
@@ -96,8 +126,7 @@ export class KeyPages {
     return { ...page, next: undefined };
   }
 
-  /** Extrapolates from some partitions if they have many keys. Rejects like `page`. */
-  async count(query: KeyQuery): Promise<number> {
+  async #count(query: KeyQuery): Promise<number> {
     const { partitioner } = this.#backend.layout();
     const partitions = this.#partitionsOf(query);
     const endsAt = performance.now() + SAMPLE_MS_MAX;
@@ -159,6 +188,17 @@ export class KeyPages {
     const isLocalBucket = regions.length > 1 && isLocalLevel(catalogue.get(bucket)?.r);
     return r === "default" && isLocalBucket ? "local-quorum" : r;
   }
+}
+
+function passedInOtherOrder(
+  { partitioner }: Layout,
+  order: ListingOrder,
+  { sharded, unsharded }: LastKeys,
+): (key: Key) => boolean {
+  if (order === "sharded") return (key) => unsharded !== undefined && key <= unsharded;
+  if (sharded === undefined) return () => false;
+  const last = listingPosition(partitioner.shardedPartitionOf(sharded), sharded);
+  return (key) => listingPosition(partitioner.shardedPartitionOf(key), key) <= last;
 }
 
 /** Returns as many partitions as are on the nodes of this number of replica sets. */

@@ -67,7 +67,8 @@ export class PartitionKeys {
 
   /**
    * The union ends before the first partition for which too few nodes are reachable. Rejects with a
-   * ScanFailure if that is the first one of the listing.
+   * ScanFailure if that is the first one of the listing. The caller must list the keys of a
+   * bucket again if it has moved meanwhile.
    */
   async list(listing: KeyListing): Promise<KeyUnion> {
     const { partitions, r } = listing;
@@ -80,9 +81,6 @@ export class PartitionKeys {
         ...(await this.#read(sources, listing, union, true)),
         ...(await this.#read(sources, listing, union, false)),
       ];
-      // The union sorts by the placement of the keys, which changes with the setting `sharded`.
-      const placed = this.#calls.backend.layout().partitioner.unshardedPartitionOf(listing.prefix);
-      if (placed !== layout.partitioner.unshardedPartitionOf(listing.prefix)) continue;
       const failuresOf = ({ partition }: PartitionSources): readonly NodeFailure[] =>
         failures.filter((failure) => failure.partitions.includes(partition));
       const incomplete = sources.find((each) => !isComplete(layout, r, each, failuresOf(each)));

@@ -7,6 +7,7 @@
 import {
   boundAfter,
   bucketOf,
+  type Key,
   type KeyBounds,
   keyspace,
   keyspaceOf,
@@ -39,6 +40,7 @@ export interface ListingSource {
   readonly rows: Pick<EngineReader, "range" | "keyspaces">;
   /** Returns the partition of the engine to read, or undefined to end the listing before it. */
   readonly open: (partition: number) => number | undefined;
+  readonly isMisplaced: (partition: number, key: Key) => boolean;
   readonly isTimeUp: () => boolean;
 }
 
@@ -58,7 +60,7 @@ export function parseListingPosition(position: string): { partition: number; bou
   return { partition, bound: position.slice(2) };
 }
 
-/** Reads only the rows that it returns. */
+/** Reads only the rows that it returns, and the misplaced rows among them. */
 export function listRows(
   source: ListingSource,
   selection: KeySelection,
@@ -90,7 +92,7 @@ export function listRows(
           bytes += size;
           largest = Math.max(largest, size);
         }
-        rows.push(...slice);
+        rows.push(...slice.filter(({ key }) => !source.isMisplaced(partition, key)));
         from = slice.length < count ? to : boundAfter(slice.at(-1)!.key);
       }
     }

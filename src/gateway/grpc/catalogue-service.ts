@@ -8,7 +8,7 @@ import {
   type BucketSettingsChange,
   type DeclaredLevel,
   type JournalSettings,
-  replacementBy,
+  removalOf,
 } from "../../core/model/ring/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { guardOf } from "./call-auth.ts";
@@ -48,11 +48,10 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
     },
     setBucketSettings: async (request, call) => {
       const { settings } = request;
-      const change =
-        settings === undefined ? { ...replacementBy({}), indexes: {} } : toReplacement(settings);
-      return {
-        settings: toMessage(await bucketFor(backend, request, call).configure(change)),
-      };
+      const bucket = bucketFor(backend, request, call);
+      const removal = { ...removalOf(bucket.settings()), indexes: {} };
+      const change = { ...removal, ...(settings && toReplacement(settings)) };
+      return { settings: toMessage(await bucket.configure(change)) };
     },
     countKeys: async (request, call) => {
       const { bucket, r } = request;
@@ -111,7 +110,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
   const { r, w, ttlMs, maxBytes, maxKeys, journal } = message;
   return {
     mode: toMode(message) ?? null,
-    sharded: message.sharded ?? null,
+    ...(message.sharded !== undefined && { sharded: message.sharded }),
     group: message.group || null,
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,

@@ -1,5 +1,5 @@
 /** The routes that read and change the settings of a bucket. */
-import { replacementBy } from "../../core/model/ring/catalogue.ts";
+import { removalOf } from "../../core/model/ring/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
@@ -51,12 +51,12 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "admin",
     name: "removeBucketSettings",
-    description: "Removes all settings of a bucket, and keeps its keys",
+    description: "Removes all settings of a bucket except sharded: false, and keeps its keys",
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {
       const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(replacementBy({})));
+      return jsonResponse(await bucket.configure(removalOf(bucket.settings())));
     },
   },
 ];

@@ -27,6 +27,7 @@ import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.t
 import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
+import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import { type Key, keyspace } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
@@ -267,6 +268,8 @@ export class BulkDataService {
     // Any node may store hints for a partition, even if it is not an owner.
     if (!isHinted && !layout.isOwner(this.#host.id, partition)) return "not-owner";
     if (layout.epochOf(partition) > epoch) return "stale-epoch";
+    // The client's layout may have switched a bucket, whose new rows this node would leave out.
+    if (epoch > layout.epoch && hasFencedMove(layout.catalogue)) return "stale-epoch";
     return !isHinted && this.#host.node.isRefilling(partition) ? "refilling" : undefined;
   }
 
@@ -285,7 +288,9 @@ export class BulkDataService {
       const isMerged = partition === first || node.logs.unmergedSequence(now, partition) === 0;
       return isMerged ? partition : undefined;
     };
-    const source = { rows, open, isTimeUp: timeLimit(KEYS_MS_MAX) };
+    const { partitioner } = this.#host.layout();
+    const isMisplaced = partitioner.isMisplaced.bind(partitioner);
+    const source = { rows, open, isMisplaced, isTimeUp: timeLimit(KEYS_MS_MAX) };
     const listed = listRows(source, request, bytesToBinary(position));
     if (rows.hasRangeFailed === true) return this.#reject(request, requester, "damaged");
     const records: KeyRecord[] = [];
@@ -326,7 +331,9 @@ export class BulkDataService {
     });
     if (page === "unknown-cursor") return this.#reject(request, requester, "unknown-position");
     if (page === "gap") return this.#reject(request, requester, "damaged");
-    const { damaged, records } = page;
+    const { partitioner } = this.#host.layout();
+    const damaged = page.damaged.filter((key) => !partitioner.isMisplaced(partition, key));
+    const records = page.records.filter(({ key }) => !partitioner.isMisplaced(partition, key));
     const next = this.#cursors.seal(page.next);
     const response = { kind: "rows-response", id: request.id, next, damaged, records } as const;
     this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
@@ -371,6 +378,9 @@ export class BulkDataService {
   #merge(request: BulkMergeRequest, requester: BulkRequester): void {
     const { id, records } = request;
     const layout = this.#host.layout();
+    if (records.some(({ key }) => layout.catalogue.isClosed(key))) {
+      return this.#reject(request, requester, "busy");
+    }
     let bytes = 0;
     for (const { key, record } of records) bytes += key.length + record.length;
     if (this.#mergeBytes + bytes > MERGE_BYTES_MAX) return this.#reject(request, requester, "busy");
@@ -412,6 +422,10 @@ export class BulkDataService {
   #rejection({ id }: BulkRequest, reason: BulkRejectionReason): BulkResponse {
     return { kind: "bulk-rejected", id, reason, epoch: this.#host.layout().epoch };
   }
+}
+
+function hasFencedMove({ moves }: Catalogue): boolean {
+  return [...moves.values()].some(({ stage }) => stage === "fenced");
 }
 
 /** An outdated GC epoch is reported like an outdated layout epoch, so that the client retries. */

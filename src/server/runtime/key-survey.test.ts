@@ -1,11 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { Catalogue } from "../../core/model/ring/catalogue.ts";
 import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
+import { Partitioner } from "../../core/model/ring/slot.ts";
 import type { EngineReader } from "../../core/storage/engine.ts";
 import { KeySurveys, type SurveyedHost } from "./key-survey.ts";
+
+const UNMOVED = { epoch: 1, catalogue: Catalogue.EMPTY, partitioner: new Partitioner(16) };
 
 /** A store whose pages each take 20 ms on the mocked clock, and never end. */
 test("key survey: under load, it reads for a short burst and then waits for its share", async (t) => {
@@ -23,8 +27,11 @@ test("key survey: under load, it reads for a short burst and then waits for its 
   const node = {
     id,
     rows: rows as EngineReader | undefined,
-    node: { background: { job: () => ({ isThrottled: () => true }) } },
-    layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+    node: {
+      background: { job: () => ({ isThrottled: () => true }) },
+      mayHaveMisplacedRows: () => false,
+    },
+    layout: () => ({ partitionCount: 1, owners: () => [id], ...UNMOVED }) as unknown as Layout,
     wallMs: Date.now,
   };
   const surveys = new KeySurveys(node);
@@ -61,8 +68,11 @@ test("key survey: a count is exact until the rows differ from those of the surve
   const surveys = new KeySurveys({
     id,
     rows,
-    node: { background: { job: () => ({ isThrottled: () => false }) } },
-    layout: () => ({ partitionCount: 1, owners: () => [id] }) as unknown as Layout,
+    node: {
+      background: { job: () => ({ isThrottled: () => false }) },
+      mayHaveMisplacedRows: () => false,
+    },
+    layout: () => ({ partitionCount: 1, owners: () => [id], ...UNMOVED }) as unknown as Layout,
     wallMs: Date.now,
   });
   const one = { keyspace: "b/", keys: 1, expiring: 0, ttlMs: 0 };

@@ -8,7 +8,7 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
-import { type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import {
@@ -42,6 +42,7 @@ export interface SurveyedHost {
   readonly rows: EngineReader | undefined;
   readonly node: {
     readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
+    mayHaveMisplacedRows(bucket: string): boolean;
   };
   layout(): Layout;
   wallMs(): number;
@@ -53,7 +54,9 @@ interface Tally {
   readonly totals: EngineStats;
   /** The Unix time in milliseconds at which the first of the live keys expires. */
   firstExpiryMs: number;
+  /** The rows that were read, apart from the misplaced ones. */
   rows: number;
+  misplaced: number;
   live: number;
   expiring: number;
   /** The sum of the remaining lifetimes of the expiring keys. */
@@ -109,43 +112,65 @@ export class KeySurveys {
     partitions: readonly number[],
   ): Promise<readonly KeyCounts[]> {
     const wanted = keyspaces && new Set(keyspaces);
-    const stored: [partition: number, keyspace: string][] = [];
+    const stored = new Map<string, number[]>();
     for (const partition of new Set(partitions)) {
       for (const name of this.#host.rows?.keyspaces(partition).keys() ?? []) {
-        if (wanted?.has(name) ?? hasUserKeys(name)) stored.push([partition, name]);
+        if (!(wanted?.has(name) ?? hasUserKeys(name))) continue;
+        if (!stored.get(name)?.push(partition)) stored.set(name, [partition]);
       }
     }
-    const survey = stored.length > 0 ? await this.#latest() : undefined;
-    const counts = new Map<string, KeyCounts>();
-    for (const [partition, keyspace] of stored) {
-      const totals = this.#host.rows?.keyspaces(partition).get(keyspace);
-      if (totals === undefined) continue;
-      const found = survey?.tallies.get(tallyName(partition, keyspace));
+    if (stored.size === 0) return [];
+    const { epoch } = this.#host.layout();
+    const survey = await this.#latest();
+    const { catalogue } = this.#host.layout();
+    const hasMoved = [...stored.keys()].some((name) => catalogue.movedAt(bucketOf(name)) > epoch);
+    if (hasMoved) return this.count(keyspaces, partitions);
+    const reported = [...stored].slice(0, RESULT_ITEMS_MAX);
+    return reported.map(([keyspace, its]) => this.#countKeyspace(keyspace, its, survey));
+  }
+
+  #countKeyspace(
+    keyspace: string,
+    partitions: readonly number[],
+    survey: Survey | undefined,
+  ): KeyCounts {
+    const { rows, node } = this.#host;
+    const { catalogue, partitioner } = this.#host.layout();
+    const [bucket, only] = [bucketOf(keyspace), partitioner.unshardedPartitionOf(keyspace)];
+    const stored = partitions.flatMap((partition) => {
+      const totals = rows?.keyspaces(partition).get(keyspace);
+      return totals !== undefined && partition === (only ?? partition) ? { partition, totals } : [];
+    });
+    // A sharded bucket has its misplaced rows in one partition, which is then its largest.
+    const rowsMax =
+      only === undefined && node.mayHaveMisplacedRows(bucket)
+        ? (largestFirst(stored, ({ totals }) => totals.keys)[1]?.totals.keys ?? Infinity)
+        : Infinity;
+    const tallies = survey && survey.epoch >= catalogue.movedAt(bucket) ? survey.tallies : null;
+    // Other members may already count a closed bucket in its new partitions.
+    const isOpen = !catalogue.isClosed(keyspace as Key);
+    const sum = { keyspace, keys: 0, isExact: isOpen, expiring: 0, ttlMs: 0 };
+    for (const { partition, totals } of stored) {
+      const found = tallies?.get(tallyName(partition, keyspace));
+      const isExact = found !== undefined && isCurrent(found, totals, this.#host.wallMs());
       const tally = found?.rows ? found : { rows: 1, live: 1, expiring: 0, ttlMs: 0 };
-      const scale = totals.keys / tally.rows;
-      const sum = counts.get(keyspace) ?? { keys: 0, isExact: true, expiring: 0, ttlMs: 0 };
-      counts.set(keyspace, {
-        keyspace,
-        keys: sum.keys + Math.round(tally.live * scale),
-        isExact:
-          sum.isExact && found !== undefined && isCurrent(found, totals, this.#host.wallMs()),
-        expiring: sum.expiring + Math.round(tally.expiring * scale),
-        ttlMs: sum.ttlMs + tally.ttlMs * scale,
-      });
+      const scale = (isExact ? found.rows : Math.min(totals.keys, rowsMax)) / tally.rows;
+      sum.keys += Math.round(tally.live * scale);
+      sum.isExact &&= isExact;
+      sum.expiring += Math.round(tally.expiring * scale);
+      sum.ttlMs += tally.ttlMs * scale;
     }
-    return [...counts.values()].slice(0, RESULT_ITEMS_MAX);
+    return sum;
   }
 
   /** Starts a survey if one is due. Returns the last complete one, or else the first one. */
   async #latest(): Promise<Survey | undefined> {
     const now = performance.now();
-    const { id, rows } = this.#host;
+    const { rows } = this.#host;
     this.#wantedUntil = now + UNWANTED_MS;
     if (rows === undefined) return undefined;
     if (this.#open === undefined && this.#allWork.waitMs(now) === 0) {
-      this.#open = new Survey(rows, ownedPartitions(this.#host.layout(), id), () =>
-        this.#host.wallMs(),
-      );
+      this.#open = new Survey(rows, this.#host);
     }
     const open = this.#open;
     if (open === undefined) return this.#complete;
@@ -180,11 +205,13 @@ export class KeySurveys {
 /** One pass over the rows. It starts with the keyspaces that have the largest rows. */
 class Survey {
   readonly startedAt: number = performance.now();
+  /** The layout epoch at the start. */
+  readonly epoch: number;
   readonly tallies: Map<string, Tally> = new Map();
   /** The sizes of the largest keys so far. A scan may return a row twice if it is written. */
   largest: Map<Key, number> = new Map();
   readonly #rows: EngineReader;
-  readonly #wallMs: () => number;
+  readonly #host: SurveyedHost;
   /** The keyspaces that remain, with the current one last. */
   readonly #spaces: { partition: number; name: string; meanBytes: number }[] = [];
   #position: ScanPosition | undefined = undefined;
@@ -195,15 +222,17 @@ class Survey {
   /** The collection whose chunks are being read. Its chunks are adjacent. */
   #collection: { readonly key: Key; bytes: number } | undefined = undefined;
 
-  constructor(rows: EngineReader, partitions: readonly number[], wallMs: () => number) {
-    this.#wallMs = wallMs;
+  constructor(rows: EngineReader, host: SurveyedHost) {
+    this.#host = host;
     this.#rows = rows;
-    for (const partition of partitions) {
+    this.epoch = host.layout().epoch;
+    for (const partition of ownedPartitions(host.layout(), host.id)) {
       for (const [name, { keys, bytes }] of rows.keyspaces(partition)) {
         this.#spaces.push({ partition, name, meanBytes: bytes / keys });
         this.#rowsTotal += keys;
-        const found = { rows: 0, live: 0, expiring: 0, ttlMs: 0, firstExpiryMs: Infinity };
-        this.tallies.set(tallyName(partition, name), { totals: { keys, bytes }, ...found });
+        const found = { rows: 0, misplaced: 0, live: 0, expiring: 0, ttlMs: 0 };
+        const tally = { totals: { keys, bytes }, firstExpiryMs: Infinity, ...found };
+        this.tallies.set(tallyName(partition, name), tally);
       }
     }
     this.#spaces.sort((one, other) => one.meanBytes - other.meanBytes);
@@ -219,17 +248,20 @@ class Survey {
     const limit = Math.min(PAGE_ROWS_MAX, Math.ceil(SLICE_BYTES / meanBytes));
     const { entries, next } = this.#rows.scan(partition, this.#position, limit, name);
     this.#rowsRead += entries.length;
-    if (kindOf(name) === "chunk") this.#onChunks(partition, entries);
-    else this.#onKeys(tallyName(partition, name), entries);
+    const { partitioner } = this.#host.layout();
+    const placed = entries.filter(({ key }) => !partitioner.isMisplaced(partition, key));
+    const tally = this.tallies.get(tallyName(partition, name))!;
+    tally.misplaced += entries.length - placed.length;
+    if (kindOf(name) === "chunk") this.#onChunks(partition, placed);
+    else this.#onKeys(tally, placed);
     this.#position = next;
     if (next !== undefined) return;
     this.#endCollection(partition);
     this.#spaces.pop();
   }
 
-  #onKeys(name: string, entries: readonly RowEntry[]): void {
-    const tally = this.tallies.get(name)!;
-    const wallMs = this.#wallMs();
+  #onKeys(tally: Tally, entries: readonly RowEntry[]): void {
+    const wallMs = this.#host.wallMs();
     for (const { key, row } of entries) {
       const ttlMs = rowDeadFromMs(row) - wallMs;
       tally.rows++;
@@ -260,7 +292,7 @@ class Survey {
     this.#collection = undefined;
     const header = this.#rows.get(partition, key);
     if (typeof header !== "object" || !isMarkedRow(header)) return;
-    if (!isDeadRow(header, this.#wallMs())) this.#offer(key, bytes + header.length);
+    if (!isDeadRow(header, this.#host.wallMs())) this.#offer(key, bytes + header.length);
   }
 
   #offer(key: Key, bytes: number): void {
@@ -274,12 +306,12 @@ class Survey {
 
 /** Whether all rows were read, and no key has been added, deleted or has expired since. */
 function isCurrent(
-  { rows, totals, firstExpiryMs }: Tally,
+  { rows, misplaced, totals, firstExpiryMs }: Tally,
   { keys, bytes }: EngineStats,
   wallMs: number,
 ): boolean {
   const isUnchanged = totals.keys === keys && totals.bytes === bytes;
-  return rows === keys && isUnchanged && wallMs < firstExpiryMs;
+  return rows + misplaced === keys && isUnchanged && wallMs < firstExpiryMs;
 }
 
 function hasUserKeys(keyspace: string): boolean {

@@ -7,6 +7,7 @@
  * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
  * of a partition can be read completely, the scan fails, or lists the partition as missing if a
  * partial backup is allowed. Each pack lists the finished partitions, so a scan can be resumed.
+ * A finished partition is read again if a bucket has moved into it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
@@ -34,6 +35,7 @@ import {
   SCAN_PROGRESS,
 } from "./manifest.ts";
 import { RowMerger } from "./row-merger.ts";
+import { unreadPartitions } from "./unread-partitions.ts";
 
 export interface BaseScanOptions {
   readonly owners: "all" | "one";
@@ -98,18 +100,9 @@ export class BaseScan {
   async run(packs: number): Promise<Omit<Manifest, "lastSegment">> {
     this.#findings = await this.#options.fetchFindings?.();
     if (packs > 0) await this.#resume(packs);
-    const { partitionCount } = this.#calls.backend.layout();
-    let next = 0;
-    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
-      try {
-        while (next < partitionCount && !this.#hasFailed) await this.#copy(next++);
-      } catch (error) {
-        this.#hasFailed = true;
-        throw error;
-      }
-    });
-    const ends = await Promise.allSettled(workers);
-    for (const end of ends) if (end.status === "rejected") throw end.reason;
+    for (let rest = this.#unread(); rest.length > 0; rest = this.#unread()) {
+      await this.#copyAll(rest);
+    }
     await this.#writePack();
     return {
       ...this.#progress(),
@@ -135,15 +128,37 @@ export class BaseScan {
     this.#startedAt = header.startedAt;
     this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
     this.#options.onResume?.(this.#partitions.size);
+    this.#partitions.forEach(() => this.#options.onPartition?.());
+  }
+
+  #unread(): readonly number[] {
+    const readAt = (partition: number) => this.#partitions.get(partition)?.epoch;
+    return unreadPartitions(this.#calls.backend.layout(), this.#archive.source.bucket, readAt);
+  }
+
+  async #copyAll(partitions: readonly number[]): Promise<void> {
+    let next = 0;
+    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
+      try {
+        while (next < partitions.length && !this.#hasFailed) await this.#copy(partitions[next++]!);
+      } catch (error) {
+        this.#hasFailed = true;
+        throw error;
+      }
+    });
+    const ends = await Promise.allSettled(workers);
+    for (const end of ends) if (end.status === "rejected") throw end.reason;
   }
 
   async #copy(partition: number): Promise<void> {
-    const copied = this.#partitions.get(partition) ?? (await this.#copyRows(partition));
-    this.#partitions.set(partition, copied);
-    this.#options.onPartition?.();
+    const isRepeated = this.#partitions.delete(partition);
+    this.#damagedRows = this.#damagedRows.filter((row) => row.partition !== partition);
+    this.#partitions.set(partition, await this.#copyRows(partition));
+    if (!isRepeated) this.#options.onPartition?.();
   }
 
   async #copyRows(partition: number): Promise<BackedUpPartition> {
+    const { epoch } = this.#calls.backend.layout();
     await using rows = new RowMerger();
     const damaged = new Map<Key, Set<NodeId>>();
     const read = await this.#readReplicas({ partition, rows, damaged });
@@ -165,7 +180,7 @@ export class BaseScan {
         this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
       }
     }
-    return { partition, read, ...totals };
+    return { partition, epoch, read, ...totals };
   }
 
   #writePack(): Promise<void> {

@@ -43,6 +43,8 @@ export interface BackedUpCluster {
 
 export interface BackedUpPartition {
   readonly partition: number;
+  /** The layout epoch at which its read began. */
+  readonly epoch: number;
   /** The replicas that were read completely. Empty if the partition is missing. */
   readonly read: readonly string[];
   /** The keys that are not tombstones. A collection is one key. */
@@ -105,6 +107,7 @@ const NODE = v.object({
 });
 const PARTITION = v.object({
   partition: COUNT,
+  epoch: COUNT,
   read: v.array(PRINTABLE),
   keys: COUNT,
   bytes: COUNT,

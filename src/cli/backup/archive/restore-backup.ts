@@ -33,6 +33,7 @@ import { planCollectionRestore } from "./restore-collection.ts";
 import { planRestore, rewrite } from "./restore-plan.ts";
 import { RestoreTally } from "./restore-tally.ts";
 import { type SavedKey, type Snapshot, stateOf } from "./snapshot.ts";
+import { unreadPartitions } from "./unread-partitions.ts";
 
 export interface RestoreOptions {
   /** Replaces the current state of keys that were changed or deleted since the backup. */
@@ -81,7 +82,9 @@ async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise
   const record = encodeRecord(EMPTY_RECORD);
   const prefix = snapshot.bucket === undefined ? "" : snapshot.prefixIn(snapshot.bucket);
   const listing = { prefix, withTuples: true, limit: LISTED_ROWS_MAX, r: "default" } as const;
+  const epochs = new Map<number, number>();
   const addPartition = async (partition: number): Promise<void> => {
+    epochs.set(partition, calls.backend.layout().epoch);
     for (let from = ""; from < listingPosition(partition + 1);) {
       const union = await lister.list({ ...listing, partitions: [partition], from });
       for (const key of union.present()) {
@@ -93,9 +96,12 @@ async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise
       from = union.end;
     }
   };
-  const { partitionCount } = calls.backend.layout();
+  const unread = (): readonly number[] =>
+    unreadPartitions(calls.backend.layout(), snapshot.bucket, (each) => epochs.get(each));
   try {
-    for (let partition = 0; partition < partitionCount; partition++) await addPartition(partition);
+    for (let rest = unread(); rest.length > 0; rest = unread()) {
+      for (const partition of rest) await addPartition(partition);
+    }
   } catch (error) {
     if (!(error instanceof ScanFailure)) throw error;
     const problem = `cannot list the cluster's keys, so none was restored: ${error.failure.detail}`;

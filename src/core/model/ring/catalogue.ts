@@ -384,6 +384,11 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }
 
+/** Returns the change that removes all settings but `sharded: false`, so that no key moves. */
+export function removalOf({ sharded }: BucketSettings): BucketSettingsChange {
+  return { ...replacementBy({}), sharded: sharded === true ? null : undefined };
+}
+
 /** Returns an error message unless exactly the declared unsharded buckets have a partition. */
 export function checkPlacements(catalogue: Catalogue, partitionCount: number): string | undefined {
   const { entries, placements } = catalogue;

@@ -4,7 +4,7 @@ import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import type { KeyPage, KeyPageQuery } from "../../../client/scan/key-pages.ts";
+import type { KeyPage, KeyPageQuery, LastKeys } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import { type RedisCommand, sessionCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -155,15 +155,17 @@ async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
 
 /** Reads each page while the caller processes the previous one. */
 async function* allPages(session: RedisSession, part: Listing): AsyncGenerator<readonly Key[]> {
-  const read = (start?: Key): Promise<KeyPage> => {
-    const page = session.server.pages.page({ ...part, start, count: PAGE });
+  let after: LastKeys = {};
+  const read = (): Promise<KeyPage> => {
+    const page = session.server.pages.page({ ...part, after, count: PAGE });
     // A failure is thrown when the page is awaited, and is irrelevant if the caller stops earlier.
     page.catch(() => {});
     return page;
   };
   for (let reading: Promise<KeyPage> | undefined = read(); reading !== undefined;) {
     const page: KeyPage = await reading;
-    reading = page.next === undefined ? undefined : read(page.next);
+    after = { ...after, [page.order]: page.keys.at(-1) };
+    reading = page.next === undefined ? undefined : read();
     yield page.keys;
   }
 }

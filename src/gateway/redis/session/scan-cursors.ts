@@ -2,12 +2,14 @@
  * The cursors of `SCAN`. A listing continues at a key, but Redis clients need a number, which some
  * of them store as a double.
  *
- *     cursor = hash of the key · partition count + partition of the key
+ *     cursor = hash of the key · (partition count + 1) + section
+ *     section = partition of the key, or the partition count if the bucket is unsharded
  *
  * The key is the first one of the next page, so a client that deletes the keys that it gets does
  * not affect it. A gateway remembers the keys of its recent cursors, and searches the partition for
  * the key of any other. If that key is gone, the partition is listed again, because Redis allows a
- * scan to repeat keys. A cursor therefore never expires, and works at every gateway.
+ * scan to repeat keys. A cursor therefore never expires, and works at every gateway. If a
+ * bucket move has changed the order of the keys, the scan starts again.
  */
 import { createHash } from "node:crypto";
 import type { KeyPages, KeyQuery } from "../../../client/scan/key-pages.ts";
@@ -45,13 +47,18 @@ export class ScanCursors {
     cursor: number,
     count: number,
   ): Promise<{ readonly keys: readonly Key[]; readonly cursor: number }> {
-    const partition = cursor % this.#layout().partitionCount;
-    const start =
-      cursor === 0
-        ? undefined
-        : (this.#take(query, cursor) ?? (await this.#search(query, cursor, partition)));
-    const rest = restricted(query, (each) => each >= partition);
+    const { epoch, partitionCount, catalogue } = this.#layout();
+    const section = cursor % (partitionCount + 1);
+    const isSharded = catalogue.isSharded(query.bucket);
+    const isContinued = cursor !== 0 && isSharded === (section !== partitionCount);
+    const within = restricted(query, (each) => !isSharded || each === section);
+    const start = isContinued
+      ? (this.#take(query, cursor) ?? (await this.#search(within, cursor)))
+      : undefined;
+    const rest = isContinued && isSharded ? restricted(query, (each) => each >= section) : query;
     const { keys, next } = await this.#pages.page({ ...rest, start, count });
+    const hasMoved = this.#layout().catalogue.movedAt(query.bucket) > epoch;
+    if (hasMoved) return this.page(query, cursor, count);
     if (next === undefined) return { keys, cursor: 0 };
     const nextCursor = this.#cursorOf(next);
     this.#remember(query, nextCursor, next);
@@ -70,12 +77,11 @@ export class ScanCursors {
   }
 
   /** If a client takes turns between gateways, its key is soon after the latest one here. */
-  async #search(query: KeyQuery, cursor: number, partition: number): Promise<Key | undefined> {
-    const within = restricted(query, (each) => each === partition);
+  async #search(query: KeyQuery, cursor: number): Promise<Key | undefined> {
     for (let start of new Set([this.#take(query, "latest"), undefined])) {
       let count = SEARCH_KEYS.first;
       do {
-        const { keys, next } = await this.#pages.page({ ...within, start, count });
+        const { keys, next } = await this.#pages.page({ ...query, start, count });
         const found = keys.find((key) => this.#cursorOf(key) === cursor);
         if (found !== undefined) return found;
         start = next;
@@ -88,7 +94,9 @@ export class ScanCursors {
   #cursorOf(key: Key): number {
     const { partitioner, partitionCount } = this.#layout();
     const hash = createHash("sha256").update(key, "latin1").digest().readUIntBE(0, 6);
-    return (1 + (hash % (2 ** 53 / partitionCount - 1))) * partitionCount + partitioner.of(key);
+    const isSharded = partitioner.unshardedPartitionOf(key) === undefined;
+    const section = isSharded ? partitioner.of(key) : partitionCount;
+    return (1 + (hash % (2 ** 52 / partitionCount))) * (partitionCount + 1) + section;
   }
 
   #remember({ prefix }: KeyQuery, name: StartName, key: Key): void {

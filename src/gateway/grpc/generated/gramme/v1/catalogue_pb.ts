@@ -69,7 +69,8 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
   policy: LimitPolicy;
 
   /**
-   * False keeps all keys on one set of replicas. It can change only while the bucket is empty.
+   * False keeps all keys on one set of replicas. A change moves the keys, so an unsharded bucket
+   * stays unsharded unless this is true.
    *
    * @generated from field: optional bool sharded = 8;
    */
