@@ -1,5 +1,6 @@
 /**
- * Runs the compiled tests and prints progress, failures and a final `N passed, N failed` line.
+ * Runs the compiled tests and prints progress, the slowest files, failures and a final
+ * `N passed, N failed` line.
  *
  *     npm test                       the quick suite
  *     npm run test:all               the quick, long and simulation suites
@@ -73,6 +74,7 @@ const CONCURRENCY = 3;
 /** How often a progress line is printed when the output is not a terminal. */
 const PROGRESS_INTERVAL_MS = 20_000;
 const CAUSE_LENGTH_MAX = 400;
+const SLOWEST_SHOWN = 10;
 
 /** One process to start. */
 interface Job {
@@ -124,6 +126,7 @@ const jobs = createJobs(
 );
 const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
 const failures: string[] = [];
+const durations: { readonly name: string; readonly ms: number }[] = [];
 let progressShownAt = 0;
 
 // Node.js 20 can deadlock while it waits for its optimizing compiler. Test files inherit this flag.
@@ -138,6 +141,7 @@ await Promise.all(
   }),
 );
 for (const job of jobs) if (EXCLUSIVE.test(job.name)) await runJob(job);
+showSlowest();
 for (const failure of failures) print(`failed: ${failure}`);
 const skips = counts.skipped === 0 ? "" : `, ${counts.skipped} skipped`;
 print(`${counts.passed} passed, ${counts.failed} failed${skips}`);
@@ -206,7 +210,7 @@ async function runJob(job: Job): Promise<void> {
   clearTimeout(idleTimer);
   const hasFailed = failures.slice(failedBefore).some((each) => each.startsWith(`${job.name}: `));
   if (output !== "" && (hasFailed || values.verbose)) print(`Output of ${job.name}:\n${output}`);
-  if (values.verbose) print(`${job.name} took ${seconds(performance.now() - startedAt)}`);
+  durations.push({ name: job.name, ms: performance.now() - startedAt });
   counts.finishedJobs += 1;
   showProgress();
 }
@@ -229,6 +233,13 @@ function showProgress(): void {
   else if (now - progressShownAt >= PROGRESS_INTERVAL_MS) {
     progressShownAt = now;
     print(line);
+  }
+}
+
+function showSlowest(): void {
+  const slowest = durations.toSorted((one, other) => other.ms - one.ms);
+  for (const { name, ms } of values.verbose ? slowest : slowest.slice(0, SLOWEST_SHOWN)) {
+    print(`${name} took ${seconds(ms)}`);
   }
 }
 
