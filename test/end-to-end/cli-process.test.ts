@@ -89,6 +89,7 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
   const node = await start([]);
   const top = RunningProcess.watch(["top", "--node", at(port), "--interval", "0.2s", "--json"]);
   started.push(top);
+  await until("top has its first reading", () => top.stdout !== "", 30_000);
   await grammeJson([
     "bench",
     "--node",

@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { text, type Store } from "gramme/client";
 import { gramme, grammeJson, RunningProcess, type ProcessResult } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
+import { until } from "../support/local-cluster.ts";
 
 interface RepairDocument {
   readonly requested: number;
@@ -156,7 +157,8 @@ test("repair: continues after the command is interrupted", async () => {
     const watcher = RunningProcess.watch(["repair", ...node]);
     const verifiedCount = async (): Promise<number> => (await cluster.status(0)).repair.verified;
     const before = await verifiedCount();
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    // The command handles the signal only once it has started the repair.
+    await until("the repair starts", () => cluster.stderrOf(0).includes("repair.compare"), 30_000);
     assert.equal(await watcher.stop("SIGINT"), 0, watcher.stderr);
     assert.match(watcher.stderr, /the repair continues in the background/);
     const end = performance.now() + 20_000;

@@ -42,8 +42,8 @@ test("dns: an unresponsive server times out in seconds and does not block file I
     assert.rejects(names.addresses(`db${index}.example.test`), { code: "ETIMEOUT" }),
   );
   // The process has four threads for file I/O, and none may be blocked by a DNS lookup.
-  await Promise.all(Array.from({ length: 8 }, () => readFile(import.meta.filename)));
-  assert.ok(performance.now() - began < 1_000, "files are read during the lookups");
+  const reads = Promise.all(Array.from({ length: 8 }, () => readFile(import.meta.filename)));
+  assert.ok(await Promise.race([reads, ...asked]), "files are read during the lookups");
   await Promise.all(asked);
   assert.ok(performance.now() - began < 4_000, "the lookups time out promptly");
   assert.ok(server.queryCount >= 16);

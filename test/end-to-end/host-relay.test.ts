@@ -17,7 +17,7 @@ import {
   OneShotRequest,
   type QueryResult,
 } from "#src/server/transport/one-shot-request.ts";
-import { done, LocalCluster, put, until } from "../support/local-cluster.ts";
+import { done, LocalCluster, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 
@@ -47,7 +47,8 @@ test("relay: an unrelated node at an advertised loopback address gets no request
   const unrelated = await startNode({ id: "n0", listen: at(advertised) });
   const proxy = await TcpProxy.start(published, inner);
   const client = await RemoteClient.connect([at(published)], { requestTimeoutMs: 300 });
-  await put(client, "a", Uint8Array.of(1));
+  const write = { operation: "put", key: keyOf("test", "a"), timeoutMs: 10_000 } as const;
+  assert.equal((await done(client, write)).kind, "stored");
   proxy.close();
   assert.ok("code" in (await client.status(nodeId("n0"))));
   assert.ok("code" in (await client.status(nodeId("n0"))));

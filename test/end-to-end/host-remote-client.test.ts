@@ -22,9 +22,12 @@ const BYTES = new Uint8Array([1, 2, 3]);
 const QUICK = {
   reconnectDelayMsMin: 5,
   reconnectDelayMsMax: 20,
-  requestTimeoutMs: 300,
+  // These requests are not retried, so they must outlast a pause of this process.
+  requestTimeoutMs: 10_000,
   drainMs: 100,
 };
+/** For requests that are expected to time out. */
+const EXPIRING = { timeoutMs: 300 };
 
 /** Returns a key whose preferred coordinator is the given node. */
 function keyCoordinatedBy(client: RemoteClient, node: string): Key {
@@ -201,7 +204,7 @@ test("remote client: an unresponsive node fails only the write that cannot be re
   const startedAt = performance.now();
   const [read, write] = await Promise.all([
     done(client, { operation: "get", key, timeoutMs: 5_000 }),
-    done(client, { operation: "put", key, value: BYTES }),
+    done(client, { operation: "put", key, value: BYTES, ...EXPIRING }),
   ]);
   assert.equal(read.kind, "not-found");
   assert.equal(write.kind === "failed" && write.code, "OUTCOME_UNKNOWN");
@@ -214,15 +217,16 @@ test("remote client: an unresponsive node fails only the write that cannot be re
 
 test("remote client: a request times out with all nodes down, and succeeds when one returns", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
-  const client = await RemoteClient.connect(cluster.addresses, QUICK);
+  const client = await RemoteClient.connect(cluster.addresses, { ...QUICK, requestTimeoutMs: 300 });
   await cluster.nodes[0]!.stop();
-  const lost = await done(client, { operation: "put", key: keyOf("test", "a"), value: BYTES });
+  const write = { operation: "put", key: keyOf("test", "a"), value: BYTES } as const;
+  const lost = await done(client, write);
   assert.equal(lost.kind === "failed" && lost.code, "UNAVAILABLE");
   const status = await client.status(nodeId("n1"));
   assert.ok("code" in status && status.code === "UNAVAILABLE");
-  const waiting = put(client, "a", BYTES);
+  const waiting = done(client, { ...write, timeoutMs: QUICK.requestTimeoutMs });
   await cluster.startNode(0);
-  await waiting;
+  assert.equal((await waiting).kind, "stored");
   await client.close();
   await cluster.stop();
 });
@@ -278,7 +282,7 @@ test("remote client: an oversized response closes the connection, and the client
     ...QUICK,
     frameBytesMax: 200_000,
   });
-  const read = await done(client, { operation: "get", key: keyOf("test", "large") });
+  const read = await done(client, { operation: "get", key: keyOf("test", "large"), ...EXPIRING });
   assert.equal(read.kind === "failed" && read.code, "UNAVAILABLE");
   await put(client, "small", BYTES);
   await client.close();
@@ -370,7 +374,7 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
     done(client, { operation: "get", key, timeoutMs: 5_000 });
   for (let i = 0; i < 10; i++) await read();
   assert.deepEqual(requestCounts, [10, 0]);
-  const write = done(client, { operation: "put", key, timeoutMs: 300 });
+  const write = done(client, { operation: "put", key, ...EXPIRING });
   const waiting = read();
   let isAnswered = false;
   await until("another replica responds", () => {

@@ -321,7 +321,7 @@ test("untrusted input: the node stops reading from a client with too many open r
     count: 2,
     proxied: true,
     settings: {
-      request: { w: "all", timeoutMs: 150 },
+      request: { w: "all" },
       limits: { clientInFlightMax: 10, peerTimeoutMs: 60_000 },
     },
   });
@@ -333,7 +333,9 @@ test("untrusted input: the node stops reading from a client with too many open r
   let highest = 0;
   for (let id = 0; id < 50; id++) {
     const key = keyOf("test", `k${id}`);
-    const request = clientRequest({ operation: "put", key, value: BYTES, id });
+    // The first requests must stay open until the limit is reached.
+    const timeoutMs = id < 10 ? 3_000 : 150;
+    const request = clientRequest({ operation: "put", key, value: BYTES, id, timeoutMs });
     raw.send((writer) => encodeMessage(writer, forwardRequest(request)));
     await new Promise((resolve) => setTimeout(resolve, 2));
     highest = Math.max(highest, host.node.openRequests);

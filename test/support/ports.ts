@@ -5,13 +5,14 @@
  * clusters would meet. Each test process therefore claims a block of ports below the ephemeral
  * range by listening on the block's first port.
  *
- *     10000            10200            10400
+ *     10200            10400            10600
  *     │guard, 199 ports│guard, 199 ports│ …                below 32768, where ephemeral ports begin
  */
 import { createServer, type Server } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const FIRST = 10_000;
+/** Browsers and `fetch` refuse to connect to port 10080. */
+const FIRST = 10_200;
 const BLOCK = 200;
 const BLOCKS = 110;
 const HOST = "127.0.0.1";

@@ -130,14 +130,14 @@ test("call: a later failure does not hide an earlier OUTCOME_UNKNOWN", async () 
 
 test("call: a retry gets the remaining time, and is skipped if there is too little", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? NO_QUORUM : NOT_FOUND));
-  const request = clientRequest({ operation: "get", key: KEY, timeoutMs: 500 });
-  await call(backend, request, { timeoutMs: 500 });
+  const request = clientRequest({ operation: "get", key: KEY, timeoutMs: 30_000 });
+  await call(backend, request, { timeoutMs: 30_000 });
   const [first, second] = backend.requests.map(({ timeoutMs }) => timeoutMs);
-  assert.equal(first, 500);
-  assert.ok(second! > 0 && second! <= 500, `${second}`);
+  assert.equal(first, 30_000);
+  assert.ok(second! > 0 && second! <= 30_000, `${second}`);
 
   const late = new ScriptedBackend(() => failed("OVERLOADED", "full", { retryAfterMs: 60_000 }));
-  await assert.rejects(call(late, request, { timeoutMs: 500 }), { code: "OVERLOADED" });
+  await assert.rejects(call(late, request, { timeoutMs: 30_000 }), { code: "OVERLOADED" });
   assert.equal(late.requests.length, 1);
 });
 
