@@ -23,6 +23,7 @@ import {
 } from "./server/config/shared-options.ts";
 import { hasIdentityFile } from "./server/disk/data-directory.ts";
 import { DirectoryError, DirectoryLockedError } from "./server/disk/directory-error.ts";
+import { inodeOf } from "./server/disk/ensure-directory.ts";
 import { storedEngines } from "./server/disk/stored-engines.ts";
 import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
@@ -58,6 +59,7 @@ export class SharedDirectory {
   holder: Pick<LocalAccess, "pid" | "options"> | undefined = undefined;
   readonly #settings: StoreSettings | undefined;
   readonly #delegate: DirectoryDelegate;
+  readonly #inode: bigint | undefined;
   #starting: Promise<void> | undefined = undefined;
   #isClosed = false;
 
@@ -66,6 +68,13 @@ export class SharedDirectory {
     this.path = path;
     this.#settings = settings;
     this.#delegate = delegate;
+    this.#inode = inodeOf(path);
+  }
+
+  /** Whether the store that this process has reached was deleted or replaced since. */
+  get isGone(): boolean {
+    if (this.holder === undefined) return false;
+    return inodeOf(this.path) !== this.#inode || !hasIdentityFile(this.path);
   }
 
   /** Returns a client, or undefined if this process has started the node. */
@@ -113,6 +122,10 @@ export class SharedDirectory {
   async #reach(protocol: LocalProtocol): Promise<Socket | undefined> {
     const startedAt = performance.now();
     while (this.node === undefined) {
+      if (this.isGone) {
+        const problem = "it was deleted or replaced while it was in use";
+        throw new DirectoryError(this.path, problem, "open the store again");
+      }
       const socket = await this.#dial(protocol);
       if (socket !== undefined || this.#isClosed) return socket;
       try {

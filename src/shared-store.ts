@@ -23,9 +23,8 @@ import {
   type StoreSettings,
   toSharedOptions,
 } from "./server/config/shared-options.ts";
-import { hasIdentityFile } from "./server/disk/data-directory.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
-import { ensureDirectory, inodeOf } from "./server/disk/ensure-directory.ts";
+import { ensureDirectory } from "./server/disk/ensure-directory.ts";
 import { resolveStandaloneSettings } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import type { Host } from "./server/runtime/host.ts";
@@ -64,11 +63,9 @@ class SharedStore implements DirectoryDelegate {
   readonly delegates = new Set<DirectoryDelegate>();
   /** Undefined if the node has been in this process from the start. */
   client: RemoteClient | undefined = undefined;
-  readonly #inode: bigint | undefined;
   #localRows: MemberRows | undefined = undefined;
 
   constructor(path: string, settings: StoreSettings) {
-    this.#inode = inodeOf(path);
     this.directory = new SharedDirectory(path, settings, this);
     this.opened = this.directory.open().then((client) => void (this.client = client));
   }
@@ -78,10 +75,10 @@ class SharedStore implements DirectoryDelegate {
    * client that has lost its node may have missed changes of bucket settings.
    */
   get isUsable(): boolean {
-    const { node, holder, path } = this.directory;
+    const { node, holder } = this.directory;
     if (holder === undefined) return true;
     const isRunning = node ? node.host.state === "running" : this.client?.isConnected !== false;
-    return isRunning && inodeOf(path) === this.#inode && hasIdentityFile(path);
+    return isRunning && !this.directory.isGone;
   }
 
   /** After a takeover, requests must not overtake those that are still on the socket. */

@@ -10,6 +10,7 @@ import { test, type TestContext } from "node:test";
 import { Worker } from "node:worker_threads";
 import { open } from "#src/index.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+import { eventually } from "../support/eventually.ts";
 
 const BUNDLE = new URL("../../bundle/index.js", import.meta.url).href;
 /** The bundle is a second copy of the modules that the tests import. */
@@ -245,4 +246,51 @@ test("the store of a deleted directory leaves a new one at its path alone", asyn
   await assert.rejects(old.close(), /was replaced while it was in use/);
   await using db = await open({ dataDir });
   assert.equal(await db.get("k"), "new");
+});
+
+const REMOVALS: Readonly<Record<string, (path: string) => void>> = {
+  deleted: (path) => fs.rmSync(path, { recursive: true }),
+  moved: (path) => fs.renameSync(path, `${path}-old`),
+  emptied(path) {
+    for (const name of fs.readdirSync(path)) fs.rmSync(join(path, name), { recursive: true });
+  },
+};
+
+for (const [how, remove] of Object.entries(REMOVALS)) {
+  test(`a store acknowledges no write after its directory is ${how}`, async (t) => {
+    for (const options of [{}, { sync: "interval" }, { engine: "lmdb" }] as const) {
+      const dataDir = join(temporaryDirectory(t), "data");
+      const errors: Error[] = [];
+      await using db = await open({ ...options, dataDir, onFatal: (error) => errors.push(error) });
+      await db.put("k", 1);
+      remove(dataDir);
+      await assert.rejects(db.put("k", 2), { code: "OUTCOME_UNKNOWN" });
+      await assert.rejects(db.get("k"), /the node has stopped/);
+      await eventually("the call of onFatal", async () => assert.equal(errors.length, 1));
+    }
+  });
+}
+
+test("a store stops at its next write if another one has replaced it", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "data");
+  await using old = await open({ dataDir, onFatal: () => {} });
+  await old.put("k", "old");
+  fs.rmSync(dataDir, { recursive: true });
+  await using db = await open({ dataDir });
+  await db.put("k", "new");
+  await assert.rejects(old.put("k", "lost"), /replaced while/);
+  await old.close();
+  await using other = await openCopy({ dataDir });
+  assert.equal(await other.get("k"), "new");
+});
+
+test("a process does not take a deleted directory over as an empty store", async (t) => {
+  const dataDir = join(temporaryDirectory(t), "data");
+  await using holder = await open({ dataDir, onFatal: () => {} });
+  await using other = await openCopy({ dataDir });
+  await holder.put("k", 1);
+  fs.rmSync(dataDir, { recursive: true });
+  await assert.rejects(other.put("k", 2));
+  await assert.rejects(other.get("k"), /deleted or replaced/);
+  assert.ok(!fs.existsSync(dataDir));
 });

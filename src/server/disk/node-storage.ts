@@ -45,6 +45,7 @@ import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { discardConversion } from "./conversion-directory.ts";
 import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
+import { inodeOf } from "./ensure-directory.ts";
 import { writeFormatVersion } from "./format-marker.ts";
 import {
   finishDeletion,
@@ -121,6 +122,8 @@ export class NodeStorage {
   readonly #engine: LazyEngine;
   readonly #leaseRenewer: LeaseRenewer;
   readonly #addresses: AddressFile;
+  readonly #enginePath: string;
+  readonly #engineInode: bigint | undefined;
   #events: EngineEvents | undefined = undefined;
   #leaseRetryAt = 0;
   #isVerified: boolean;
@@ -144,6 +147,8 @@ export class NodeStorage {
     this.#opened = opened;
     this.#engine = engine;
     this.#addresses = new AddressFile(directory.disk);
+    this.#enginePath = enginePath(directory, settings);
+    this.#engineInode = inodeOf(this.#enginePath);
     this.#isVerified = identity.isVerified;
     this.#leaseRenewer = new LeaseRenewer({
       identity,
@@ -313,6 +318,13 @@ export class NodeStorage {
     if (this.#problem !== undefined || this.#closing !== undefined) return;
     if (!this.epochs.runsLow || performance.now() < this.#leaseRetryAt) return;
     this.#leaseRenewer.extendIfLow();
+  }
+
+  /** Writes and syncs of an open file succeed even after it is deleted, so only this notices it. */
+  checkDirectory(): void {
+    if (inodeOf(this.#enginePath) === this.#engineInode) return;
+    const hint = "close a store before you delete or move its directory";
+    this.#fail(`the files were deleted or replaced while they were in use: ${hint}`);
   }
 
   /**

@@ -134,6 +134,7 @@ test("host: announces a format version once it is stored, and stops if it cannot
     },
     measureSpace: () => undefined,
     renewLease: () => {},
+    checkDirectory: () => {},
     storeAddress: () => {},
     close: () => Promise.resolve(),
   });

@@ -145,6 +145,8 @@ interface IdentityStore {
   measureSpace(): DiskSpace | undefined;
   /** Reserves more actor epochs on disk if few remain. Called at the end of every tick. */
   renewLease(): void;
+  /** Reports a failure of the engine if its files are no longer in the data directory. */
+  checkDirectory(): void;
   /** Stores the address of a member for the next start. */
   storeAddress(member: NodeId, address: string, endpoint?: string): void;
   /**
@@ -1120,6 +1122,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       const results = this.#completedResults;
       this.#completedTokens = [];
       this.#completedResults = [];
+      // A program may delete the directory of an idle store, which still writes in the background.
+      if (this.#open.size > 0) this.#identityStore?.checkDirectory();
       if (this.#stopped !== undefined) return;
       try {
         this.#node.completed(this.#startInput(), tokens, results);
