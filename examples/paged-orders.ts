@@ -46,7 +46,7 @@ do {
   const page = orders.range({ prefix: ["ada", "order"], reverse: true, limit: 20, cursor });
   const ids = (await page.toArray()).map(({ value }) => value.id);
   console.log(`${ids.length} orders, from ${ids[0]} to ${ids.at(-1)}`);
-  cursor = page.isDone ? undefined : page.cursor;
+  cursor = page.cursor;
 } while (cursor !== undefined);
 
 for await (const { value } of orders.range({ prefix: ["ada", "status", "shipped"] })) {

@@ -229,9 +229,9 @@ test("buckets, options, contexts, update, batch, errors", () =>
 
     const page = users.keys({ limit: 100 });
     const keys = await page.toArray();
-    const rest = page.isDone ? [] : await users.keys({ cursor: page.cursor }).toArray();
+    const rest = page.cursor ? await users.keys({ cursor: page.cursor }).toArray() : [];
     assert.deepEqual(keys.map(String).toSorted(), ["ada", "bob", "session:7"]);
-    assert.ok(page.isDone);
+    assert.equal(page.cursor, undefined);
     assert.deepEqual(rest, []);
 
     try {
@@ -299,7 +299,7 @@ test("tuple keys and ranges", async () => {
 
   const newest = orders.range({ prefix: ["ada"], reverse: true, limit: 20 });
   const entries = await newest.toArray(); // [{ key: ["ada", 18], value: { item: "ink" } }, …]
-  const nextCursor = newest.isDone ? undefined : newest.cursor;
+  const nextCursor = newest.cursor;
   assert.deepEqual(entries[0], { key: ["ada", 18], value: { item: "ink" } });
   assert.equal(nextCursor, undefined);
 });
@@ -372,7 +372,7 @@ test("the guide to indexes", async (t) => {
 
   const first = byStatus.range({ prefix: ["open"], limit: 1 });
   await first.toArray();
-  if (!first.isDone) {
+  if (first.cursor) {
     await byStatus.range({ prefix: ["open"], limit: 1, cursor: first.cursor }).toArray();
   }
 

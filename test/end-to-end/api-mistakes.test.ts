@@ -73,3 +73,26 @@ test("mistakes: an error shows the parts of its tuple key", async () => {
   await assert.rejects(loans.get(["né", 1]), { code: "CODEC_FAILED", key });
   await assert.rejects(loans.put(["né", 1], "ada", { ifAbsent: true }), { code: "CONFLICT", key });
 });
+
+test("pages: a loop ends when the cursor is undefined", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("pages", json<{ n: number }>());
+  const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
+  for (let count = 0; count <= 4; count++) {
+    for (const pageAt of [
+      (cursor?: string) => bucket.range({ prefix: ["a"], limit: 2, cursor }),
+      (cursor?: string) => bucket.scan({ limit: 2, cursor }),
+      (cursor?: string) => byN.range({ limit: 2, cursor }),
+    ]) {
+      let page = pageAt();
+      let seen = (await page.toArray()).length;
+      for (let pages = 1; page.cursor; pages++) {
+        assert.ok(pages < 3, String(pageAt));
+        page = pageAt(page.cursor);
+        seen += (await page.toArray()).length;
+      }
+      assert.deepEqual([seen, await page.toArray()], [count, []]);
+    }
+    await bucket.put(["a", count], { n: count });
+  }
+});

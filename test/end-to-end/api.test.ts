@@ -143,8 +143,8 @@ for (const access of ACCESS_MODES) {
       const others = texts.scan({ prefix: "né", cursor: first.cursor });
       for await (const entry of others) if (entries.push(entry) === 12) break;
       entries.push(...(await others.toArray()));
-      assert.ok(others.isDone);
-      assert.deepEqual(await texts.keys({ cursor: others.cursor }).toArray(), []);
+      assert.equal(others.cursor, undefined);
+      assert.deepEqual(await others.toArray(), []);
       assert.deepEqual(entries.map(({ key }) => String(key)).toSorted(), names.toSorted());
       for (const { key, value } of entries) assert.equal(value, `of ${String(key)}`);
 

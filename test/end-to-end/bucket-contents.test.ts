@@ -53,9 +53,9 @@ for (const engine of ["log", "lmdb", "rocksdb"] as const) {
       await using store = await open(options);
       const bucket = store.bucket("a");
       const listed: unknown[] = [];
-      for (let scan = bucket.keys({ limit: 7 }); !scan.isDone;) {
+      for (let scan = bucket.keys({ limit: 7 }); scan.cursor;) {
         listed.push(...(await scan.toArray()));
-        scan = bucket.keys({ limit: 7, cursor: scan.cursor });
+        if (scan.cursor) scan = bucket.keys({ limit: 7, cursor: scan.cursor });
       }
       assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
       assert.equal(await bucket.count({ prefix: "k1" }), 3);

@@ -113,11 +113,12 @@ test("indexes: a cursor pages through a backfilled index in both directions", as
   const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
   for (const reverse of [false, true]) {
     const seen: number[] = [];
-    for (let cursor: string | undefined, isDone = false; !isDone;) {
+    let cursor: string | undefined;
+    do {
       const page = byN.range({ reverse, limit: 301, cursor });
       for await (const { value } of page) seen.push(value.n);
-      ({ cursor, isDone } = page);
-    }
+      cursor = page.cursor;
+    } while (cursor);
     const all = Array.from({ length: 700 }, (_, n) => Math.floor(n / 2));
     assert.deepEqual(seen, reverse ? all.toReversed() : all);
   }

@@ -57,11 +57,12 @@ test("ranges: a cursor pages through more keys than one request returns", async 
   await bucket.batch(numbers.map((value) => ({ type: "put", key: ["ada", value], value })));
   await bucket.delete(["ada", 300]);
   const seen: number[] = [];
-  for (let cursor: string | undefined, isDone = false; !isDone;) {
+  let cursor: string | undefined;
+  do {
     const page = bucket.range({ prefix: ["ada"], reverse: true, limit: 270, cursor });
     for await (const { value } of page) seen.push(value);
-    ({ cursor, isDone } = page);
-  }
+    cursor = page.cursor;
+  } while (cursor);
   assert.deepEqual(seen, numbers.filter((value) => value !== 300).toReversed());
 });
 
@@ -134,11 +135,12 @@ for (const mode of ["overwrite", "linearizable"] as const) {
         [false, 100],
       ] as const) {
         const seen: unknown[] = [];
-        for (let cursor: string | undefined, isDone = false; !isDone;) {
+        let cursor: string | undefined;
+        do {
           const page = bucket.range({ ...options, reverse, limit, cursor });
           for await (const { key } of page) seen.push(key);
-          ({ cursor, isDone } = page);
-        }
+          cursor = page.cursor;
+        } while (cursor);
         assert.deepEqual(reverse ? seen.toReversed() : seen, expected);
       }
     }

@@ -124,7 +124,7 @@ function defineRange(command: Command): void {
       for await (const { key, value, version } of range) {
         await write(flags.json ? jsonLineOf(key, value, version) : lineOf(key, value));
       }
-      if (range.isDone) return;
+      if (range.cursor === undefined) return;
       printStderr(`more keys may follow; continue with --cursor ${range.cursor}`);
     });
   });

@@ -65,7 +65,7 @@ interface ExportPlan {
 }
 
 interface ExportState extends ExportPlan {
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
   readonly bytes: number;
   readonly exported: number;
   readonly rejects: RejectsState;

@@ -114,7 +114,7 @@ const PAGE_KEYS = 256;
  * ```ts
  * const page = orders.range({ prefix: ["ada"], reverse: true, limit: 20, cursor });
  * const entries = await page.toArray();
- * const nextCursor = page.isDone ? undefined : page.cursor;
+ * const nextCursor = page.cursor; // undefined after the last page
  * ```
  */
 export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<RangeEntry<V, K>> {
@@ -146,26 +146,18 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
     this.#deps = deps;
     this.#getOptions = checkOptions("get", others);
     this.#hasVersions = versions;
-    this.#sections = resumed.isDone ? [] : sections.slice(first);
+    this.#sections = sections.slice(first);
     this.#reverse = reverse;
     this.#remaining = limit;
     this.#after = resumed.after;
   }
 
   /**
-   * Whether the range has reached its end. If it is false after `limit` entries, the rest can still
-   * turn out to be empty.
+   * The position after the last returned entry, or undefined at the end of the range. A cursor does
+   * not expire and works with any client. It contains the last key, and is not encrypted.
    */
-  get isDone(): boolean {
-    return this.#sections.length === 0;
-  }
-
-  /**
-   * The position after the last returned entry. A cursor does not expire and works with any client.
-   * It contains the last key, and is not encrypted.
-   */
-  get cursor(): string {
-    return formatKeyCursor({ after: this.#after, isDone: this.isDone });
+  get cursor(): string | undefined {
+    return this.#sections.length === 0 ? undefined : formatKeyCursor({ after: this.#after });
   }
 
   /** Yields the remaining entries. Iterating again continues from the current position. */
@@ -173,7 +165,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
     const { resolve, get } = this.#deps;
     // After a short page, request more than is missing, because a stale replica may have a long
     // run of keys that were deleted.
-    for (let atLeast = 1; !this.isDone && this.#remaining > 0; atLeast *= 4) {
+    for (let atLeast = 1; this.#sections.length > 0 && this.#remaining > 0; atLeast *= 4) {
       const wanted = Math.max(Math.min(this.#remaining, PAGE_KEYS), atLeast);
       const section = this.#sections[0]!;
       const { entries, next } = await this.#fetchPage(section, Math.min(wanted, RANGE_ROWS_MAX));

@@ -45,11 +45,6 @@ export interface ScanDeps<Item> {
   readonly assertOpen: () => void;
 }
 
-interface ScanCursor {
-  readonly after: LastKeys;
-  readonly isDone: boolean;
-}
-
 export const GONE: unique symbol = Symbol("gone");
 
 const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
@@ -71,7 +66,7 @@ const READ_CONCURRENCY = 16;
  * ```ts
  * const page = users.keys({ limit: 100 });
  * const keys = await page.toArray();
- * if (!page.isDone) await users.keys({ cursor: page.cursor }).toArray();
+ * if (page.cursor) await users.keys({ cursor: page.cursor }).toArray();
  * ```
  */
 export class Scan<Item> implements AsyncIterable<Item> {
@@ -81,7 +76,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
   #remaining: number;
-  #cursor: ScanCursor;
+  #cursor: LastKeys | undefined;
 
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
     const { prefix, limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
@@ -94,38 +89,32 @@ export class Scan<Item> implements AsyncIterable<Item> {
     this.#cursor = parseCursor(cursor, deps.bucket);
   }
 
-  /** Whether the scan has reached the end of the bucket. */
-  get isDone(): boolean {
-    return this.#cursor.isDone;
-  }
-
   /**
-   * The position after the last returned item. A cursor does not expire and works with any client
-   * of the same cluster. Resuming a complete scan returns no items.
+   * The position after the last returned item, or undefined at the end of the scan. A cursor does
+   * not expire and works with any client of the same cluster.
    */
-  get cursor(): string {
-    return formatCursor(this.#cursor);
+  get cursor(): string | undefined {
+    return this.#cursor && formatCursor(this.#cursor);
   }
 
   /** Yields the remaining items. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
     const { read } = this.#deps;
-    while (!this.isDone && this.#remaining > 0) {
-      const page = await this.#fetchPage();
+    while (this.#cursor !== undefined && this.#remaining > 0) {
+      const page = await this.#fetchPage(this.#cursor);
       const { keys, order, types } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
         const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
         for (const [index, item] of items.entries()) {
           if (this.#remaining === 0) return;
-          const after = { ...this.#cursor.after, [order]: chunk[index] };
-          this.#cursor = { after, isDone: false };
+          this.#cursor = { ...this.#cursor, [order]: chunk[index] };
           if (item === GONE) continue;
           this.#remaining--;
           yield item;
         }
       }
-      this.#cursor = { ...this.#cursor, isDone: page.next === undefined };
+      if (page.next === undefined) this.#cursor = undefined;
     }
   }
 
@@ -136,7 +125,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
     return items;
   }
 
-  async #fetchPage(): Promise<KeyPage> {
+  async #fetchPage(after: LastKeys): Promise<KeyPage> {
     const { pages, bucket, withTypes = false, assertOpen } = this.#deps;
     assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
@@ -146,7 +135,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
       prefix: this.#prefix,
       r: this.#r,
       withTuples: this.#withTuples,
-      after: this.#cursor.after,
+      after,
       count,
       signal: this.#signal,
     };
@@ -173,16 +162,15 @@ export function checkScanOptions(options: ScanOptions): void {
 }
 
 /** The text is the key cursor of the sharded order, then any of the unsharded one after a dot. */
-function formatCursor({ after: { sharded, unsharded }, isDone }: ScanCursor): string {
-  const keys = isDone || unsharded === undefined ? [sharded] : [sharded, unsharded];
-  return keys.map((after) => formatKeyCursor({ after, isDone })).join(".");
+function formatCursor({ sharded, unsharded }: LastKeys): string {
+  const keys = unsharded === undefined ? [sharded] : [sharded, unsharded];
+  return keys.map((after) => formatKeyCursor({ after })).join(".");
 }
 
-function parseCursor(text: string | undefined, bucket: string): ScanCursor {
+function parseCursor(text: string | undefined, bucket: string): LastKeys {
   const parts = typeof text === "string" ? text.split(".", 2) : [];
   const [sharded, unsharded] = parts.map((part) => parseKeyCursor(bucket, part));
-  const after = { sharded: sharded?.after, unsharded: unsharded?.after };
-  const cursor = { after, isDone: sharded?.isDone === true };
+  const cursor = { sharded: sharded?.after, unsharded: unsharded?.after };
   if (text === undefined || text === formatCursor(cursor)) return cursor;
   const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
   throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });

@@ -212,7 +212,7 @@ interface EntryPage {
  * complete.
  */
 export async function* pagesOf(
-  listing: AsyncIterable<ScanItem> & Pick<Scan<ScanItem>, "isDone" | "cursor">,
+  listing: AsyncIterable<ScanItem> & Pick<Scan<ScanItem>, "cursor">,
 ): AsyncGenerator<EntryPage> {
   let entries: ScanEntry[] = [];
   let bytes = 0;
@@ -220,12 +220,13 @@ export async function* pagesOf(
     const entry = toEntry(item);
     entries.push(entry);
     bytes += (entry.key?.length ?? TUPLE_BYTES_MAX) + (entry.value?.length ?? 0);
-    if (listing.isDone || (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES)) continue;
+    const isFull = entries.length >= PAGE_ENTRIES || bytes >= PAGE_BYTES;
+    if (!isFull || listing.cursor === undefined) continue;
     yield { entries, nextPageToken: listing.cursor };
     entries = [];
     bytes = 0;
   }
-  yield { entries, nextPageToken: listing.isDone ? "" : listing.cursor };
+  yield { entries, nextPageToken: listing.cursor ?? "" };
 }
 
 function scanOf(

@@ -12,7 +12,7 @@ import type { HttpResponse } from "./response.ts";
 import { anyOf, component } from "./response-schemas.ts";
 import type { BodySpec } from "./route.ts";
 
-type Listing<Item> = AsyncIterable<Item> & Pick<Scan<Item>, "isDone" | "cursor">;
+type Listing<Item> = AsyncIterable<Item> & Pick<Scan<Item>, "cursor">;
 
 export const LISTING: BodySpec = {
   type: "application/x-ndjson",
@@ -40,10 +40,10 @@ async function* lines<Item>(
       yield lineOf(documentOf(item));
       hasStarted = true;
     }
-    yield lineOf({ next: found.isDone ? null : found.cursor });
+    yield lineOf({ next: found.cursor ?? null });
   } catch (error) {
     if (!hasStarted || !GrammeError.is(error)) throw error;
-    yield lineOf({ error: errorDocument(error), next: found.isDone ? null : found.cursor });
+    yield lineOf({ error: errorDocument(error), next: found.cursor ?? null });
   }
 }
 

@@ -43,14 +43,14 @@ import type {
 
 /** A match, or only the advance of the cursor. */
 type Step =
-  | { readonly cursor: string; readonly key: Key; readonly stored: StoredValues }
-  | { readonly cursor: string; readonly key?: undefined; readonly stored?: undefined };
+  | { readonly cursor: string | undefined; readonly key: Key; readonly stored: StoredValues }
+  | { readonly cursor: string | undefined; readonly key?: undefined; readonly stored?: undefined };
 
 const READ_OPTIONS = ["r", "consistency", "timeoutMs", "retries", "signal", "traceparent"];
 const COUNT_OPTIONS = new Set(["prefix", "start", "end", ...READ_OPTIONS]);
 const RANGE_OPTIONS = new Set([...COUNT_OPTIONS, "reverse", "limit", "cursor"]);
 const READY_OPTIONS = new Set(["signal", "onProgress"]);
-const [START, END] = ["start", "end"];
+const START = "start";
 const PAGE_KEYS = 256;
 const TIMEOUT_MS = 3_000;
 /** The pauses cover the spread of a new layout, and the build of a small index. */
@@ -81,7 +81,6 @@ export async function* readMatches<V>(
   }
   await reconnectIfUnknown(source, name, getOptions);
   const selection = selectionOf(source, name, options);
-  if (cursor === END) return;
   let after = cursor === START ? undefined : parseCursor(cursor, selection);
   let left = (limit ?? Infinity) - returned;
   // A replica that is behind may list many keys that no longer match.
@@ -96,10 +95,10 @@ export async function* readMatches<V>(
     const { page, matches, next } = await (source.attempt?.indexPage(request) ?? read(getOptions));
     for (const [at, { position, key, stored }] of matches.entries()) {
       const isLast = next === undefined && at === matches.length - 1;
-      yield { cursor: isLast ? END : formatCursor(position), key, stored };
+      yield { cursor: isLast ? undefined : formatCursor(position), key, stored };
       if (--left === 0) return;
     }
-    yield { cursor: next === undefined ? END : formatCursor(next) };
+    yield { cursor: next === undefined ? undefined : formatCursor(next) };
     if ((after = next) === undefined) return;
     if (matches.length >= page.candidates().keys.length) atLeast /= 4;
   }

@@ -105,7 +105,7 @@ export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable
   readonly #source: IndexSource<V>;
   readonly #name: string;
   readonly #options: IndexRangeOptions;
-  #cursor: string;
+  #cursor: string | undefined;
   #count = 0;
 
   /** Used by {@link SecondaryIndex.range}. Call that method instead. */
@@ -116,21 +116,18 @@ export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable
     this.#cursor = options.cursor ?? "start";
   }
 
-  /** Whether the range has reached its end. If it is false, the rest can still be empty. */
-  get isDone(): boolean {
-    return this.#cursor === "end";
-  }
-
   /**
-   * The position after the last returned key. A cursor does not expire and works with any client.
-   * It contains that key and its indexed values, and is not encrypted.
+   * The position after the last returned key, or undefined at the end of the range. A cursor does
+   * not expire and works with any client. It contains that key and its indexed values, and is not
+   * encrypted.
    */
-  get cursor(): string {
+  get cursor(): string | undefined {
     return this.#cursor;
   }
 
   /** Yields the remaining matches. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<IndexMatch<V, K>, void> {
+    if (this.#cursor === undefined) return;
     const source = this.#source;
     const options = { ...this.#options, cursor: this.#cursor };
     const steps = (await reader()).readMatches(source, this.#name, options, this.#count);
