@@ -82,8 +82,8 @@ async function race(
     // The delete starts with the update's read, just before its write, or just after it.
     let deleting = index % 3 === 0 ? deleter.delete(key) : undefined;
     const session = await updater.update(key, (current) => {
-      if (index % 3 === 1) deleting ??= deleter.delete(key);
-      else deleting ??= Promise.resolve().then(() => deleter.delete(key));
+      const defer = index % 3 === 1 ? queueMicrotask : (run: () => void) => process.nextTick(run);
+      deleting ??= new Promise((resolve) => defer(() => resolve(deleter.delete(key))));
       return current && { uses: current.uses + 1 };
     });
     await deleting;

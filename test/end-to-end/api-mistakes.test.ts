@@ -96,3 +96,31 @@ test("pages: a loop ends when the cursor is undefined", async () => {
     await bucket.put(["a", count], { n: count });
   }
 });
+
+test("mistakes: a call inside the callback of an update fails, and so does the update", async () => {
+  await using db = await open({ memory: true });
+  const other = db.bucket("other");
+  const items = [{ type: "put", key: "k", value: 1 }] as const;
+  const calls: (() => Promise<unknown>)[] = [
+    () => other.get("k"),
+    () => other.put("k", 1),
+    () => other.put("k", 1, { ifAbsent: true }),
+    () => other.delete("k"),
+    () => other.update("k", () => 1),
+    () => other.transaction((tx) => tx.put("k", 1)),
+    () => other.batch(items),
+    () => other.atomicBatch(items),
+    () => other.counter("k").add(),
+    () => other.valueList("k").push(1),
+  ];
+  for (const call of calls) {
+    let inner: Promise<void> | undefined;
+    const update = db.update("k", () => {
+      inner = assert.rejects(call());
+      return 1;
+    });
+    await assert.rejects(update, /callback of an update used bucket other/, String(call));
+    await inner;
+  }
+  assert.deepEqual([await db.has("k"), await other.has("k")], [false, false]);
+});

@@ -6,7 +6,7 @@ import { type UpdateOptions, checkOptions } from "../request/call-options.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import { decodeWith, encodeWith } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { refuseInCallback } from "../request/running-callback.ts";
+import { refuseInCallback, runUpdateCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { KeyRef } from "./key-request.ts";
 import type { KeyQueue } from "./key-queue.ts";
@@ -53,8 +53,10 @@ export async function runUpdate<V>(
   const ttlMs = requestedTtlMs === Infinity && hasDefaultTtl ? TTL_MS_MAX : requestedTtlMs;
   const run = async (attempt: TransactionAttempt): Promise<V | undefined> => {
     const values = await attempt.values(key);
-    const current = mergedValue({ name, mode, codec, resolver, merge }, values, key);
-    const changed = synchronous(change(current), "update");
+    const changed = runUpdateCallback(() => {
+      const current = mergedValue({ name, mode, codec, resolver, merge }, values, key);
+      return synchronous(change(current), "update");
+    });
     if (changed !== undefined && changed !== DELETE) {
       const value = encodeWith(codec, changed, key);
       attempt.replace(key, { kind: "replace", value, ttlMs });

@@ -1,6 +1,6 @@
 /**
- * Finds the calls that the callback of a transaction makes without `tx`. Such a read would not be
- * checked, and such a write would take effect in every run of the callback.
+ * Finds the calls that the callback of a transaction or an update makes directly to a store. Such a
+ * read would not be checked, and such a write would take effect in every run of the callback.
  */
 import type { AsyncLocalStorage } from "node:async_hooks";
 import { GrammeError } from "./gramme-error.ts";
@@ -14,6 +14,8 @@ interface Tracking {
   /** The first callback creates it, because `gramme/sim` must load without Node.js modules. */
   current?: AsyncLocalStorage<RunningCallback | undefined>;
   runningCount: number;
+  /** Set while the callback of an update is on the stack. */
+  update?: { refusal?: GrammeError } | undefined;
 }
 
 /** All copies of the package share this, because a callback can use a bucket from any of them. */
@@ -38,18 +40,39 @@ export async function runCallback<Result>(
   }
 }
 
+/** The callback of an update is synchronous, so it needs no tracking of promises. */
+export function runUpdateCallback<Result>(callback: () => Result): Result {
+  const update: Tracking["update"] = (tracking.update = {});
+  try {
+    const result = callback();
+    if (update.refusal !== undefined) throw update.refusal;
+    return result;
+  } finally {
+    tracking.update = undefined;
+  }
+}
+
 /** Runs code whose calls are allowed, although a callback may have started it. */
 export function outsideCallback<Result>(run: () => Result): Result {
-  return isInCallback() ? tracking.current!.run(undefined, run) : run();
+  return isInTransaction() ? tracking.current!.run(undefined, run) : run();
 }
 
 export function isInCallback(): boolean {
+  return tracking.update !== undefined || isInTransaction();
+}
+
+function isInTransaction(): boolean {
   return tracking.runningCount > 0 && tracking.current!.getStore()?.hasEnded === false;
 }
 
 /** Throws inside a callback. Its transaction then fails, even if the callback catches the error. */
 export function refuseInCallback(bucket: string): void {
-  if (!isInCallback()) return;
+  if (tracking.update !== undefined) {
+    const problem = `the callback of an update used bucket ${bucket}, but may run more than once`;
+    const hint = "Make that call after the update, or make both changes in a transaction";
+    throw (tracking.update.refusal = new GrammeError("INVALID_ARGUMENT", problem, { hint }));
+  }
+  if (!isInTransaction()) return;
   const problem = `the callback of a transaction used bucket ${bucket} without tx`;
   const hint =
     "Use tx.in(bucket) or tx.in(index). For a call that is not part of the transaction, and may " +
