@@ -116,9 +116,21 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
       assert.equal(await status(caller, "/v1/buckets/carts", { method: "DELETE" }), 403, caller);
     }
     assert.equal(await status("shop", "/v1/buckets/carts/settings"), 200);
-    for (const method of ["PATCH", "DELETE"]) {
-      assert.equal(await status("shop", "/v1/buckets/carts/settings", { method }), 403);
-    }
+    const settings = "/v1/buckets/declared/settings";
+    const declare = async (caller: Caller, change: object): Promise<number> => {
+      const headers = { ...authHeaders(caller).headers, "content-type": "application/json" };
+      const init = { method: "PATCH", headers, body: JSON.stringify(change) };
+      const response = await fetch(base + settings, init);
+      await response.arrayBuffer();
+      return response.status;
+    };
+    const declaration = { sharded: false, indexes: { byN: { paths: ["n"], unique: true } } };
+    assert.equal(await declare("shop", declaration), 403);
+    assert.equal(await declare("root", declaration), 200);
+    assert.equal(await declare("shop", declaration), 200);
+    assert.equal(await declare("shop", { ...declaration, ttlMs: 1_000 }), 403);
+    assert.equal(await declare("shop", { indexes: { byN: null } }), 403);
+    assert.equal(await status("shop", settings, { method: "DELETE" }), 403);
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
     const forOperators = [
       "/v1/status",
@@ -201,10 +213,16 @@ test("gateways: gRPC requires a token and enforces its grants", async () => {
       );
       assert.equal(await codeOf(count, "shop"), undefined);
       const catalogue = createClient(Catalogue, transport);
+      const settings = { ttlMs: 600_000n, indexes: { byN: { paths: ["n"] } } };
       const declare = (options: CallOptions): Promise<unknown> =>
-        catalogue.setBucketSettings({ bucket: "carts", settings: { ttlMs: 600_000n } }, options);
+        catalogue.setBucketSettings({ bucket: "carts", settings }, options);
       assert.equal(await codeOf(declare, "writer"), Code.PermissionDenied);
       assert.equal(await codeOf(declare, "root"), undefined);
+      assert.equal(await codeOf(declare, "writer"), undefined);
+      const reset = (options: CallOptions): Promise<unknown> =>
+        catalogue.setBucketSettings({ bucket: "carts" }, options);
+      assert.equal(await codeOf(reset, "writer"), Code.PermissionDenied);
+      assert.equal(await codeOf(reset, "root"), undefined);
       const admin = createClient(Admin, transport);
       const getStats = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
       assert.equal(await codeOf(getStats, "shop"), Code.PermissionDenied);

@@ -17,6 +17,7 @@ import {
   AuthorizedScanPages,
   assertAdmin,
   assertReadable,
+  assertWithinRate,
 } from "./authorized-backend.ts";
 import { TokenAccess } from "../../net/auth/token-access.ts";
 import type { TokenFile } from "../../net/auth/token-file.ts";
@@ -127,9 +128,15 @@ function guardFor(access: TokenAccess): ScopeGuard {
     backend: new AuthorizedBackend(scope.backend, access),
     pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
     catalogue: scope.catalogue && {
-      change: (...args) => {
+      change: async (bucket, change, client) => {
+        const catalogue = scope.backend.layout?.()?.catalogue;
+        // Any token may declare what a bucket has already. Nothing is proposed.
+        if (!access.allows("admin") && catalogue?.satisfies(bucket, change) === true) {
+          assertWithinRate(access);
+          return { ...catalogue.get(bucket) };
+        }
         assertAdmin(access);
-        return scope.catalogue!.change(...args);
+        return scope.catalogue!.change(bucket, change, client);
       },
     },
     journals: scope.journals && {

@@ -30,9 +30,9 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
   {
     method: "PATCH",
     path: PATH,
-    auth: "admin",
+    auth: "token",
     name: "changeBucketSettings",
-    description: "Changes the settings of a bucket on all nodes",
+    description: "Changes the settings of a bucket. It needs the admin grant if any of them differ",
     parameters: [BUCKET, PATH_ENCODING],
     requestBody: {
       type: JSON_TYPE,
