@@ -28,9 +28,9 @@ for (const state of ["running", "closed"]) {
     assert.equal((await run(dataDir, "export", "-")).trim().split("\n").length, 2);
     assert.match(await run(dataDir, "status"), /healthy/);
     await run(dataDir, "backup", backup);
-    const empty = temporaryDirectory(t);
-    await run(empty, "restore", backup);
-    await using restored = await open({ dataDir: empty });
+    const target = join(temporaryDirectory(t), state === "closed" ? "new/data" : "");
+    await run(target, "restore", backup);
+    await using restored = await open({ dataDir: target });
     assert.deepEqual([await restored.get("a"), await restored.get("b")], [{ n: 1 }, "two"]);
   });
 }
@@ -55,6 +55,7 @@ test("cli: a command that lacks --bucket or --tuple says why it finds nothing", 
 test("cli: --data-dir creates no directory, and excludes --node and new members", async (t) => {
   const dataDir = join(temporaryDirectory(t), "data");
   assert.equal((await gramme(["put", "k", "v", "--data-dir", dataDir])).code, 5);
+  assert.equal((await gramme(["restore", `${dataDir}-backup`, "--data-dir", dataDir])).code, 5);
   assert.ok(!existsSync(dataDir));
   const both = await gramme(["get", "k", "--data-dir", dataDir, "--node", "127.0.0.1:1"]);
   assert.match(both.stderr, /--node has no effect with --data-dir/);

@@ -7,6 +7,7 @@ import { runAudited } from "../../client/api/audited-operation.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
+import { ensureDirectory } from "../../server/disk/ensure-directory.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
@@ -82,6 +83,11 @@ export function defineRestore(command: Command): void {
       throw new CommandError(EXIT.usage, "--as requires --bucket", "name the bucket to restore");
     }
     const startedAt = performance.now();
+    if (flags.dataDir !== undefined && !flags.dryRun) {
+      // A mistyped location must not leave a new store behind.
+      await Archive.open(await storeAt(location), encryptionKeyOf(flags));
+      ensureDirectory(flags.dataDir);
+    }
     const restored = await withCluster(flags, (client) => restoreAudited(client, location, flags));
     const elapsedMs = Math.round(performance.now() - startedAt);
     process.exitCode = exitCodeFor(restored, flags);
