@@ -8,6 +8,8 @@ export class TcpProxy {
   readonly port: number;
   /** The total number of connections accepted. */
   dialCount = 0;
+  /** The delay in each direction, for new connections. */
+  delayMs = 0;
   readonly #server: Server;
   readonly #targetPort: number;
   readonly #sockets: Set<Socket> = new Set();
@@ -66,7 +68,11 @@ export class TcpProxy {
   #relay(from: Socket, to: Socket): void {
     this.#sockets.add(from);
     from.setNoDelay(true);
-    from.on("data", (chunk) => to.write(chunk));
+    const { delayMs } = this;
+    from.on("data", (chunk) => {
+      if (delayMs === 0) to.write(chunk);
+      else setTimeout(() => to.write(chunk), delayMs);
+    });
     from.on("error", () => {});
     from.on("close", () => {
       this.#sockets.delete(from);
