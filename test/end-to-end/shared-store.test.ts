@@ -294,3 +294,30 @@ test("a process does not take a deleted directory over as an empty store", async
   await assert.rejects(other.get("k"), /deleted or replaced/);
   assert.ok(!fs.existsSync(dataDir));
 });
+
+test("a context or a cursor of another store removes and hides no write", async (t) => {
+  const start = async () => {
+    const db = await open({ dataDir: temporaryDirectory(t) });
+    await db.bucket("fed").configure({ mode: "linearizable", journal: { retentionMs: 600_000 } });
+    return db;
+  };
+  await using first = await start();
+  const { context } = await first.put("k", "first");
+  using feed = first.bucket("fed").changes();
+  await feed.start();
+  await first.bucket("fed").put("k", "first");
+  let cursor: string | undefined;
+  for await ({ cursor } of feed) break;
+
+  await using second = await start();
+  await second.put("k", "second");
+  await second.delete("k", { context });
+  assert.equal(await second.get("k"), "second");
+  await second.bucket("fed").put("k", "second");
+  const types: string[] = [];
+  for await (const { type } of second.bucket("fed").changes({ cursor })) {
+    types.push(type);
+    if (type === "put") break;
+  }
+  assert.deepEqual(types, ["gap", "put"]);
+});
