@@ -11,7 +11,7 @@ import { browserTest } from "./browser.ts";
 browserTest("the console shows the health and the data of an embedded store", async (page) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-console-"));
   const db = await open({ dataDir });
-  await db.bucket("tickets").put("first", { seat: 17 });
+  await db.bucket("tickets").put("first", { place: 17 });
   const server = RunningProcess.watch(["console", "--data-dir", dataDir]);
   try {
     await eventually("the address", async () => assert.match(server.stdout, /\/\n/), 60_000);

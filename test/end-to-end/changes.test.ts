@@ -349,7 +349,7 @@ test("changes: each feed gets its rows of a transaction, and a backup gets all",
     ofTickets = await changesOf(tickets, () =>
       db.transaction(async (tx) => {
         tx.in(notes).put(["hamlet", 1], "sold");
-        for (const seat of [17, 18]) tx.in(seats).put(["hamlet", seat], "ada");
+        for (const place of [17, 18]) tx.in(seats).put(["hamlet", place], "ada");
         tx.in(tickets).put(["hamlet", "t1"], "paid");
       }),
     );

@@ -161,7 +161,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
         const own = await tx.range({ reverse: true }).toArray();
         assert.ok(own.some((entry) => String(entry.key) === String(key)));
       });
-    await Promise.all([1, 2, 3, 4].flatMap((seat) => [book(`seat ${seat}`), book([seat])]));
+    await Promise.all([1, 2, 3, 4].flatMap((place) => [book(`seat ${place}`), book([place])]));
     assert.equal((await bucket.range().toArray()).length, 3);
   });
 }
