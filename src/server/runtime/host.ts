@@ -740,8 +740,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   persist(writes: readonly RowWrite[], token: number): boolean {
-    if (this.memory.allows(writes, this.#isCopy(writes[0])))
+    if (this.memory.allows(writes, this.#isCopy(writes[0]))) {
       return this.#engine.write(writes, token);
+    }
     this.completed(token, "full");
     return false;
   }
