@@ -637,3 +637,29 @@ test("exactly once: proposals go to another region after one has timed out in th
   const undo = patchMethod(ProposalRound.prototype, "reportOverdue", () => () => {});
   assert.equal(withBug(undo, lastStatus), "info");
 });
+
+test("exactly once: calls that no replica can settle leave capacity for other requests", () => {
+  const config = { inFlightMax: 4 };
+  const { sim, mode, replicas } = started("overwrite", { config });
+  const [client, node] = [new CommandClient(sim, mode, true), replicas[0]!];
+  const codes: unknown[] = [];
+  const deliver = dropMessages(sim, ({ kind }) => kind === "write-ack");
+  for (let count = 0; count < config.inFlightMax; count++) {
+    client.send(INCREMENT, node, {}, ({ call }) =>
+      codes.push(call.code),
+    );
+  }
+  sim.runFor(20);
+  for (const each of replicas) sim.node(each).crash();
+  deliver();
+  for (const each of replicas) sim.node(each).restart();
+  sim.runFor(2_000);
+  for (let count = 0; count < 20; count++) {
+    const { entry } = sim.client(`r${count}`).get("other", { node, retries: 1 });
+    sim.runFor(300);
+    assert.equal(entry.status, "ok", entry.code);
+  }
+  assert.equal(codes.length, 0);
+  sim.runFor(15_000);
+  assert.deepEqual(new Set(codes), new Set(["OUTCOME_UNKNOWN"]));
+});

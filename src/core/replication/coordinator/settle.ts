@@ -4,6 +4,7 @@
  *
  *     ask all holders ──one has stored the write───────────▶ complete it, and return its reply
  *            ├──all but one have fenced the call───────────▶ run the request, under that ballot
+ *            ├──too few can tell, and the node is busy─────▶ OUTCOME_UNKNOWN
  *            └──deadline───────────────────────────────────▶ OUTCOME_UNKNOWN
  */
 import type { Instant } from "../../base/instant.ts";
@@ -18,6 +19,8 @@ import { type WriteProgress, WriteOperation } from "./write.ts";
 
 /** The time between two rounds grows with the time spent so far. */
 const RETRY = { minMs: 5, ratio: 1 / 2, maxMs: 100 };
+/** A replica that cannot tell what has become of a call of this age has probably forgotten it. */
+const STUCK_AGE_MS = 1_000;
 
 export class SettleOperation extends CoordinatorOperation {
   readonly #term: number = this.env.roles.termOf(roleOfRequest(this.admitted));
@@ -25,6 +28,8 @@ export class SettleOperation extends CoordinatorOperation {
   #nextBallot = 1;
   /** The nodes that have promised the ballot. */
   readonly #fenced: Set<NodeId> = new Set();
+  /** The nodes that have responded since the ballot was chosen. */
+  readonly #answered: Set<NodeId> = new Set();
   /** The former owners that each node has named. They are asked too. */
   readonly #formerOwners: Map<NodeId, readonly NodeId[]> = new Map();
   #askedAt: Instant | undefined = undefined;
@@ -54,17 +59,25 @@ export class SettleOperation extends CoordinatorOperation {
     if (this.#nextBallot > this.#ballot) {
       this.#ballot = Math.max(this.#nextBallot, env.votes.promised(call) + 1);
       this.#fenced.clear();
+      this.#answered.clear();
     }
     this.#formerOwners.set(env.self, env.votes.formerOwners(now, rowId.partition, call));
-    for (const node of new Set([writeReplicas, ...this.#formerOwners.values()].flat())) {
-      if (node === env.self || this.#fenced.has(node) || !env.liveness.isConnected(node)) continue;
-      env.effects.send(node, this.#requestAt(now));
-    }
+    const asked = [...new Set([writeReplicas, ...this.#formerOwners.values()].flat())].filter(
+      (node) => node !== env.self && !this.#fenced.has(node) && env.liveness.isConnected(node),
+    );
+    const isStuck =
+      now > this.#askedAt &&
+      call.ageMs > STUCK_AGE_MS &&
+      asked.every((node) => this.#answered.has(node));
+    // Such calls must leave capacity for other requests. Their callers resend them after a pause.
+    if (isStuck && env.isBusy) return this.expire(now);
+    for (const node of asked) env.effects.send(node, this.#requestAt(now));
     this.#proceed(now);
   }
 
   onResponse(now: Instant, from: NodeId, response: SettleResponse): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    this.#answered.add(from);
     this.#count(now, from, response);
     if (!this.hasResponded) this.#proceed(now);
   }
