@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { decodeEntries } from "#src/core/replication/journal/entry.ts";
+import { decodeEntries, type JournalEntry } from "#src/core/replication/journal/entry.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -40,17 +40,21 @@ function read(sim: Simulation, key: string, options: OperationOptions): readonly
 }
 
 function journalLengths(sim: Simulation): readonly number[] {
+  return journals(sim).map(({ length }) => length);
+}
+
+function journals(sim: Simulation): readonly (readonly JournalEntry[])[] {
   const query = { journal: "overwrite", author: "", after: 1, bytesMax: 1e6, prefix: "" } as const;
-  const lengthAt = (node: NodeId): number => {
+  const entriesAt = (node: NodeId): readonly JournalEntry[] => {
     const result = sim
       .node(node)
       .readJournal({ ...query, leaseMs: 0, consumer: "", consumerTime: 0 });
-    return decodeEntries(result!.entries)!.length;
+    return decodeEntries(result!.entries)!;
   };
   // The first read reserves the time up to which the second one reads.
-  for (const node of sim.nodes) lengthAt(node);
+  for (const node of sim.nodes) entriesAt(node);
   sim.runFor(100);
-  return sim.nodes.map(lengthAt);
+  return sim.nodes.map(entriesAt);
 }
 
 function reported(sim: Simulation): readonly NodeId[] {
@@ -176,4 +180,45 @@ test("clocks: a node that starts alone removes no key that has expired by its cl
     { r: "one", w: "one" },
   );
   assert.equal(result?.status, "fail");
+});
+
+/** Restarts n1 cut off from its peers, and returns the journal's time for a write on it. */
+function writeAlone(sim: Simulation, whileDown: () => void): number {
+  sim.node("n1").crash();
+  sim.network.partition(["n1"]);
+  whileDown();
+  sim.node("n1").restart();
+  sim.runFor(15_000);
+  done(sim, sim.client("c").put("alone", "v", { node: "n1", r: "one", w: "one" }));
+  return journals(sim)[0]!.at(-1)!.time / 1_000 - EPOCH_WALL_MS;
+}
+
+test("clocks: a node that starts alone does not date its writes back by its downtime", () => {
+  const sim = started(3);
+  write(sim, sim.nodes[0]!);
+  const errorMs = writeAlone(sim, () => sim.runFor(60_000)) - sim.now;
+  assert.ok(Math.abs(errorMs) < 1_000, `the time of the entry is wrong by ${errorMs} ms`);
+});
+
+test("clocks: a node that writes alone with a wrong clock ends no journal and no lease", () => {
+  for (const jumpMs of [DAYS_MS, 100_000 * DAYS_MS]) {
+    const sim = started(3);
+    const query = { journal: "*", author: "", after: 1, bytesMax: 0, prefix: "" } as const;
+    const isLeased = (leaseMs: number): boolean => {
+      const result = sim
+        .node("n2")
+        .readJournal({ ...query, leaseMs, consumer: "", consumerTime: 0 });
+      return result!.isKept;
+    };
+    assert.ok(isLeased(60_000));
+    write(sim, sim.nodes[0]!);
+    const before = journalLengths(sim);
+    writeAlone(sim, () => sim.node("n1").jumpClock(jumpMs));
+    sim.network.heal();
+    sim.runFor(10_000);
+    assert.ok(journalLengths(sim).every((length, at) => length >= before[at]!));
+    assert.ok(isLeased(0));
+    sim.runFor(70_000);
+    assert.ok(!isLeased(0));
+  }
 });

@@ -976,6 +976,7 @@ export class Node {
       self: deps.id,
       completions: this.#completions,
       random: deps.random.fork("journals"),
+      isClockDisputed: () => this.#clocks.waitReason !== undefined,
       now: () => this.#now,
       wall: this.#wall,
     });

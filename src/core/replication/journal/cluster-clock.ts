@@ -13,21 +13,31 @@ import type { Instant } from "../../base/instant.ts";
 
 export const US_PER_MS = 1_000;
 const US_PER_MS_WHILE_AHEAD = 999;
+/** Restarts and the differences between right clocks cause smaller steps than this. */
+const JUMP_US = 5_000 * US_PER_MS;
 
 export class ClusterClock {
   /** The latest time that this member has used or seen. It is 0 until a journal is used. */
   latest = 0;
+  /** When the clock was first set, or has last jumped ahead. */
+  jumpedAt: Instant = 0;
   /** The clock reads `#base + now * US_PER_MS_WHILE_AHEAD`. */
   #base = Number.NEGATIVE_INFINITY;
 
   /** Records a reading of the wall clock, which was taken at `now` or before. */
   onWall(now: Instant, wallMs: number): void {
-    this.#base = Math.max(this.#base, wallMs * US_PER_MS - now * US_PER_MS_WHILE_AHEAD);
+    this.#advance(now, wallMs * US_PER_MS);
   }
 
   observe(now: Instant, time: number): void {
     this.latest = Math.max(this.latest, time);
-    this.#base = Math.max(this.#base, time - now * US_PER_MS_WHILE_AHEAD);
+    this.#advance(now, time);
+  }
+
+  #advance(now: Instant, time: number): void {
+    const base = time - now * US_PER_MS_WHILE_AHEAD;
+    if (base > this.#base + JUMP_US) this.jumpedAt = now;
+    this.#base = Math.max(this.#base, base);
   }
 
   /** Returns a time that is later than all earlier ones. */

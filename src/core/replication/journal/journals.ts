@@ -32,6 +32,7 @@ import {
   type JournalEntry,
   type JournalRow,
   NO_STAMP,
+  OLDEST_STAMP,
   writeEntry,
 } from "./entry.ts";
 import { JournalHandover } from "./handover.ts";
@@ -57,6 +58,8 @@ export interface JournalsDeps {
   /** The time of the current input. */
   readonly now: () => Instant;
   readonly wall: WallTime;
+  /** Whether the member has no agreed time, and most clocks that it reaches differ from its own. */
+  readonly isClockDisputed: () => boolean;
 }
 
 /** What a write adds to the journals. */
@@ -76,6 +79,8 @@ const CONSUMERS_MAX = 256;
 const CONSUMER_SAVE_MS = 5_000;
 /** A consumer that is this far behind is no longer reported. */
 const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
+/** Cluster time never goes back, so an unconfirmed clock may advance it by at most this. */
+const DOWNTIME_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
 /** The target of an entry that needs a token only to be found in `#unsynced`. */
 const UNAWAITED = { onCompleted: (): void => {} };
@@ -164,7 +169,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
   stampOf(now: Instant, startedAt: Instant | undefined): number {
     if (this.#on.size === 0 || startedAt === undefined) return NO_STAMP;
-    return Math.max(1, this.#time() - Math.ceil((now - startedAt) * US_PER_MS));
+    return Math.max(1, this.#timeOfWrite() - Math.ceil((now - startedAt) * US_PER_MS));
   }
 
   /**
@@ -178,7 +183,7 @@ export class Journals implements Subsystem, DeadlineTarget {
     { rows, stamp, origin, commit }: JournaledWrite,
     canUseReserve = true,
   ): boolean {
-    const time = this.#time();
+    const time = stamp > OLDEST_STAMP ? this.#timeOfWrite() : this.#time();
     const all = writes.slice();
     const journals: Journal[] = [];
     const isRepair = stamp === NO_STAMP && origin !== "expiry";
@@ -265,7 +270,7 @@ export class Journals implements Subsystem, DeadlineTarget {
     for (let count = 0; count < TRIM.pages; count++) {
       const bytes = [...this.#all.values()].reduce((sum, each) => sum + each.bytes, 0);
       const upTo = bytes > bytesKept ? Infinity : time - SHED_AGE_MS * US_PER_MS;
-      const writes = largest.trim(time, upTo);
+      const writes = largest.trim(this.#expiryTime(time, largest.head.retentionMs), upTo);
       if (writes === undefined || !this.#write(writes, onCompleted)) return;
     }
   }
@@ -322,6 +327,28 @@ export class Journals implements Subsystem, DeadlineTarget {
     return this.clock.next(now);
   }
 
+  /**
+   * Without an agreed time, cluster time lacks the member's downtime. A restore of an earlier
+   * moment would then include the write, so the write is dated by the member's own clock.
+   */
+  #timeOfWrite(): number {
+    const { wall, now, isClockDisputed } = this.#deps;
+    const time = this.#time();
+    if (wall.isAgreed || isClockDisputed()) return time;
+    if (wall.ms <= time / US_PER_MS + DOWNTIME_MS_MAX) this.clock.onWall(now(), wall.ms);
+    return this.#time();
+  }
+
+  /**
+   * Returns the time that decides whether a period of this length has ended. A jump of cluster time
+   * within the period may come from a wrong clock, so the agreed time must confirm it.
+   */
+  #expiryTime(time: number, periodMs: number): number {
+    const { wall, now } = this.#deps;
+    if (now() - this.clock.jumpedAt > periodMs) return time;
+    return Math.min(time, wall.confirmedMs * US_PER_MS);
+  }
+
   /** Returns each journal that is on for some of the rows, with those rows. */
   #select(rows: readonly JournalRow[]): readonly (readonly [Journal, readonly JournalRow[]])[] {
     const selected: [Journal, readonly JournalRow[]][] = [];
@@ -351,7 +378,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   #configure(journal: Journal, time: number): void {
     const { name, head, isOn } = journal;
     if (journal.author !== undefined) {
-      if (head.leasedUntil < time) head.retentionMs = 0;
+      if (head.leasedUntil < this.#expiryTime(time, head.retentionMs)) head.retentionMs = 0;
       return;
     }
     // A new member has had no writes yet, so its journal is complete from the start.
@@ -361,7 +388,7 @@ export class Journals implements Subsystem, DeadlineTarget {
     // A layout from before this node joined does not show whether it has lost a journal.
     if (!isOn && this.#deps.layout().node(this.#deps.self) === undefined) return;
     const setting = this.#deps.layout().catalogue.get(name)?.journal;
-    if (head.leasedUntil < time) head.leaseMs = 0;
+    if (head.leasedUntil < this.#expiryTime(time, head.leaseMs)) head.leaseMs = 0;
     const retentionMs = Math.max(setting?.retentionMs ?? 0, head.leaseMs);
     head.retentionMs = retentionMs;
     head.maxBytes = setting?.maxBytes ?? JOURNAL_BYTES_DEFAULT;
@@ -474,7 +501,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   /** Returns true if more may be due. */
   #trim(journal: Journal, time: number): boolean {
     for (let count = 0; count < TRIM.pages; count++) {
-      const writes = journal.trim(time);
+      const writes = journal.trim(this.#expiryTime(time, journal.head.retentionMs));
       if (writes === undefined || !this.#write(writes)) return false;
     }
     return true;
