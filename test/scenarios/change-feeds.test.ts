@@ -13,6 +13,7 @@ import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-c
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
+import { done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
 
@@ -195,4 +196,50 @@ test("change feeds: each expiry in a linearizable bucket arrives once, with a po
   });
   assert.deepEqual(expired.sort(), keys.sort());
   assert.ok(keys.every((key) => sim.row(behind!, key) === undefined));
+});
+
+/** Returns a cluster with a linearizable bucket whose key "k" has the value "old". */
+function withCommitLog() {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets });
+  const replicas = sim.replicas(keyIn(mode, "k"));
+  const put = (value: string) => sim.client(value).put("k", value, { mode, node: replicas[0]! });
+  const open = (): FeedConsumer => new FeedConsumer(sim, new Random(1), mode);
+  sim.runFor(3_000);
+  // This feed keeps the journals readable, so that a later one opens at once.
+  open();
+  done(sim, put("old"));
+  sim.runFor(1_000);
+  return { sim, put, open };
+}
+
+function sequencesOf(sim: Simulation, { record }: FeedConsumer): readonly unknown[] {
+  sim.runFor(60_000);
+  return record.writes.map(({ commit }) => commit?.sequence);
+}
+
+test("change feeds: a commit that is in flight at the start arrives, even if it is replaced", () => {
+  const { sim, put, open } = withCommitLog();
+  // A range still returns the old value while the acceptors lack the entry.
+  const heal = dropMessages(sim, (message) => {
+    const messages = message.kind === "commit-log" ? message.messages : [];
+    return messages.some(({ kind }) => kind === "log-accept");
+  });
+  const first = put("first");
+  sim.runFor(20);
+  const consumer = open();
+  assert.equal(consumer.record.openedAt, sim.now);
+  const second = put("second");
+  heal();
+  const tokens = [first, second].map((each) => done(sim, each).entry.receipt!.sequence);
+  assert.deepEqual(sequencesOf(sim, consumer), tokens);
+});
+
+test("change feeds: a commit from before the start does not arrive with its late copies", () => {
+  const { sim, put, open } = withCommitLog();
+  done(sim, put("first"));
+  const consumer = open();
+  assert.equal(consumer.record.openedAt, sim.now);
+  assert.deepEqual(sequencesOf(sim, consumer), []);
 });

@@ -645,9 +645,7 @@ test("exactly once: calls that no replica can settle leave capacity for other re
   const codes: unknown[] = [];
   const deliver = dropMessages(sim, ({ kind }) => kind === "write-ack");
   for (let count = 0; count < config.inFlightMax; count++) {
-    client.send(INCREMENT, node, {}, ({ call }) =>
-      codes.push(call.code),
-    );
+    client.send(INCREMENT, node, {}, ({ call }) => codes.push(call.code));
   }
   sim.runFor(20);
   for (const each of replicas) sim.node(each).crash();

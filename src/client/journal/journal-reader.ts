@@ -187,10 +187,12 @@ export class JournalReader {
         }),
       );
       const results = new Map(members.map((node, at) => [node, responses[at]]));
-      const position = JournalMerge.positionNow(this.#options.journal, results);
+      const { journal } = this.#options;
+      const isLinearizable = this.#backend.layout().catalogue.get(journal)?.mode === "linearizable";
+      const position = JournalMerge.positionNow(journal, results, isLinearizable);
       if (position !== undefined) return position;
       if (attempt === OPEN_ATTEMPTS) {
-        const problem = `no member serves the journal ${this.#options.journal}: ${this.#problem}`;
+        const problem = `too few members serve the journal ${journal}: ${this.#problem}`;
         throw new GrammeError("UNAVAILABLE", problem, { hint: "Check gramme status, and retry" });
       }
       await this.pause(RETRY_MS);
@@ -278,6 +280,7 @@ export class JournalReader {
         return undefined;
       }
       if (!response.isKept) this.#problem = `${node} has too many journals, or an older layout`;
+      if (response.hasLostLogs) this.#problem = `${node} is recovering its commit logs`;
       this.#epoch = Math.max(this.#epoch, response.epoch);
       // The time of a member that has just started can be far behind.
       if (response.time > this.#latestTime) {

@@ -204,13 +204,11 @@ test("filter: a collection is read for one window after an entry that is out of 
   assert.deepEqual([reads(10, "4"), reads(10.1, "4")], [[false], []]);
 });
 
-test("filter: a late copy of a commit from before the feed passes only if it is current", () => {
-  const filter = new ChangeFilter(stateAt(50));
-  const [first, second] = [recordOf([A], A), recordOf([A, B], B)];
-  const count = (sequence: number, record: CausalRecord): number => {
-    const [rows, commit] = [[rowOf("k", record)], { partition: 3, sequence }];
-    const entry = { time: 100, stamp: 40, origin: "rows", commit, rows } as const;
-    return filter.filter(entry, new Map([[rows[0]!.key, second]]))!.length;
+test("filter: a commit with a stamp from before the feed passes only if it was in flight", () => {
+  const filter = new ChangeFilter({ ...stateAt(50), sequences: new Map([[3, 1]]) });
+  const count = (partition: number, sequence: number): number => {
+    const [rows, commit] = [[rowOf("k", recordOf([A], A))], { partition, sequence }];
+    return filter.filter({ time: 100, stamp: 40, origin: "rows", commit, rows }, new Map())!.length;
   };
-  assert.deepEqual([count(1, first), count(2, second), count(2, second)], [0, 1, 0]);
+  assert.deepEqual([count(4, 2), count(3, 1), count(3, 2), count(3, 2)], [0, 0, 1, 0]);
 });

@@ -131,37 +131,23 @@ export class ChangeFilter {
     this.advance(entry.time);
   }
 
-  /** Whether the commit, or a later one of its partition, has been passed on as a whole. */
-  hasPassed(commit: CommitId): boolean {
-    return this.#commits.has(commit);
-  }
-
   #replayCommit(entry: JournalEntry, commit: CommitId): void {
-    if (!this.#precedesStart(entry)) {
+    if (!this.#precedesStart(entry, commit)) {
       if (!this.#commits.has(commit)) this.#commits.add(commit);
       this.#rememberCommit({ ...entry, rows: entry.rows.filter((row) => !this.#isCopy(row)) });
     }
     this.advance(entry.time);
   }
 
-  /** A commit from before the feed may be a late copy, whose successors the feed never gets. */
-  #precedesStart({ stamp }: JournalEntry): boolean {
-    return stamp <= this.#startedAt;
+  /** A partition without a sequence had no commit in flight when the feed started. */
+  #precedesStart({ stamp }: JournalEntry, { partition }: CommitId): boolean {
+    return stamp <= this.#startedAt && !this.#commits.knows(partition);
   }
 
-  #filterCommit(
-    entry: JournalEntry,
-    commit: CommitId,
-    stored: StoredVersions,
-  ): readonly FeedRow[] | undefined {
-    if (this.#commits.has(commit)) return [];
-    let passed: FeedRow[] = [];
-    if (this.#precedesStart(entry)) {
-      if (entry.rows.some(({ key }) => !stored.has(key))) return undefined;
-      for (const row of entry.rows) this.#onChecked(entry, row, stored.get(row.key)!, passed);
-    } else passed = this.#rememberCommit(entry);
-    const isWhole = passed.length === entry.rows.length && passed.every((row) => row.isWhole);
-    if (isWhole || !this.#precedesStart(entry)) this.#commits.add(commit);
+  #filterCommit(entry: JournalEntry, commit: CommitId): readonly FeedRow[] {
+    if (this.#commits.has(commit) || this.#precedesStart(entry, commit)) return [];
+    const passed = this.#rememberCommit(entry);
+    this.#commits.add(commit);
     this.advance(entry.time);
     // A leader also commits a row that it has not changed, if the replicas differ in it.
     return passed.filter(({ paths, record }) => paths.length > 0 || record.isTombstone);
@@ -193,15 +179,13 @@ export class ChangeFilter {
 
   /** Returns the keys whose stored versions `filter` needs for the entry, as far as is known. */
   keysToCheck(entry: JournalEntry): readonly Key[] {
-    if (entry.commit !== undefined) {
-      return this.#precedesStart(entry) ? entry.rows.map(({ key }) => key) : [];
-    }
+    if (entry.commit !== undefined) return [];
     return entry.rows.flatMap((row) => (this.#actionFor(entry, row) === "check" ? row.key : []));
   }
 
   /** Returns undefined, and changes nothing, if `stored` lacks a key of `keysToCheck`. */
   filter(entry: JournalEntry, stored: StoredVersions): readonly FeedRow[] | undefined {
-    if (entry.commit !== undefined) return this.#filterCommit(entry, entry.commit, stored);
+    if (entry.commit !== undefined) return this.#filterCommit(entry, entry.commit);
     const actions = entry.rows.map((row) => this.#actionFor(entry, row));
     if (entry.rows.some(({ key }, at) => actions[at] === "check" && !stored.has(key))) {
       return undefined;

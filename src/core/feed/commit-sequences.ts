@@ -18,6 +18,10 @@ export class CommitSequences {
     return sequence <= (this.#latest.get(partition) ?? 0);
   }
 
+  knows(partition: number): boolean {
+    return this.#latest.has(partition);
+  }
+
   add(commit: CommitId): void {
     this.#latest.set(commit.partition, commit.sequence);
     if (this.#added.push(commit) <= this.#latest.size) return;

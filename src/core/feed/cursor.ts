@@ -17,7 +17,7 @@ export interface FilterState {
   readonly horizon: number;
   /** The cluster time at which the feed has started, before any resume. */
   readonly startedAt: number;
-  /** The last commit that the reader has had in each partition. */
+  /** The last commit that the reader has had in each partition, or the last before its start. */
   readonly sequences: Sequences;
 }
 

@@ -15,7 +15,7 @@ export interface FeedWrite {
   readonly isExpiry: boolean;
   /** False for a repair or another old entry, which may show what the consumer already has. */
   readonly isFresh: boolean;
-  /** Set if the write is a whole group of a commit log. */
+  /** Set if the write is a group of a commit log. */
   readonly commit: CommitId | undefined;
   readonly rows: readonly FeedRow[];
   readonly changes: readonly KeyChange[];
@@ -46,9 +46,8 @@ export function* filterWrites(
       rows = filter.filter(entry, stored)!;
     }
     if (rows.length === 0) continue;
-    const { time, origin } = entry;
+    const { time, origin, commit } = entry;
     const after = filter.snapshot();
-    const commit = entry.commit && filter.hasPassed(entry.commit) ? entry.commit : undefined;
     const isTied = entries[at + 1]?.time === time;
     const position = (isDone: boolean): FeedPosition => {
       return merged.positionAt(isDone && !isTied ? time : time - 1, isDone ? after() : before());

@@ -1,13 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ByteWriter } from "../base/bytes.ts";
+import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { NO_STAMP, writeEntry } from "../replication/journal/entry.ts";
+import type { JournalResult } from "../replication/journal/reads.ts";
 import { stateAt } from "./cursor.ts";
 import { JournalMerge, type MergedEntries } from "./journal-merge.ts";
 
 const [A, B] = ["a", "b"] as [NodeId, NodeId];
 const SECOND = 1_000_000;
+const MEMBER = { isKept: true, copies: 2, inherited: [], logs: [], hasLostLogs: false };
 
 /** Reads until the time `upTo`. A member without times is unreachable. */
 function round(merge: JournalMerge, upTo: number, times: Record<string, number[]>): MergedEntries {
@@ -16,7 +18,7 @@ function round(merge: JournalMerge, upTo: number, times: Record<string, number[]
     for (const time of times[read.node] ?? []) {
       writeEntry(writer, { time, stamp: time, origin: "rows", rows: [] }, 0);
     }
-    const state = { isKept: true, time: upTo, copies: 2, inherited: [] };
+    const state = { ...MEMBER, time: upTo };
     const slice = { from: read.after, upTo, entries: writer.finish(), hasMore: false };
     merge.onResult(read, times[read.node] && { ...state, ...slice }, true);
   }
@@ -45,4 +47,19 @@ test("merge: a late entry keeps its stamp, and the rest of the replay is checked
   // The other copy of that write can be after the cursor, on a member that is skipped next.
   assert.deepEqual(stampsOf(round(merge, 3 * SECOND, { a: [3 * SECOND], b: [] })), [3 * SECOND]);
   assert.deepEqual(stampsOf(round(merge, 6 * SECOND, { a: [], b: [4 * SECOND] })), [NO_STAMP]);
+});
+
+test("merge: a feed starts with the sequence of each log that may have a commit in flight", () => {
+  const slice = { from: 0, upTo: 0, entries: EMPTY_BYTES, hasMore: false };
+  const at = (sequence: number, isActive = false): JournalResult => {
+    return { ...MEMBER, ...slice, time: SECOND, logs: [{ partition: 3, sequence, isActive }] };
+  };
+  const start = (...results: readonly (JournalResult | undefined)[]) => {
+    const byMember = new Map(results.map((result, index) => [`n${index}` as NodeId, result]));
+    return JournalMerge.positionNow("orders", byMember, true)?.sequences;
+  };
+  assert.deepEqual(start(at(8), at(8), at(8)), new Map());
+  assert.deepEqual(start(at(8), at(7, true), at(7)), new Map([[3, 8]]));
+  assert.deepEqual(start(at(8), at(7), undefined), new Map([[3, 8]]));
+  assert.equal(start(at(7), { ...at(1), hasLostLogs: true }, undefined), undefined);
 });

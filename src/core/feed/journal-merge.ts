@@ -94,16 +94,34 @@ export class JournalMerge {
     }
   }
 
-  /** Returns the position at this moment, from the responses to reads with `FROM_NOW`. */
+  /**
+   * Returns the position at this moment, from the responses to reads with `FROM_NOW`, if there are
+   * enough. In a linearizable bucket, some response must know the last commit of each partition.
+   */
   static positionNow(
     journal: string,
     results: ReadonlyMap<NodeId, JournalResult | undefined>,
+    isLinearizable: boolean,
   ): FeedPosition | undefined {
-    const times = [...results.values()].flatMap((result) => (result?.isKept ? result.time : []));
-    if (times.length === 0) return undefined;
-    const time = Math.min(...times);
+    const responses = [...results.values()].filter((result) => result !== undefined);
+    const kept = responses.filter(({ isKept }) => isKept);
+    if (kept.length === 0) return undefined;
+    const missing = new Set(
+      [...results].flatMap(([member, each]) => (each?.hasLostLogs === false ? [] : nodeOf(member))),
+    );
+    if (isLinearizable && missing.size >= kept[0]!.copies) return undefined;
+    const time = Math.min(...kept.map((each) => each.time));
+    const logs = responses.flatMap((each) => each.logs);
+    // A quiet log needs no place in the cursor, because the stamps of its commits are enough.
+    const sequences = new Map<number, number>();
+    for (const { partition, sequence, isActive } of logs) {
+      if (isActive || sequence > time || missing.size > 0) sequences.set(partition, sequence);
+    }
+    for (const { partition, sequence } of logs) {
+      if (sequence > (sequences.get(partition) ?? Infinity)) sequences.set(partition, sequence);
+    }
     const members = new Map([...results].map(([member, each]) => [member, each?.time ?? time]));
-    return { ...stateAt(time), journal, time, members };
+    return { ...stateAt(time), sequences, journal, time, members };
   }
 
   /** Up to this cluster time, every acknowledged write has been passed on, or a gap. */

@@ -976,6 +976,11 @@ export class Node {
       self: deps.id,
       completions: this.#completions,
       random: deps.random.fork("journals"),
+      logsOf: (bucket) => {
+        const { recovery } = this.logs;
+        const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
+        return { logs: this.logs.progress(bucket), hasLostLogs };
+      },
       isClockDisputed: () => this.#clocks.waitReason !== undefined,
       now: () => this.#now,
       wall: this.#wall,

@@ -90,3 +90,12 @@ export interface LocalLogs {
   /** Whether this node, or too many other holders, have just had no space for an entry. */
   isFull(now: Instant, partition: number): boolean;
 }
+
+/** How far one member knows the commit log of a partition to be chosen. */
+export interface LogProgress {
+  readonly partition: number;
+  /** Every commit up to this fencing token is chosen, and the member has merged no later one. */
+  readonly sequence: number;
+  /** Whether the log still has rows of the bucket in question. */
+  readonly isActive: boolean;
+}

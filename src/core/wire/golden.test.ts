@@ -581,6 +581,8 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       time: 5,
       copies: 2,
       inherited: [{ author: nodeId("n1"), end: 3 }],
+      logs: [{ partition: 7, sequence: 9, isActive: true }],
+      hasLostLogs: true,
       from: 2,
       upTo: 4,
       entries: BYTES,

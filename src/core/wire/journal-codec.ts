@@ -4,6 +4,7 @@
  */
 import { JOURNAL_RETENTION_MS_MAX } from "../model/ring/catalogue.ts";
 import { BUCKET_LENGTH_MAX, checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import type { LogProgress } from "../protocol/log-term.ts";
 import { ALL_BUCKETS } from "../replication/journal/entry.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
 import type {
@@ -24,6 +25,7 @@ import {
   nextFlag,
   nodeName,
   nodeNameOrEmpty,
+  partitionIndex,
   rest,
   struct,
   u64,
@@ -93,11 +95,16 @@ export const JOURNAL_RESPONSE: MessageSchema<JournalResponse, FrameKind> = {
   fields: {
     id: u64,
     epoch: varint,
-    isKept: firstFlag(2),
+    isKept: firstFlag(3),
     hasMore: nextFlag(1),
+    hasLostLogs: nextFlag(2),
     time,
     copies: varint,
     inherited: list(varint, struct<InheritedJournal>({ author: nodeName, end: time })),
+    logs: list(
+      varint,
+      struct<LogProgress>({ partition: partitionIndex, sequence: varint, isActive: bool }),
+    ),
     from: time,
     upTo: time,
     entries: rest,

@@ -7,15 +7,13 @@
  *
  *     gaps      there is none, unless as many nodes as the write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
- *               that was proposed after the feed had started
  *     order     a put arrives after those of its key that were acknowledged before it began,
  *               unless its coordinator has missed them and its cluster time may be behind
  *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
  *               except to one that a quorum read returns, to repeat writes after a resume, or to
  *               deliver a write for the first time while the clocks differ
- *     commits   in a linearizable bucket, each such value and each expiry has a position, the
- *               sequences of a partition rise across all resumes, and a put has its fencing token
- *               as its sequence
+ *     commits   in a linearizable bucket, each value and expiry has a position, the sequences of a
+ *               partition rise across all resumes, and a put has its fencing token as its sequence
  *     repeats   no hint or repair gives a running consumer the value that it already has
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
@@ -43,7 +41,6 @@ import { registerValue } from "../../core/model/causality/register.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
 import { bucketOf, type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { RowDelta } from "../../core/protocol/messages.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { CheckerFactory, RunView } from "../cluster/checker.ts";
@@ -74,8 +71,6 @@ class StoredEvidence {
   /** When a node first stored each plain value, and a row of each key. */
   readonly storedAt: Map<string, number> = new Map();
   readonly keyStoredAt: Map<Key, number> = new Map();
-  /** When a leader first sent each plain value in a log entry. */
-  readonly proposedAt: Map<string, number> = new Map();
   /** When a second node stored each plain value. */
   readonly copiedAt: Map<string, number> = new Map();
   readonly #firstNodes: Map<string, NodeId> = new Map();
@@ -108,9 +103,6 @@ class StoredEvidence {
       onRejected: (_node, { key, row }) =>
         this.#addDots(key, row && decodeRow(row.slice())?.record),
       onSend: (from, _to, message) => {
-        for (const each of message.kind === "commit-log" ? message.messages : []) {
-          if (each.kind === "log-accept") this.#addProposed(each.entry.rows);
-        }
         const report = message.kind === "rebalance" ? message.payload : undefined;
         if (report?.kind !== "progress-report" || report.pendingHandoffs > 0) return;
         this.#readyIn.set(from, report.epoch);
@@ -185,15 +177,6 @@ class StoredEvidence {
     this.#addDots(key, record);
   }
 
-  #addProposed(rows: readonly RowDelta[]): void {
-    for (const { key, delta } of rows) {
-      for (const dot of valueDots(decodeRecord(delta) ?? EMPTY_RECORD)) {
-        const name = valueName(key, dot);
-        if (!this.proposedAt.has(name)) this.proposedAt.set(name, this.#run.now);
-      }
-    }
-  }
-
   #addDots(key: Key, record: CausalRecord = EMPTY_RECORD): void {
     for (const dot of valueDots(record)) {
       const name = valueName(key, dot);
@@ -240,9 +223,7 @@ class FeedChecker extends BaseChecker {
       .promisedPuts(openedAt)
       .filter(({ key }) => bucketOf(key) === bucket);
     const stored = feed.isLinearizable ? [...this.#evidence.storedAt] : [];
-    const decided = stored.flatMap(([name, at]) => {
-      return (this.#evidence.proposedAt.get(name) ?? at) > openedAt ? name : [];
-    });
+    const decided = stored.flatMap(([name, at]) => (at > openedAt ? name : []));
     for (const name of [
       ...puts.map(putName),
       ...decided.filter((each) => bucketOf(each) === bucket),
@@ -270,15 +251,10 @@ class FeedChecker extends BaseChecker {
   #checkCommits({ writes, openedAt, bucket }: FeedRecord): void {
     const latest = new Map<number, number>();
     const arrived = new Set<string>();
-    const isLater = (key: Key, dot: Dot): boolean => {
-      return (this.#evidence.proposedAt.get(valueName(key, dot)) ?? Infinity) > openedAt;
-    };
-    for (const { commit, rows, time, isExpiry } of writes) {
+    for (const { commit, rows, changes, time, isExpiry } of writes) {
       if (commit === undefined) {
         if (isExpiry) this.violations.push(`an expiry has no position at ${time}`);
-        const put = rows.find(({ key, record }) =>
-          valueDots(record).some((dot) => isLater(key, dot)),
-        );
+        const put = changes.find(({ kind }) => kind === "value");
         if (put) this.violations.push(`a value of ${put.key} has no position at ${time}`);
         continue;
       }

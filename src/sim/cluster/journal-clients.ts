@@ -79,7 +79,8 @@ abstract class JournalClient {
 
   protected open(onOpened: (position: FeedPosition) => void): void {
     const results = this.readNow();
-    const position = JournalMerge.positionNow(this.#journal, results);
+    const isLinearizable = this.sim.settings.buckets[this.#journal]?.mode === "linearizable";
+    const position = JournalMerge.positionNow(this.#journal, results, isLinearizable);
     // The journals of a new cluster have holes until they are durable and their members have met.
     const hasMet = (node: NodeId): boolean => {
       const result = this.#read({ node, author: "", after: 1, bytesMax: 1 });

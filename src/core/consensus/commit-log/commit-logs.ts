@@ -19,7 +19,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
+import type { LocalLogs, LogProgress, LogTerm } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { ReplyStore } from "../../protocol/reply-store.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
@@ -196,11 +196,27 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   /** Whether any log of this node has a delta of the bucket. */
   holdsBucket(bucket: string): boolean {
-    return [...this.#unsettled].some((partition) => {
-      const { tail } = this.#env.store.log(partition);
-      const rows = tail === undefined ? [] : [...tail.previous.rows, ...tail.entry.rows];
-      return rows.some(({ key }) => bucketOf(key) === bucket);
-    });
+    return [...this.#unsettled].some((partition) => this.#hasRowsOf(partition, bucket));
+  }
+
+  #hasRowsOf(partition: number, bucket: string): boolean {
+    const { tail } = this.#env.store.log(partition);
+    const rows = tail === undefined ? [] : [...tail.previous.rows, ...tail.entry.rows];
+    return rows.some(({ key }) => bucketOf(key) === bucket);
+  }
+
+  /** Returns the progress of all logs, from which a change feed of the bucket starts. */
+  progress(bucket: string): readonly LogProgress[] {
+    const { layout, store } = this.#env;
+    const all: LogProgress[] = [];
+    for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
+      const { tail, isMerged } = store.log(partition);
+      if (tail === undefined) continue;
+      const { token, groupSizes } = isMerged ? tail.entry : tail.previous;
+      const sequence = Math.max(1, token + groupSizes.length - 1);
+      all.push({ partition, sequence, isActive: this.#hasRowsOf(partition, bucket) });
+    }
+    return all;
   }
 
   /** Returns the deltas of a bucket that may be acknowledged, but are not in the rows yet. */

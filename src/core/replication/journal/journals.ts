@@ -58,6 +58,7 @@ export interface JournalsDeps {
   /** The time of the current input. */
   readonly now: () => Instant;
   readonly wall: WallTime;
+  readonly logsOf: (bucket: string) => Pick<JournalResult, "logs" | "hasLostLogs">;
   /** Whether the member has no agreed time, and most clocks that it reaches differ from its own. */
   readonly isClockDisputed: () => boolean;
 }
@@ -84,6 +85,7 @@ const DOWNTIME_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
 /** The target of an entry that needs a token only to be found in `#unsynced`. */
 const UNAWAITED = { onCompleted: (): void => {} };
+const NO_LOGS = { logs: [], hasLostLogs: false };
 
 export class Journals implements Subsystem, DeadlineTarget {
   readonly clock: ClusterClock = new ClusterClock();
@@ -238,7 +240,9 @@ export class Journals implements Subsystem, DeadlineTarget {
       const isListed = each.name === name && each.isOn && each.head.end > 0;
       return isListed ? [{ author: each.author!, end: each.head.end }] : [];
     });
-    const result = { isKept, time, copies: this.#copies(name), inherited };
+    const logs =
+      after === FROM_NOW && this.#mayFeedCommits(name) ? this.#deps.logsOf(name) : NO_LOGS;
+    const result = { isKept, time, copies: this.#copies(name), inherited, ...logs };
     if (isKept) this.#reserve(time);
     if (!isKept || after === FROM_NOW) {
       return { ...result, from: after, upTo: after, entries: EMPTY_BYTES, hasMore: false };
@@ -247,6 +251,12 @@ export class Journals implements Subsystem, DeadlineTarget {
       author === "" ? Math.min(time, this.unsyncedFrom - 1, this.#reserved.durable) : time;
     const slice = journal.read(after, limit, bytesMax);
     return { ...result, ...slice, entries: withPrefix(slice.entries, prefix) };
+  }
+
+  /** Each request chooses the mode of a bucket that declares none. */
+  #mayFeedCommits(journal: string): boolean {
+    const mode = this.#deps.layout().catalogue.get(journal)?.mode;
+    return journal !== ALL_BUCKETS && (mode === undefined || mode === "linearizable");
   }
 
   receive(now: Instant, from: NodeId, message: JournalMessage): void {

@@ -1,9 +1,10 @@
 /** What a reader asks of one member's journal, and what it gets. */
 import { bucketOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { LogProgress } from "../../protocol/log-term.ts";
 import type { JournalSlice } from "./journal.ts";
 
-/** As `after`, this asks only for the member's time. */
+/** As `after`, this asks only for the member's time and the progress of its commit logs. */
 export const FROM_NOW = 0;
 
 /** The lease of a watch. A longer one needs the `admin` grant. */
@@ -55,6 +56,10 @@ export interface JournalResult extends JournalSlice {
   readonly copies: number;
   /** The journals of the same name that the member has inherited. */
   readonly inherited: readonly InheritedJournal[];
+  /** It is empty unless the query has `FROM_NOW`, and is for a bucket that can have commits. */
+  readonly logs: readonly LogProgress[];
+  /** Whether `logs` is incomplete, because the member has yet to recover some of them. */
+  readonly hasLostLogs: boolean;
 }
 
 /** The size of a journal, and the progress of its readers. */
