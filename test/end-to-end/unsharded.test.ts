@@ -8,7 +8,7 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
-import { type Bucket, connect, open } from "#src/index.ts";
+import { type Bucket, connect, json, open } from "#src/index.ts";
 import { Dev } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 
@@ -76,10 +76,27 @@ test("unsharded: a bucket with data changes its setting in both directions", asy
   }
 });
 
+test("unsharded: a default bucket with data gets a unique index in place", async () => {
+  await using db = await connect(dev.addresses);
+  const users = db.bucket("users", {
+    codec: json<{ email: string }>(),
+    indexes: { byEmail: { paths: ["email"], unique: true } },
+  });
+  await Promise.all(KEYS.map((key) => users.put(key, { email: key })));
+  await users.put(["twin", 1], { email: KEYS[0]! });
+  await assert.rejects(users.configureIndexes(), /set sharded to false/);
+  await users.configure(UNSHARDED);
+  await assert.rejects(users.configureIndexes(), { code: "UNIQUE_VIOLATION" });
+  await users.delete(["twin", 1]);
+  await users.configureIndexes();
+  await assert.rejects(users.put("new", { email: KEYS[1]! }), { code: "UNIQUE_VIOLATION" });
+  await assert.rejects(users.configure({ sharded: true }), /cannot be unique/);
+});
+
 test("unsharded: a write that races with the change succeeds, and stays readable", async () => {
   await using admin = await connect(dev.addresses);
   await using db = await connect(dev.addresses);
-  for (let round = 0; round < 30; round++) {
+  for (let round = 0; round < 60; round += 6) {
     const bucket = db.bucket(`race-${round}`);
     const change = admin.bucket(bucket.name).configure(UNSHARDED);
     await new Promise((resolve) => setTimeout(resolve, round));

@@ -441,6 +441,20 @@ testModes("a resent call has a known outcome after its bucket has changed its mo
   assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "MODE_MISMATCH");
 });
 
+testModes("a call does not run again in the partition to which its bucket has moved", (mode) => {
+  const cluster = started(mode);
+  const { sim, client } = cluster;
+  client.run(INCREMENT, "n1");
+  const call = newCall(cluster);
+  assert.equal(deleteAs(cluster, call), true);
+  client.run(INCREMENT, "n1");
+  sim.changeBucket(mode, { sharded: false }, "n1");
+  sim.runFor(1_500);
+  assert.equal(deleteAs(cluster, call), "STALE_CALL");
+  assert.equal(deleteAs(cluster, { ...call, isResent: true }), "OUTCOME_UNKNOWN");
+  assert.ok(hasKey(cluster));
+});
+
 testModes("a call from before a move is settled, also if most replicas are new", (mode) => {
   for (const hasRun of [false, true]) {
     const cluster = started(mode, { nodes: 7, members: 3 });

@@ -24,7 +24,7 @@ import type { NodeStatus } from "../../core/node/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
-import { Throttle } from "../../core/retry/throttle.ts";
+import { isOverload, Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
@@ -275,8 +275,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     else if (outcome.kind === "failed") return;
     // A resent read takes the first result, so one that is merely slow loses no time.
     else pending.connection?.latencyTracker.onAbandoned();
-    const isRejected = outcome.kind === "failed" && outcome.code === "OVERLOADED";
-    if (isRejected) this.#throttle.onRejected();
+    if (isOverload(outcome)) this.#throttle.onRejected();
     else this.#throttle.onAccepted();
     if (outcome.kind === "failed") {
       const { code } = outcome;

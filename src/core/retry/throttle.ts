@@ -16,7 +16,8 @@
  * as neither.
  */
 import type { Instant } from "../base/instant.ts";
-import { type CallFailure, throttledFailure } from "./call-outcome.ts";
+import { BUCKET_CLOSED_DETAIL } from "../protocol/outcomes.ts";
+import { type CallFailure, type CallOutcome, throttledFailure } from "./call-outcome.ts";
 
 const INTERVALS = 12;
 const INTERVAL_MS = 2_000;
@@ -81,4 +82,10 @@ export class Throttle {
     this.#intervalEndsAt =
       steps === INTERVALS ? now + INTERVAL_MS : this.#intervalEndsAt + steps * INTERVAL_MS;
   }
+}
+
+/** The writes of one closed bucket must not slow down the other requests of a client. */
+export function isOverload(outcome: CallOutcome): boolean {
+  if (outcome.kind !== "failed" || outcome.code !== "OVERLOADED") return false;
+  return !outcome.detail.includes(BUCKET_CLOSED_DETAIL);
 }

@@ -50,6 +50,7 @@ export interface RunFeatures {
   readonly hasEviction?: boolean;
   readonly hasJournal?: boolean;
   readonly hasIndexes?: boolean;
+  readonly hasMoves?: boolean;
 }
 
 const CLUSTER_CHECKERS = [
@@ -93,7 +94,8 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     : [(run) => sequences(run, isPlanned), collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),
-    ...CLUSTER_CHECKERS,
+    // A bucket move replaces the row of a key without a write. The storage is only a model then.
+    ...CLUSTER_CHECKERS.filter((each) => each !== storageDurability || !features.hasMoves),
     ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
     ...(features.hasSingleFaults ? [knownOutcomes] : []),
     ...(features.hasBlocking ? [queues] : []),

@@ -4,7 +4,7 @@
  *     siblings   after its own put, a coordinator holds at most `siblingsMax` values
  *     context    one entry each time a node became a replica of the key, plus one for each unclean
  *                restart of such a node, each data loss, each collection or pruning, and each
- *                proposal whose fate has stayed unknown
+ *                proposal whose fate has stayed unknown. After a bucket move, all replicas are new.
  *
  * A record that grows with every write slows down later writes until the key is unusable. The
  * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
@@ -50,6 +50,7 @@ class RecordGrowthChecker extends BaseChecker {
   readonly #collections: Map<Key, number> = new Map();
   /** For each partition, how many times each node has become one of its holders. */
   readonly #ownershipCounts: readonly Map<NodeId, number>[];
+  readonly #beforeMove: Map<Key, number> = new Map();
   #layout: Layout;
 
   constructor(run: RunView) {
@@ -102,11 +103,8 @@ class RecordGrowthChecker extends BaseChecker {
     const entries = names.filter(
       (name) => this.#stored.has(name) || !this.#proposed.has(name),
     ).length;
-    let bound = this.#losses.durableLosses(key) + (this.#collections.get(key) ?? 0);
-    const partition = run.layout.partitioner.of(key);
-    for (const [replica, times] of this.#ownershipCounts[partition]!) {
-      bound += times + (this.#restarts.get(replica) ?? 0);
-    }
+    const events = this.#losses.durableLosses(key) + (this.#collections.get(key) ?? 0);
+    const bound = events + this.#entriesOfReplicas(run.layout, key);
     if (entries <= bound) return;
     this.violations.push(
       `${key}: the context at ${node} has ${entries} entries, but replicas, restarts, ` +
@@ -114,10 +112,22 @@ class RecordGrowthChecker extends BaseChecker {
     );
   }
 
+  #entriesOfReplicas({ partitioner }: Layout, key: Key): number {
+    let count = this.#beforeMove.get(key) ?? 0;
+    for (const [replica, times] of this.#ownershipCounts[partitioner.of(key)]!) {
+      count += times + (this.#restarts.get(replica) ?? 0);
+    }
+    return count;
+  }
+
   /** Counts the nodes that became holders of a partition in the new layout. */
   #onLayout(): void {
     const { layout } = this.run;
     if (layout.epoch === this.#layout.epoch) return;
+    for (const key of this.run.keys) {
+      if (layout.partitioner.of(key) === this.#layout.partitioner.of(key)) continue;
+      this.#beforeMove.set(key, this.#entriesOfReplicas(this.#layout, key));
+    }
     for (const [partition, ownershipCounts] of this.#ownershipCounts.entries()) {
       for (const node of layout.holders(partition).all) {
         if (this.#layout.isHolder(node, partition)) continue;

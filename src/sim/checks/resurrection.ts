@@ -16,7 +16,7 @@
 import { compareActors } from "../../core/model/causality/actor.ts";
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
 import { EXPIRING, type Dot, CausalRecord } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -39,6 +39,7 @@ class ResurrectionChecker extends BaseChecker {
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
   /** The dots of each value, oldest first. A repeated overwrite gives its value a second one. */
   readonly #dots: Map<string, Dot[]> = new Map();
+  readonly #epochs: Map<NodeId, number> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
@@ -55,6 +56,7 @@ class ResurrectionChecker extends BaseChecker {
       ...observeSentRows(({ delta }) => this.#onSent(delta)),
       onEvent: (node, event) => {
         if (event.kind === "vector-pruned") this.#onPruned(node, event.key, event.context);
+        if (event.kind === "layout-adopted") this.#onLayout(node, event.epoch);
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onCrash: (node) => this.#reload(node),
@@ -79,6 +81,20 @@ class ResurrectionChecker extends BaseChecker {
             "showed it as removed",
         );
       }
+    }
+  }
+
+  /** The switch of a bucket move gives the node other rows, which count as writes. */
+  #onLayout(node: NodeId, epoch: number): void {
+    const { run } = this;
+    const before = this.#epochs.get(node) ?? 0;
+    this.#epochs.set(node, epoch);
+    for (const key of run.keys) {
+      const movedAt = run.layout.catalogue.movedAt(bucketOf(key));
+      if (movedAt <= before || movedAt > epoch) continue;
+      const [partition, row] = [run.layout.partitioner.of(key), run.row(node, key)];
+      if (typeof row === "object") this.#onPersist(node, [{ partition, key, row }]);
+      else this.#rowsOf(node).delete(key);
     }
   }
 
@@ -181,7 +197,11 @@ class ResurrectionChecker extends BaseChecker {
   #reload(node: NodeId): void {
     const rows = this.#rowsOf(node);
     rows.clear();
-    for (const { key, row } of this.run.contents(node)) rows.set(key, recordOf(row)!);
+    for (const { key, row } of this.run.contents(node)) {
+      // Around a bucket move, the contents include misplaced rows.
+      const { move, endedAt } = this.run.layout.catalogue.placementOf(bucketOf(key));
+      if (move === undefined && endedAt === 0) rows.set(key, recordOf(row)!);
+    }
   }
 }
 

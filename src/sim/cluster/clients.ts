@@ -13,6 +13,7 @@
  * Retries follow the client library's policy and go to the first replica that is up. All attempts
  * form one operation.
  */
+import { isOverload } from "../../core/retry/throttle.ts";
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
@@ -259,7 +260,7 @@ export class Clients {
     if (pending.isDone) return;
     pending.isDone = true;
     const { throttle } = pending.operation.client;
-    if (outcome.kind === "failed" && outcome.code === "OVERLOADED") throttle?.onRejected();
+    if (isOverload(outcome)) throttle?.onRejected();
     else throttle?.onAccepted();
     this.#onOutcome(pending.operation, outcome);
   }

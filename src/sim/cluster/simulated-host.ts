@@ -471,6 +471,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       if (isStored) for (const write of writes) this.#recorder.hint(this.id, write);
       return;
     }
+    // Checkers follow the row that a key has, and not its copy for a bucket move.
+    if (this.layout.partitioner.isMisplaced(first.partition, first.key)) return;
     this.#rowTokens.add(token);
     if (isStored) return this.#recorder.persist(this.id, writes, token);
     this.#hadRejectedWrite = true;
@@ -487,9 +489,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   emit(event: CoreEvent): void {
     this.storage.onEvent(event);
+    if (event.kind === "layout-adopted") this.#delegate.onLayout(this.layout);
     this.#recorder.event(this.id, event);
     if (event.kind === "program-due") this.#stepScript(event.run, runScript(event.program));
-    if (event.kind === "layout-adopted") this.#delegate.onLayout(this.layout);
     if (event.kind === "peer-connected") this.#generations.set(event.peer, event.generation);
     const { generation } = this.storage;
     const isSuperseded = event.kind === "clone-detected" && event.member === this.id;

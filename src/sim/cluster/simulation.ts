@@ -253,6 +253,15 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
+  /** Like `changeBucket` for the setting `sharded`, but does nothing if the node would refuse it. */
+  moveBucket(bucket: string, sharded: boolean, at: string): void {
+    const plan: LayoutPlan = (layout) => {
+      const next = withBucketSettings(layout, bucket, { sharded });
+      return "problem" in next ? undefined : next;
+    };
+    this.#host(at as NodeId).change(plan, () => {});
+  }
+
   /** Records a command that has ended, and passes it to the observers. */
   reportCommand(entry: CommandEntry): void {
     this.commandHistory.push(entry);
@@ -286,11 +295,16 @@ export class Simulation implements RunView {
 
   /** True if no change is in progress and every member has the latest layout and no stale rows. */
   get isRebalanced(): boolean {
-    const { epoch, change } = this.layout;
-    if (change !== undefined) return false;
+    const { epoch, change, catalogue } = this.layout;
+    if (change !== undefined || catalogue.moves.size > 0) return false;
     return this.members.every((node) => {
       if (this.#host(node).layout.epoch !== epoch) return false;
-      return this.contents(node).every(({ key }) => this.holders(key).all.includes(node));
+      const keys = this.contents(node).map(({ key }) => key);
+      // A bucket move can leave a second row of a key behind.
+      return (
+        new Set(keys).size === keys.length &&
+        keys.every((key) => this.holders(key).all.includes(node))
+      );
     });
   }
 
@@ -632,7 +646,7 @@ export class Simulation implements RunView {
       clients: this.#clients,
       recorder: this.#recorder,
       partitionCount: this.#layouts.first.partitionCount,
-      partitionOf: (key) => this.#layouts.first.partitioner.of(key),
+      partitionOf: (key) => this.layout.partitioner.of(key),
     });
   }
 }

@@ -17,6 +17,7 @@ import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { INDEX_BUGS } from "./index-bugs.ts";
 import { JOURNAL_BUGS } from "./journal-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
+import { MOVE_BUGS } from "./move-bugs.ts";
 import { LIVENESS_BUGS } from "./liveness-bugs.ts";
 import { RETRY_BUGS, LOAD_BUGS } from "./load-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -60,4 +61,5 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...HEALTH_BUGS,
   ...JOURNAL_BUGS,
   ...INDEX_BUGS,
+  ...MOVE_BUGS,
 ]);

@@ -66,6 +66,8 @@ export interface NemesisOptions {
   readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
   /** Temporary pauses of the layout change in progress. */
   readonly changePauses?: FaultPlan | undefined;
+  /** One of these buckets becomes sharded or unsharded, or its move is canceled. */
+  readonly moves?: (FaultPlan & { readonly buckets: readonly string[] }) | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
   /** One node at a time fails, and keeps its data. It then gets `recoveryMs` without a fault. */
@@ -98,6 +100,7 @@ export const PLANS = [
   "diskSwaps",
   "changes",
   "changePauses",
+  "moves",
   "wallJumps",
   "regionFaults",
   "outages",
@@ -126,6 +129,7 @@ export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as cons
 export type DiskSwap = (typeof DISK_SWAPS)[number];
 
 const DRAIN_MS_MAX = 5_000;
+const CANCEL_RATE = 0.03;
 const FLUSH_MS = 20;
 const RESUME_RETRY_MS = 500;
 const RESTORE_KINDS: readonly RestartKind[] = ["restored", "copied"];
@@ -179,6 +183,7 @@ export class Nemesis {
     this.#plan("diskSwaps", diskSwaps, (random, plan, ms) => this.#swapDisk(random, plan, ms));
     this.#plan("changes", changes, (random, plan) => this.#change(random, plan.waitsForDownNodes));
     this.#plan("changePauses", changePauses, (random, _plan, ms) => this.#pauseChange(random, ms));
+    this.#plan("moves", this.#options.moves, (random, plan) => this.#move(random, plan.buckets));
     this.#plan("wallJumps", this.#options.wallJumps, (random, plan) =>
       this.#jumpClock(random, plan.jumpMsMax),
     );
@@ -267,6 +272,15 @@ export class Nemesis {
       ? this.#sim.network.partition(left, right, { direction })
       : this.#sim.network.partition(right, left, { direction });
     this.#later(durationMs, () => partition.heal());
+  }
+
+  #move(random: Random, buckets: readonly string[]): void {
+    const sim = this.#sim;
+    const [bucket, node] = [random.pick(buckets), random.pick(sim.members)];
+    const { catalogue } = sim.layout;
+    const cancels = catalogue.moves.has(bucket);
+    if (!sim.isUp(node) || (cancels && !random.chance(CANCEL_RATE))) return;
+    sim.moveBucket(bucket, catalogue.isSharded(bucket) === cancels, node);
   }
 
   #failRegion(random: Random, durationMs: number): void {

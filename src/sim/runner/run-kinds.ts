@@ -18,6 +18,7 @@ import { drawElasticRun } from "./elastic-run.ts";
 import { drawFullRun } from "./full-run.ts";
 import { withIndexes } from "./index-run.ts";
 import { withJournal } from "./journal-run.ts";
+import { withMoves } from "./move-run.ts";
 import { withOrderedKeys } from "./ordered-run.ts";
 import { withRegions } from "./region-run.ts";
 import { drawRun, type RunOptions } from "./swarm.ts";
@@ -34,7 +35,8 @@ export type RunKind =
   | "outages"
   | "regions"
   | "indexes"
-  | "journal";
+  | "journal"
+  | "moves";
 
 interface KindOfRun {
   readonly description: string;
@@ -111,6 +113,11 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     share: 0.25,
     apply: withJournal,
   },
+  moves: {
+    description: "also move the buckets, by changing their setting sharded",
+    share: 0.12,
+    apply: withMoves,
+  },
 };
 
 export const RUN_KIND_NAMES = Object.keys(RUN_KINDS) as readonly RunKind[];
@@ -132,7 +139,8 @@ export function drawRunOf(
 ): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
   const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
-  return kinds.includes("linearizable") ? withSecondBucket(run) : run;
+  // A move would separate the two buckets.
+  return kinds.includes("linearizable") && !kinds.includes("moves") ? withSecondBucket(run) : run;
 }
 
 /** Draws the kinds of a mixed run. */

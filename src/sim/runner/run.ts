@@ -167,6 +167,7 @@ class Run {
       ...options,
       isLinearizable: this.#isLinearizableRun,
       hasCommands: options.commands !== undefined,
+      hasMoves: options.nemesis.moves !== undefined,
       hasTuples: this.#isOrderedRun,
       hasEviction: isCacheRun(options),
       hasIndexes: options.workload.hasDocuments === true,

@@ -140,7 +140,7 @@ export function needsCoordinator(
 }
 
 export function closedBucket(key: Key): Failed {
-  const detail = `bucket ${bucketOf(key)} refuses writes for a moment, at the end of its move`;
+  const detail = `bucket ${bucketOf(key)} ${BUCKET_CLOSED_DETAIL}`;
   return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
 }
 
