@@ -78,17 +78,15 @@ test("unsharded: a bucket with data changes its setting in both directions", asy
 
 test("unsharded: a default bucket with data gets a unique index in place", async () => {
   await using db = await connect(dev.addresses);
-  const users = db.bucket("users", {
-    codec: json<{ email: string }>(),
-    indexes: { byEmail: { paths: ["email"], unique: true } },
-  });
+  const users = db.bucket("users", json<{ email: string }>());
+  const addIndex = () => users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
   await Promise.all(KEYS.map((key) => users.put(key, { email: key })));
   await users.put(["twin", 1], { email: KEYS[0]! });
-  await assert.rejects(users.configureIndexes(), /set sharded to false/);
+  await assert.rejects(addIndex(), /set sharded to false/);
   await users.configure(UNSHARDED);
-  await assert.rejects(users.configureIndexes(), { code: "UNIQUE_VIOLATION" });
+  await assert.rejects(addIndex(), { code: "UNIQUE_VIOLATION" });
   await users.delete(["twin", 1]);
-  await users.configureIndexes();
+  await addIndex();
   await assert.rejects(users.put("new", { email: KEYS[1]! }), { code: "UNIQUE_VIOLATION" });
   await assert.rejects(users.configure({ sharded: true }), /cannot be unique/);
 });

@@ -139,7 +139,37 @@ test("bucket move: a key that is deleted after its copy stays deleted", () => {
   sim.runFor(30_000);
   heal();
   assert.notEqual(counters.awaitEnd().partition, undefined);
-  for (const key of KEYS)
+  for (const key of KEYS) {
     assert.deepEqual(client.run({ kind: "get", key }, "n5")!.reply!.values, []);
+  }
   counters.until(() => sim.members.every((node) => sim.contents(node).length === 0));
+});
+
+test("bucket move: the fencing tokens of reads never decrease", () => {
+  const counters = new Counters("linearizable");
+  const { sim, client } = counters;
+  const tokens: number[] = [];
+  const read = (key: string): void => {
+    tokens.push(client.run({ kind: "get", key }, "n5")!.token!);
+  };
+  counters.stop();
+  for (const sharded of [false, true]) {
+    counters.moveUntil("copying", sharded);
+    counters.awaitEnd();
+    read("k0");
+  }
+  // The first read of this partition creates its log, after the members have reported.
+  counters.moveUntil("fenced");
+  const heal = dropMessages(sim, (message) => {
+    return message.kind === "rebalance" && message.payload.kind === "accept";
+  });
+  sim.after(900, heal);
+  sim.runFor(300);
+  read("unused");
+  counters.awaitEnd();
+  read("unused");
+  assert.deepEqual(
+    tokens,
+    tokens.toSorted((one, other) => one - other),
+  );
 });

@@ -158,7 +158,7 @@ export type Outcome =
 /** Part of the detail of OVERLOADED for a busy collection. The retry policy matches on it. */
 export const COLLECTION_BUSY_DETAIL = "is loading or clearing this large collection";
 /** Marks the OVERLOADED of a closed bucket, which says nothing about the load. */
-export const BUCKET_CLOSED_DETAIL = "refuses writes for a moment, at the end of its move";
+export const BUCKET_CLOSED_DETAIL = "is closed for a moment, at the end of its move";
 
 export function failed(
   code: FailureCode,

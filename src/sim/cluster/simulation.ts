@@ -253,7 +253,7 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
-  /** Like `changeBucket` for the setting `sharded`, but does nothing if the node would refuse it. */
+  /** Like `changeBucket` for the setting `sharded`, but does nothing if the node refuses it. */
   moveBucket(bucket: string, sharded: boolean, at: string): void {
     const plan: LayoutPlan = (layout) => {
       const next = withBucketSettings(layout, bucket, { sharded });

@@ -267,13 +267,9 @@ export class Catalogue {
     return this.moves.size === 0 ? undefined : this.moves.get(bucketOf(key));
   }
 
-  /**
-   * Whether the key's bucket refuses writes, because its move is about to end. A resent write is
-   * accepted until the fence, so that it can find its reply.
-   */
-  isClosed(key: Key, isResent = false): boolean {
-    const stage = this.moveOf(key)?.stage;
-    return stage === "fenced" || (stage === "closed" && !isResent);
+  /** Whether the key's bucket refuses writes, because its move is about to end. */
+  isClosed(key: Key): boolean {
+    return (this.moveOf(key)?.stage ?? "copying") !== "copying";
   }
 
   /** At the limit, this forgets the sharded bucket whose move has ended first. */

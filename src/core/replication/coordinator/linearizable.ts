@@ -43,7 +43,6 @@ import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
-import { closedBucket } from "./replica-set.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 
@@ -341,11 +340,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     });
     const onlyDeletes = changes.every(({ isMinted }) => !isMinted);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
-    // A read can remove an expired key, and a batch can write several buckets.
-    const { catalogue } = env.layout();
-    const fenced = changes.find(({ key }) => catalogue.moveOf(key)?.stage === "fenced");
     const problem =
-      (fenced && closedBucket(fenced.key)) ??
       checkSize(env, bytes) ??
       (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
     if (problem !== undefined) return this.#refuse(now, problem);

@@ -15,7 +15,7 @@
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
-import { failed } from "../../protocol/outcomes.ts";
+import { BUCKET_CLOSED_DETAIL, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
 import { dependsOnState, isOrderedMode, isReadOnly } from "../../protocol/requests.ts";
 import { DRAINING } from "../../model/ring/layout-change.ts";
@@ -63,12 +63,7 @@ export function resolveReplicaSet(
 ): ReplicaSet | Failed {
   const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
-  if (
-    layout.catalogue.isClosed(request.key, request.call?.isResent) &&
-    !isReadOnly(request.operation)
-  ) {
-    return closedBucket(request.key);
-  }
+  if (waitsForMove(layout, request)) return closedBucket(request.key);
   const defaults = defaultsOf(layout, request, config);
   const hasRegions = layout.regions.length > 1;
   if (hasRegions && levelsOf(request, defaults).some(isRegional)) {
@@ -137,6 +132,18 @@ export function needsCoordinator(
   } else if (isOrderedMode(mode) && writeNeeded > 1) return true;
   if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
   return layout.partitioner.unshardedPartitionOf(key) !== undefined;
+}
+
+/**
+ * A resent write is accepted until the fence, so that it can find its reply. So is a linearizable
+ * read, which can remove an expired key, and whose fencing token the switch must know.
+ */
+function waitsForMove({ catalogue }: Layout, request: ClientRequest): boolean {
+  const { key, operation, mode, call } = request;
+  if (!catalogue.isClosed(key)) return false;
+  const isFenced = catalogue.moveOf(key)!.stage === "fenced";
+  if (isReadOnly(operation)) return isFenced && mode === "linearizable";
+  return isFenced || call?.isResent !== true;
 }
 
 export function closedBucket(key: Key): Failed {
