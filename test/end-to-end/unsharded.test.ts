@@ -147,6 +147,20 @@ test("unsharded: an embedded node finds the keys after a restart", async () => {
   for (const key of KEYS) assert.equal(await db.bucket("bank").get(key), key);
 });
 
+test("unsharded: a move goes on after its embedded store is closed and opened", async () => {
+  const dataDir = join(dir, "interrupted");
+  const first = await open({ dataDir });
+  const keys = Array.from({ length: 5_000 }, (_, index) => `key-${index}`);
+  await Promise.all(keys.map((key) => first.bucket("bank").put(key, key)));
+  const change = Promise.allSettled([first.bucket("bank").configure(UNSHARDED)]);
+  await new Promise((resolve) => setTimeout(resolve, 50));
+  await first.close();
+  await change;
+  await using db = await open({ dataDir });
+  await db.bucket("bank").configure(UNSHARDED);
+  assert.equal(await db.bucket("bank").count(), keys.length);
+});
+
 test("unsharded: the change waits for a member that is down, and the bucket stays open", async () => {
   await dev.killNode("n2");
   await using db = await connect(dev.addresses);

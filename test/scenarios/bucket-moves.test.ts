@@ -123,6 +123,14 @@ test("bucket move: a member that stops reporting cannot keep the bucket closed",
   counters.check();
 });
 
+test("bucket move: a member that never reports cancels it", () => {
+  const counters = new Counters("overwrite");
+  counters.stop();
+  dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
+  counters.sim.changeBucket("empty", { sharded: false }, "n5");
+  counters.until(() => counters.sim.layout.catalogue.placementOf("empty").failure?.node === "n3");
+});
+
 test("bucket move: a key that is deleted after its copy stays deleted", () => {
   const counters = new Counters("overwrite");
   const { sim, client } = counters;

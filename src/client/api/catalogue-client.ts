@@ -38,6 +38,7 @@ export interface AdminBackend {
 const CHANGE_TIMEOUT_MS = 10_000;
 const ADOPTION_TIMEOUT_MS = 1_000;
 const POLL_TIMEOUT_MS = 3_000;
+const FAILED_POLLS_MAX = 4;
 
 const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string, hint: string]> = {
   down: ["QUORUM_NOT_MET", "is down", "Restart, reconnect or remove that member"],
@@ -88,7 +89,7 @@ export class CatalogueClient {
     onProgress: ((share: number) => void) | undefined,
   ): Promise<number> {
     const backend = this.#backend;
-    for (;;) {
+    for (let failures = 0; failures < FAILED_POLLS_MAX;) {
       const members = backend.layout().nodes.map(({ id }) => id);
       const states = await Promise.all(
         members.map((id) => backend.admin(id, "bucket.await", { bucket, epoch }, POLL_TIMEOUT_MS)),
@@ -99,9 +100,10 @@ export class CatalogueClient {
         if (state.kind === "canceled") throw canceled(bucket, state.failure);
         if (state.kind === "moving") shares.push(state.share);
       }
-      if (shares.length === 0) throw toError({ kind: "unknown" });
-      onProgress?.(Math.min(...shares));
+      failures = shares.length === 0 ? failures + 1 : 0;
+      if (failures === 0) onProgress?.(Math.min(...shares));
     }
+    throw toError({ kind: "unknown" });
   }
 
   /** Returns once the reachable members have adopted the change. */

@@ -876,6 +876,7 @@ export class Node {
           this.#coordinator.hasWritesOf(bucket) || this.logs.holdsBucket(bucket),
         hasLostKeys: () =>
           deps.rows.hasLostKeys === true &&
+          this.layout.ownersEach > 1 &&
           partitionsWhere(
             this.layout,
             (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),

@@ -19,7 +19,6 @@ import {
   withKeyspaceEvents,
   withPause,
 } from "../../core/model/ring/change-steps.ts";
-import { namesPlacement } from "../../core/model/ring/catalogue.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
@@ -123,8 +122,8 @@ function createHandlers(host: Host): AdminHandlers {
       let isMoving = false;
       const result = await queueChange((layout) => {
         const next = withBucketSettings(layout, bucket, change);
-        isMoving =
-          namesPlacement(change) && "catalogue" in next && next.catalogue.moves.has(bucket);
+        if ("problem" in next) return next;
+        isMoving = next.catalogue.moves.has(bucket) && !next.catalogue.satisfies(bucket, change);
         return next;
       });
       return result.kind === "agreed" && isMoving ? { ...result, kind: "moving" } : result;
@@ -313,6 +312,7 @@ async function awaitMove(
 ): Promise<AdminResult<"bucket.await">> {
   const hasEnded = (): boolean => host.layout().catalogue.placementOf(bucket).endedAt > epoch;
   await adoptionWait(host)(hasEnded);
+  if (host.state !== "running") return rejection("it has stopped");
   if (host.layout().epoch < epoch) return rejection("it has an old layout");
   if (!hasEnded()) return { kind: "moving", share: host.node.movedShare(bucket) };
   const { movedAt, failure } = host.layout().catalogue.placementOf(bucket);

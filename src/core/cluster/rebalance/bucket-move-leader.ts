@@ -13,6 +13,7 @@ import {
 import type { BucketMove, MoveFailure } from "../../model/ring/catalogue.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { STALL_MS } from "./bucket-mover.ts";
 import type { MoveReport } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 
@@ -23,7 +24,8 @@ export class BucketMoveLeader {
   readonly #deps: Pick<RebalanceDeps, "isUp" | "downtime">;
   /** By `stageAt`, which is distinct for each stage of each move. */
   readonly #reports: Map<number, Map<NodeId, MoveReport>> = new Map();
-  /** By `startedAt`. */
+  /** Both are by `startedAt`. */
+  #knownSince: ReadonlyMap<number, Instant> = new Map();
   #closedSince: ReadonlyMap<number, Instant> = new Map();
 
   constructor(deps: Pick<RebalanceDeps, "isUp" | "downtime">) {
@@ -32,6 +34,8 @@ export class BucketMoveLeader {
 
   onLayout(now: Instant, { catalogue, epoch }: Layout): void {
     const moves = [...catalogue.moves.values()];
+    const all = moves.map(({ startedAt }) => startedAt);
+    this.#knownSince = new Map(all.map((at) => [at, this.#knownSince.get(at) ?? now]));
     const closed = moves.filter(({ stage }) => stage !== "copying").map((each) => each.startedAt);
     this.#closedSince = new Map(closed.map((at) => [at, this.#closedSince.get(at) ?? now]));
     for (const at of this.#reports.keys()) {
@@ -88,6 +92,10 @@ export class BucketMoveLeader {
     const state = report?.state ?? "working";
     if (state === "ready") return undefined;
     if (state !== "working" && state !== "needs-fence") return state;
-    return now >= (closedSince ?? Infinity) + CLOSED_MS_MAX ? "slow" : undefined;
+    const isLate =
+      closedSince === undefined
+        ? report === undefined && now >= this.#knownSince.get(startedAt)! + STALL_MS
+        : now >= closedSince + CLOSED_MS_MAX;
+    return isLate ? "slow" : undefined;
   }
 }

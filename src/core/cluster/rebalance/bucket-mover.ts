@@ -30,7 +30,7 @@ export interface BucketWrites {
 export interface BucketMoverDeps extends BucketCopyDeps {
   readonly systemRows: SystemRows;
   readonly writes: BucketWrites;
-  readonly hasStalePartitions: () => boolean;
+  readonly hasStaleRows: (bucket: string) => boolean;
 }
 
 interface LocalMove {
@@ -39,6 +39,7 @@ interface LocalMove {
   /** Whether every write was in the rows when this member adopted the stage. */
   wasDrained: boolean;
   isFull: boolean;
+  restarts: number;
   reported: MoveState | undefined;
   reportAt: Instant;
   /** When this member was last ready. */
@@ -47,7 +48,8 @@ interface LocalMove {
 
 const CHECK_MS = 20;
 /** A member gives up after this long without progress. */
-const STALL_MS = 60_000;
+export const STALL_MS = 60_000;
+const RESTARTS_PER_MEMBER = 4;
 
 export class BucketMover {
   readonly #deps: BucketMoverDeps;
@@ -80,14 +82,14 @@ export class BucketMover {
     const moves = new Map<string, LocalMove>();
     for (const [bucket, move] of this.#deps.layout().catalogue.moves) {
       const known = this.#moves.get(bucket);
-      const { copy, isFull } =
+      const { copy, isFull, restarts } =
         known?.move.startedAt === move.startedAt
           ? known
-          : { copy: new BucketCopy(now, this.#deps, bucket), isFull: false };
+          : { copy: new BucketCopy(now, this.#deps, bucket), isFull: false, restarts: 0 };
       const wasDrained =
         known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
       const report = { reported: undefined, reportAt: now, readyAt: now };
-      moves.set(bucket, { move, copy, wasDrained, isFull, ...report });
+      moves.set(bucket, { move, copy, wasDrained, isFull, restarts, ...report });
     }
     this.#moves = moves;
     this.#checkAt = now;
@@ -95,7 +97,10 @@ export class BucketMover {
 
   /** The peer may have lost its disk, and with it the copies that it has acknowledged. */
   onConnected(now: Instant): void {
-    for (const [bucket, local] of this.#moves) local.copy = new BucketCopy(now, this.#deps, bucket);
+    for (const [bucket, local] of this.#moves) {
+      local.copy = new BucketCopy(now, this.#deps, bucket);
+      local.restarts++;
+    }
   }
 
   onWritten(row: RowAddress): void {
@@ -153,15 +158,16 @@ export class BucketMover {
   }
 
   #stateOf(now: Instant, bucket: string, local: LocalMove): MoveState {
-    const { writes, hasStalePartitions } = this.#deps;
+    const { writes, hasStaleRows } = this.#deps;
     const { move, copy, isFull, wasDrained } = local;
     if (isFull) return "full";
+    if (local.restarts > RESTARTS_PER_MEMBER * this.#deps.layout().nodes.length) return "slow";
     const isDamaged = copy.hasDamagedRows || writes.hasLostKeys();
     const isReady =
       move.stage === "copying"
         ? copy.isNearlyDone && !writes.hasHints(bucket)
         : copy.isDone && this.isDrained(bucket);
-    if (isReady && !isDamaged && !hasStalePartitions()) {
+    if (isReady && !isDamaged && !hasStaleRows(bucket)) {
       local.readyAt = now;
       return move.stage === "fenced" && !wasDrained ? "needs-fence" : "ready";
     }

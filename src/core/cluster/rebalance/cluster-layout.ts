@@ -19,6 +19,7 @@ import type { Random } from "../../base/random.ts";
 import { WorkTimer } from "../../base/work-timer.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
+import { bucketOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
@@ -400,7 +401,11 @@ export class ClusterLayout implements Subsystem {
       layout: () => this.current,
       nextId: () => ++lastId,
       send: (to, message) => this.#send(to, message),
-      hasStalePartitions: () => !this.#cleanup.isScanned || this.#cleanup.partitions.length > 0,
+      hasStaleRows: (bucket) => {
+        const { isScanned, partitions } = this.#cleanup;
+        const names = partitions.flatMap((each) => [...this.#deps.rows.keyspaces(each).keys()]);
+        return !isScanned || names.some((name) => bucketOf(name) === bucket);
+      },
     });
   }
 

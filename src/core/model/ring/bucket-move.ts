@@ -21,17 +21,13 @@ import { movesKeys, partitionFor, type PlacementSettings } from "./unsharded.ts"
 
 export type CallFences = Pick<BucketPlacement, "voteFenceMs" | "logFenceMs">;
 
-/** Returns `layout` itself if that move is in progress. A move to another place is replaced. */
+/** The new move replaces one that is in progress. */
 export function withMoveStarted(
   layout: Layout,
   bucket: string,
   wanted: PlacementSettings,
 ): Layout | { readonly problem: string } {
-  const { sharded, group } = wanted;
-  const running = layout.catalogue.placementOf(bucket).move;
-  if (running && running.group === group && (running.partition === undefined) === sharded) {
-    return layout;
-  }
+  const { group } = wanted;
   if (layout.change !== undefined) {
     return { problem: `bucket ${bucket} cannot move during a layout change: wait for its end` };
   }

@@ -300,12 +300,20 @@ export class Catalogue {
       : { problem };
   }
 
+  /** Whether the change names another place than the one to which the bucket is moving. */
+  contradictsMove(bucket: string, { sharded, group }: BucketSettingsChange): boolean {
+    const move = this.moves.get(bucket);
+    if (move === undefined) return false;
+    if (group !== undefined && (group ?? undefined) !== move.group) return true;
+    return sharded !== undefined && (sharded ?? true) !== (move.partition === undefined);
+  }
+
   /** Whether the change names settings, and the bucket has all of them already. */
   satisfies(bucket: string, change: BucketSettingsChange): boolean {
     const current = this.get(bucket) ?? {};
     return (
       Object.keys(change).length > 0 &&
-      !(this.moves.has(bucket) && namesPlacement(change)) &&
+      !this.contradictsMove(bucket, change) &&
       JSON.stringify(changedSettings(current, change)) === JSON.stringify(current)
     );
   }
@@ -347,11 +355,6 @@ export function databaseOf(bucket: string): number | undefined {
 
 function withDefaultMode(bucket: string, settings: BucketSettings): BucketSettings {
   return REDIS_BUCKETS.has(bucket) ? changedSettings(REDIS_DEFAULTS, settings) : settings;
-}
-
-/** Such a change cancels a move in progress, unless it asks for the same one. */
-export function namesPlacement({ sharded, group }: BucketSettingsChange): boolean {
-  return sharded !== undefined || group !== undefined;
 }
 
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {

@@ -12,7 +12,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
-import { type BucketSettingsChange, Catalogue, namesPlacement } from "./catalogue.ts";
+import { type BucketSettingsChange, Catalogue } from "./catalogue.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
@@ -161,12 +161,15 @@ export function withBucketSettings(
 ): Layout | { readonly problem: string } {
   const catalogue = layout.catalogue.with(bucket, change);
   if ("problem" in catalogue) return catalogue;
-  const cancelsMove = catalogue.moves.has(bucket) && namesPlacement(change);
+  const cancelsMove = catalogue.contradictsMove(bucket, change);
   if (catalogue.equals(layout.catalogue) && !cancelsMove) return layout;
   const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
   if (problem !== undefined) return { problem };
   const wanted = placementSettingsOf(catalogue, bucket);
-  if (movesKeys(layout.catalogue, bucket, wanted)) return withMoveStarted(layout, bucket, wanted);
+  if (movesKeys(layout.catalogue, bucket, wanted)) {
+    const isRunning = catalogue.moves.has(bucket) && !cancelsMove;
+    return isRunning ? layout : withMoveStarted(layout, bucket, wanted);
+  }
   if (cancelsMove) return withMoveCanceled(new Layout({ ...layout.data, catalogue }), bucket);
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }

@@ -72,6 +72,13 @@ test("unsharded: a move survives other settings, and the current placement cance
   assert.ok("problem" in withBucketSettings(startChange(open, plan(4, open)), "b", UNSHARDED));
 });
 
+test("unsharded: a declaration without a group does not cancel a move into one", () => {
+  const first = valid(withBucketSettings(declare(plan(5), 2), "b0", { group: "shop" }));
+  const moving = valid(withBucketSettings(first, "b1", { group: "shop" }));
+  assert.ok(moving.catalogue.moves.has("b1") && moving.catalogue.satisfies("b1", UNSHARDED));
+  assert.equal(withBucketSettings(moving, "b1", UNSHARDED), moving);
+});
+
 test("unsharded: buckets that move into a new group at once get the same partition", () => {
   const { catalogue } = ["a", "b", "c"].reduce((layout, bucket) => {
     return valid(withBucketSettings(layout, bucket, { sharded: false, group: "shop" }));

@@ -6,6 +6,7 @@ import type { CallId } from "../../protocol/call-id.ts";
 import type { LogProposal } from "../../protocol/log-term.ts";
 import { readOutcome, writeOutcome } from "../../protocol/outcome-codec.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { RETENTION_MS } from "../../protocol/reply-store.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
@@ -38,7 +39,9 @@ export function checkMoveFence(env: CoordinatorEnv, request: ClientRequest): Fai
   const { catalogue } = env.layout();
   if (catalogue.placements.size === 0) return undefined;
   const { logFenceMs, voteFenceMs } = catalogue.placementOf(bucketOf(request.key));
-  const fenceMs = request.mode === "linearizable" ? logFenceMs : voteFenceMs;
+  // If the clocks have gone back that far, the replicas refuse the old calls as early.
+  const isAhead = voteFenceMs > env.wall.ms + RETENTION_MS;
+  const fenceMs = request.mode === "linearizable" ? logFenceMs : isAhead ? 0 : voteFenceMs;
   if (request.call!.timeMs > fenceMs) return undefined;
   return request.call!.isResent ? { ...unknownCall(), isSettled: true } : staleCall(env, fenceMs);
 }
