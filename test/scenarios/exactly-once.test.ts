@@ -15,6 +15,7 @@ import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
 import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
 import { ProposalRound } from "#src/core/replication/coordinator/proposal-round.ts";
+import { Proposals } from "#src/core/replication/coordinator/proposals.ts";
 import { Votes } from "#src/core/replication/coordinator/votes.ts";
 import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
@@ -536,6 +537,35 @@ test("exactly once: the next plan finds a timed-out proposal that only one repli
     sim.runFor(3_000);
     assert.deepEqual(replies, new Set(["1", "2"]));
   }
+});
+
+test("exactly once: plans find a timed-out proposal while a slow disk keeps it unsettled", () => {
+  const repliesWith = (holder: number): readonly unknown[] => {
+    const { sim, mode, replicas } = started("overwrite");
+    const client = new CommandClient(sim, mode, true);
+    const replies: unknown[] = [];
+    const increment = (): void => {
+      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.push(reply?.parts?.[0]?.[1]));
+    };
+    client.run(INCREMENT, replicas[0]!);
+    sim.runFor(100);
+    sim.node(replicas[holder]!).slowDisk(3_500);
+    const lostUntil = sim.now + 1_100;
+    dropMessages(sim, ({ kind }, to) => {
+      const isLost = kind === "write" && to !== replicas[holder] && sim.now < lostUntil;
+      return isLost || kind === "anti-entropy";
+    });
+    increment();
+    sim.runFor(2_500);
+    sim.node(replicas[holder]!).resetDiskSpeed();
+    increment();
+    sim.runFor(5_000);
+    return replies;
+  };
+  const counts = (): readonly number[] => [1, 2].map((at) => new Set(repliesWith(at)).size);
+  assert.deepEqual(counts(), [2, 2]);
+  const undo = patchMethod(Proposals.prototype, "onUnsettled", () => () => {});
+  assert.ok(withBug(undo, counts).includes(1));
 });
 
 test("exactly once: a write with a local read level succeeds as the last replica of its region", () => {

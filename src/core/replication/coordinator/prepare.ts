@@ -588,7 +588,7 @@ function withOverwriteQuorum(admitted: AdmittedRequest): AdmittedRequest {
 
 /**
  * A proposal that has just timed out may be on one replica alone, and its caller is about to settle
- * it. After another timeout, staying available matters more than seeing it.
+ * it. A timeout after the last attempt, staying available matters more than seeing it.
  */
 function withRecentVoters(
   now: Instant,
@@ -596,7 +596,7 @@ function withRecentVoters(
   admitted: AdmittedRequest,
 ): AdmittedRequest {
   const { request, replicas, regions, rowId } = admitted;
-  if (now >= proposals.unknownAt(rowId.partition) + config.requestTimeoutMs) return admitted;
+  if (now >= proposals.unsettledAt(rowId.partition) + config.requestTimeoutMs) return admitted;
   if (!request.call || !isOrderedMode(request.mode) || regions !== undefined) return admitted;
   const { length } = replicas.filter((node) => node === self || liveness.isConnected(node));
   if (length <= admitted.readNeeded) return admitted;

@@ -100,6 +100,7 @@ export class Proposals {
   readonly #latest: Map<Key, number> = new Map();
   readonly #waiters: Map<Key, KeyQueue> = new Map();
   readonly #unknownAt: Map<number, Instant> = new Map();
+  readonly #unsettledAt: Map<number, Instant> = new Map();
 
   /** `start` must be random, so that the numbers of two boots differ. */
   constructor(deps: ProposalsDeps, start: number) {
@@ -114,6 +115,16 @@ export class Proposals {
   /** When plans last stopped seeing a proposal of the partition that may be chosen. */
   unknownAt(partition: number): Instant {
     return this.#unknownAt.get(partition) ?? -Infinity;
+  }
+
+  /** When such a proposal last seemed to be unsettled. */
+  unsettledAt(partition: number): Instant {
+    return Math.max(this.unknownAt(partition), this.#unsettledAt.get(partition) ?? -Infinity);
+  }
+
+  /** Reports an attempt to settle a call, which may be that of such a proposal. */
+  onUnsettled(now: Instant, partition: number, calledAt: Instant): void {
+    if (calledAt < this.unknownAt(partition)) this.#unsettledAt.set(partition, now);
   }
 
   nextNumber(): number {

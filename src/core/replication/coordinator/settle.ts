@@ -77,6 +77,8 @@ export class SettleOperation extends CoordinatorOperation {
 
   onResponse(now: Instant, from: NodeId, response: SettleResponse): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    const { request, rowId, startedAt } = this.admitted;
+    this.env.proposals.onUnsettled(now, rowId.partition, startedAt - request.call!.ageMs);
     this.#answered.add(from);
     this.#count(now, from, response);
     if (!this.hasResponded) this.#proceed(now);
