@@ -156,7 +156,9 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
 
 test("flags: --data-dir replaces the connection to a node in every command", async () => {
   for (const path of CLUSTER_COMMANDS.filter((each) => !/^(bench|kademlia)/.test(each))) {
-    const error = await failureOf(path, ["--data-dir", join(tmpdir(), "gramme-no-store")]);
+    const flags = ["--data-dir", join(tmpdir(), "gramme-no-store")];
+    // A real restore would create the store.
+    const error = await failureOf(path, path === "restore" ? [...flags, "--dry-run"] : flags);
     assert.match(error.message, /it holds no store/, path);
   }
 });

@@ -229,6 +229,16 @@ browserTest(
   { expectedFailures: /^412 / },
 );
 
+// A move needs every member, and the next test kills one.
+browserTest("data: a bucket move needs a confirmation", async (page) => {
+  await page.goto(`${base}/#/data?bucket=moved`);
+  await click(page, "Settings");
+  await page.getByLabel("Sharded").selectOption("false");
+  await click(page, "Save settings");
+  await click(page, "Move keys");
+  await page.getByText("The settings are saved.").waitFor();
+});
+
 browserTest(
   "data: the replicas show which copies are behind or unavailable",
   async (page) => {
@@ -361,15 +371,6 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
   const journal = { retentionMs: 7_200_000 };
   assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
-});
-
-browserTest("data: a bucket move needs a confirmation", async (page) => {
-  await page.goto(`${base}/#/data?bucket=moved`);
-  await click(page, "Settings");
-  await page.getByLabel("Sharded").selectOption("false");
-  await click(page, "Save settings");
-  await click(page, "Move keys");
-  await page.getByText("The settings are saved.").waitFor();
 });
 
 browserTest("overview: shows the journals and the age of the backup", async (page) => {
