@@ -128,13 +128,13 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   const { dir, keys } = await backUp(rows);
   assert.equal(keys, 1);
 
-  const isClosed = t.mock.method(catalogue, "isClosed", () => true);
+  const moveOf = t.mock.method(catalogue, "moveOf", () => ({ stage: "closed" }));
   const responses: string[] = [];
   const backend = copyBackend(rows, async (node, request, timeoutMs) => {
     const response = await rows.copy(node, request, timeoutMs);
     if (request.kind !== "merge-request") return response;
     responses.push(response.kind);
-    isClosed.mock.restore();
+    moveOf.mock.restore();
     return response;
   });
   await restore(backend, dir, { bucket: "default", as: "copy" });
