@@ -261,19 +261,17 @@ test("unique: a declaration that was interrupted before its second search is res
   assert.deepEqual(bucket.settings().indexes, { byN });
 });
 
-test("unique: the commands in the refusal move the data of a sharded bucket", async () => {
-  const [old, next] = [db.bucket("people"), db.bucket("people2")];
-  await putAll(old, 3, (n) => ({ n: Math.min(n, 1) }));
+test("unique: the advice in the refusal works for a sharded bucket with data", async () => {
+  const people = db.bucket("people");
+  await putAll(people, 3, (n) => ({ n: Math.min(n, 1) }));
   const indexes = { byN: { paths: ["n"], unique: true } };
-  await assert.rejects(old.configureIndexes(indexes), /gramme export .* gramme import/);
-  await next.configure({ mode: "linearizable", sharded: false });
-  const { stdout: input } = await dev.run(["export", "-b", "people", "-"]);
-  assert.equal((await dev.run(["import", "-b", "people2", "-"], { input })).code, 0);
-  const { stderr } = await dev.run(["index", "add", "-b", "people2", "byN", "n", "--unique"]);
+  await assert.rejects(people.configureIndexes(indexes), /set sharded to false/);
+  await dev.json(["bucket", "set", "people", "--sharded", "false"]);
+  const { stderr } = await dev.run(["index", "add", "-b", "people", "byN", "n", "--unique"]);
   assert.match(stderr, /duplicate \[1\]: keys "k1", "k2"/);
-  await next.delete("k2");
-  await next.configureIndexes(indexes);
-  await assert.rejects(next.put("k2", { n: 0 }), { code: "UNIQUE_VIOLATION" });
+  await people.delete("k2");
+  await people.configureIndexes(indexes);
+  await assert.rejects(people.put("k2", { n: 0 }), { code: "UNIQUE_VIOLATION" });
 });
 
 test("indexes: concurrent declarations add up, and only removeIndex removes one", async () => {
