@@ -93,6 +93,12 @@ test("cli: sim --blocking checks blocking pops", async () => {
   assert.ok(checked["queues"]! > 0);
 });
 
+test("cli: sim --moves changes the layout of a run", async () => {
+  const { code, stdout } = await gramme(["sim", "--moves", "--seed", "2", "--duration", "2s"]);
+  assert.equal(code, 0);
+  assert.match(stdout, /layout-adopted/);
+});
+
 for (const flag of ["--outages", "--planned"]) {
   test(`cli: sim ${flag} compares replies with a single server`, async () => {
     const { code, stdout } = await gramme([

@@ -414,7 +414,10 @@ export class Simulation implements RunView {
 
   /** Returns the row as the node's next read would see it. */
   row(node: NodeId, key: Key): RowRead {
-    return this.#host(node).storage.visible(this.layout.partitioner.of(key), key);
+    // A node uses the old rows of a bucket until it has adopted the switch of its move.
+    const host = this.#host(node);
+    const { partitioner } = host.isUp ? host.layout : this.layout;
+    return host.storage.visible(partitioner.of(key), key);
   }
 
   /** Returns the row that remains if the node crashes now and loses all uncompleted writes. */

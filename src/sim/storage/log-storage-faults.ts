@@ -9,10 +9,14 @@ import { FAST_LATENCY } from "./disk/disk-latency.ts";
 import type { SimulatedDisk } from "./disk/simulated-disk.ts";
 import type { Corruption, StorageFaults } from "./simulated-storage.ts";
 
+/** A longer read is a fault, because it can use up the timeout of its request. */
+const HEALTHY_READ_MS_MAX = 80;
+
 /** A name that matches no file. */
 const NO_FILE = "";
 
 export class LogStorageFaults implements StorageFaults {
+  readMsMax: number = Infinity;
   /** Empty until the first backup. */
   backup: DiskCopy = new Map();
   readonly #disk: SimulatedDisk;
@@ -93,6 +97,7 @@ export class LogStorageFaults implements StorageFaults {
 
   disableFaults(): void {
     this.#baseLatency = FAST_LATENCY;
+    this.readMsMax = HEALTHY_READ_MS_MAX;
     this.resetSpeed();
     this.free();
     this.#disk.faults.disableFaults();

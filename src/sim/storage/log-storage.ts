@@ -181,7 +181,7 @@ export class LogStorage implements SimulatedStorage {
     const disk = new ProcessDisk(this.#disk, (run) => this.#input(run), {
       msMean: this.#deps.readMsMean,
       random: random.fork("reads"),
-      later: (delayMs, action) => this.#process.later(delayMs, action),
+      later: (ms, action) => this.#process.later(Math.min(ms, this.faults.readMsMax), action),
     });
     const options: LogOptions = {
       ...this.#deps.sizes,
