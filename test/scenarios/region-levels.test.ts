@@ -177,3 +177,20 @@ test("regions: a quorum read stays with a coordinator that is 200 ms away", () =
     assert.deepEqual([...targets], [], node);
   }
 });
+
+test("regions: a forwarded write stops waiting for refills in time for its commit", () => {
+  const sim = cluster({ config: { requestTimeoutMs: 400 } });
+  const [coordinator, ...others] = sim.replicas(keyIn("overwrite", "k"));
+  const node = others.find((each) => sim.regionOf(each) !== sim.regionOf(coordinator!))!;
+  const [paused, emptied] = others.filter((each) => each !== node);
+  const client = sim.client("c1", { mode: "overwrite", node, r: "quorum", w: "quorum" });
+  const put = (): string => complete(sim, client.put("k", `${sim.now}`, { retries: 0 }));
+  for (let count = 0; count < 30; count++) put();
+  sim.node(paused!).pause();
+  for (const each of [coordinator!, emptied!]) {
+    sim.node(each).crash();
+    sim.node(each).restart("new-identity");
+  }
+  sim.runFor(1_000);
+  assert.deepEqual(Array.from({ length: 6 }, put).slice(4), ["ok", "ok"]);
+});

@@ -53,6 +53,8 @@ import type { RangePage } from "../../protocol/range-page.ts";
 
 /** The commit needs the rest of the timeout. A failure before it has no effect. */
 const PREPARE_TIMEOUT_RATIO = 3 / 4;
+/** A write from another region needs a round trip to be forwarded, one to commit, and a margin. */
+const DISTANT_ROUND_TRIPS = 2.5;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
 
@@ -134,12 +136,11 @@ export class PreparedKeys {
     onReady: (now: Instant, failure: Failed | undefined) => void,
     term?: LogTerm,
   ) {
-    const { startedAt, runsAt, deadlineAt } = admitted;
     this.#env = env;
     this.#admitted = admitted;
     this.#onReady = onReady;
     this.#term = term;
-    this.deadlineAt = Math.max(startedAt, runsAt) + (deadlineAt - runsAt) * PREPARE_TIMEOUT_RATIO;
+    this.deadlineAt = Math.max(admitted.startedAt, admitted.runsAt) + prepareMsOf(env, admitted);
   }
 
   get isReading(): boolean {
@@ -571,6 +572,16 @@ export class PreparedKeys {
       timer: write.timer,
     };
   }
+}
+
+function prepareMsOf(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+  const { request, regions, runsAt, deadlineAt, forwarder = env.self } = admitted;
+  const timeoutMs = deadlineAt - runsAt;
+  const usualMs = timeoutMs * PREPARE_TIMEOUT_RATIO;
+  if (regions === undefined || request.mode === "linearizable") return usualMs;
+  if (env.layout().regionOf(forwarder) === env.layout().regionOf(env.self)) return usualMs;
+  const leftMs = timeoutMs - DISTANT_ROUND_TRIPS * env.liveness.latencyMs(forwarder);
+  return Math.min(usualMs, Math.max(timeoutMs / 2, leftMs));
 }
 
 /** An overwrite must replace every write with the same W, even if R is too low to find those. */
