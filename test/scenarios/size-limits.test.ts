@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { RecencyIndex } from "#src/core/replication/size-limit/recency-index.ts";
 import { SizeLimits } from "#src/core/replication/size-limit/size-limits.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { mergedRecord } from "#src/sim/checks/stored-records.ts";
@@ -306,6 +307,24 @@ test("size limit: a local write to a full cache does not wait for another region
     assert.ok(liveCount(sim) <= 1.2 * LIMIT, `${liveCount(sim)} keys`);
   }
   assertAtLimit(sim);
+});
+
+test("size limit: a local write does not wait for an eviction that needs a lost region", (t) => {
+  const regions = ["eu", "us", "eu", "us", "eu", "us"];
+  const sim = cluster({ ...CACHE, maxKeys: 12 }, { nodes: 6, regions, regionDelayMs: 5 });
+  const local = { r: "local-quorum", w: "local-quorum", node: "n1" } as const;
+  const isOwn = (key: string): boolean => sim.replicas(keyIn("overwrite", key))[0] === "n1";
+  const keys = names("k", 300).filter(isOwn);
+  write(sim, keys.slice(0, 12));
+  sim.runFor(3_000);
+  // The eviction of a large collection reads a quorum of all regions.
+  t.mock.method(RecencyIndex.prototype, "hasChunks", () => true);
+  for (const node of ["n2", "n4", "n6"]) sim.node(node).pause();
+  for (const key of keys.slice(12, 18)) {
+    const startedAt = sim.now;
+    done(sim, sim.client("c").put(key, "v", local));
+    assert.ok(sim.now - startedAt < 150, `${key} took ${sim.now - startedAt} ms`);
+  }
 });
 
 test("size limit: a write waits only briefly for peers that do not evict", (t) => {

@@ -55,6 +55,8 @@ export class Evictor {
   readonly #unchanged: Set<Key> = new Set();
   /** The size of a collection falls only as its delete proceeds, so nothing else is evicted. */
   #isDeletingCollection = false;
+  /** The collection that was last chosen for eviction. */
+  #collection: { readonly key: Key; readonly at: Instant } | undefined = undefined;
   /** Whether the last delete has failed, for example because it needs a quorum. */
   #isFailing = false;
   #retryAt: Instant = Number.NEGATIVE_INFINITY;
@@ -103,7 +105,9 @@ export class Evictor {
     const ownAgeMs = this.oldestAgeMs(now);
     if (ownAgeMs < 0) return peerAges.length > 0;
     const excess = this.#excessKeys();
-    if (peerAges.filter((ageMs) => ageMs > ownAgeMs).length >= excess) return true;
+    if (peerAges.filter((ageMs) => ageMs > ownAgeMs).length >= excess) {
+      return peerAges.length > 0 || !this.#mayAwaitRegion(now);
+    }
     const ageMsMin = Math.max(ownAgeMs, ...peerAges) * AGE_RATIO_MIN;
     const evictors = 1 + peerAges.filter((ageMs) => ageMs >= ageMsMin).length;
     const peerAgeMsMin = Math.max(0, ...peerAges) * AGE_RATIO_MIN;
@@ -123,7 +127,14 @@ export class Evictor {
       if (partition === undefined || index.oldestAgeMs(now, partition) < peerAgeMsMin) break;
       this.evict(now, partition, index.oldestKey(partition));
     }
-    return !this.#isFailing || peerAges.length > 0;
+    return !(this.#isFailing || this.#mayAwaitRegion(now)) || peerAges.length > 0;
+  }
+
+  /** The delete of a collection reads a quorum before it changes a row. */
+  #mayAwaitRegion(now: Instant): boolean {
+    if (!this.#isDeletingCollection || this.#deps.layout().regions.length <= 1) return false;
+    const { key, at } = this.#collection!;
+    return this.#unchanged.has(key) && now - at > STALLED_PEER_WAIT_MS;
   }
 
   evict(now: Instant, partition: number, key: Key): void {
@@ -136,7 +147,8 @@ export class Evictor {
     }
     // A key that cannot be deleted must not block the others.
     index.touch(now, partition, key);
-    if (hasChunks) this.#isDeletingCollection = true;
+    this.#isDeletingCollection ||= hasChunks;
+    if (hasChunks) this.#collection = { key, at: now };
     else this.#emit(key, context);
     this.#pending++;
     this.#unchanged.add(key);
