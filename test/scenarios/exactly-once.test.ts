@@ -456,6 +456,22 @@ testModes("a call does not run again in the partition to which its bucket has mo
   assert.ok(hasKey(cluster));
 });
 
+test("exactly once: a leader whose clock went back offers a time after the fence of a move", () => {
+  const { sim, mode, client, key } = started("linearizable");
+  client.run(INCREMENT, "n1");
+  sim.changeBucket(mode, { sharded: false }, "n1");
+  sim.runFor(1_500);
+  for (const node of sim.nodes) sim.node(node).jumpClock(-100_000);
+  sim.runFor(10_000);
+  const { logFenceMs } = sim.layout.catalogue;
+  const call = newCallId(logFenceMs + 60_000, 0.5);
+  const request = clientRequest({ operation: "delete", key, mode, call });
+  const operation = sim.client("late").send(request, sim.replicas(key)[0]!);
+  assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
+  const outcome = operation.outcome!;
+  assert.ok(outcome.kind === "failed" && outcome.needed > logFenceMs);
+});
+
 testModes("a call from before a move is settled, also if most replicas are new", (mode) => {
   for (const hasRun of [false, true]) {
     const cluster = started(mode, { nodes: 7, members: 3 });

@@ -28,9 +28,8 @@ export function checkCallTime(
   fenceMs: number,
 ): Failed | undefined {
   const { timeMs, isResent } = request.call!;
-  const { logFenceMs } = env.layout().catalogue;
   const isEarly = !isResent && timeMs < Math.min(request.wallMs, env.wall.ms) - TOLERANCE_MS;
-  const isLate = timeMs > Math.max(env.wall.ms + TOLERANCE_MS, fenceMs + 1, logFenceMs + 1);
+  const isLate = timeMs > Math.max(env.wall.ms + TOLERANCE_MS, fenceMs + 1);
   return isEarly || isLate ? staleCall(env, fenceMs) : undefined;
 }
 

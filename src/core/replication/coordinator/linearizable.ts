@@ -146,12 +146,13 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#followProposals(undefined, this.#resume);
       return false;
     }
-    const found =
-      checkCallTime(env, admitted, term.fenceMs) ?? term.lookUp(now, call, this.#resume);
+    // The time that a refusal offers must also pass the fence of a bucket move.
+    const fenceMs = Math.max(term.fenceMs, env.layout().catalogue.logFenceMs);
+    const found = checkCallTime(env, admitted, fenceMs) ?? term.lookUp(now, call, this.#resume);
     if (found === "absent") return true;
     if (found === undefined) this.#phase = "waiting";
     else if (found === "unknown") {
-      this.#finish(now, call.isResent ? unknownCall() : staleCall(env, term.fenceMs));
+      this.#finish(now, call.isResent ? unknownCall() : staleCall(env, fenceMs));
     } else if ("kind" in found) this.#finish(now, found);
     else {
       const receipt = this.#receiptOf(found.token, term.responders, 0);
