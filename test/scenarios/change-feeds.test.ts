@@ -7,6 +7,7 @@ import { WallTime } from "#src/core/base/wall-time.ts";
 import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
+import { Journals } from "#src/core/replication/journal/journals.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
@@ -242,4 +243,35 @@ test("change feeds: a commit from before the start does not arrive with its late
   const consumer = open();
   assert.equal(consumer.record.openedAt, sim.now);
   assert.deepEqual(sequencesOf(sim, consumer), []);
+});
+
+test("change feeds: a settled put is in the journals of a quorum, even if it was replaced", () => {
+  const isInSecondJournal = (): boolean => {
+    const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+    const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+    const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+    const client = new CommandClient(sim, "overwrite");
+    const [first, second, third] = sim.replicas(client.keyOf("k"));
+    sim.runFor(3_000);
+    dropMessages(sim, ({ kind }, to, from) => {
+      return kind === "write"
+        ? from === first && to === second
+        : kind === "write-ack" && to === first;
+    });
+    sim.after(15, () => client.send({ kind: "put", key: "k", value: "new" }, third!, {}, () => {}));
+    sim.after(50, () => sim.node(first!).crash());
+    assert.equal(client.run({ kind: "put", key: "k", value: "replaced" }, third!)!.status, "ok");
+    const read = () =>
+      sim.node(second!).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    return Buffer.from(read()!.entries).includes("replaced");
+  };
+  assert.ok(isInSecondJournal());
+  const undo = patchMethod(Journals.prototype, "feedTime", () => () => 0);
+  try {
+    assert.ok(!isInSecondJournal());
+  } finally {
+    undo();
+  }
 });

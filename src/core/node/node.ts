@@ -1189,6 +1189,8 @@ export class Node {
       wall: this.#wall,
       layout: () => this.layout,
       recordBytes: (partition, key) => this.#replica.recordBytes(partition, key),
+      journals: this.#journals,
+      gcEpoch: () => this.#tombstoneGc.gcEpoch,
     });
   }
 
@@ -1234,6 +1236,7 @@ export class Node {
       layout: () => this.layout,
       wall: this.#wall,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      oldestGcEpoch: () => this.#tombstoneGc.oldestGcEpoch,
       scheduler: this.background,
       repairSoon: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
       onSlowPong: (now, peer, ms) => this.#slowNodes.onProbed(now, peer, ms),

@@ -116,7 +116,7 @@ export class ReplicaHandler {
     let refusal = this.checkProposal(from, message, terms, partition);
     if (refusal === undefined) {
       const rows = rowsOf(message);
-      const vote = terms.call && votes.add(now(), partition, terms.call, terms.reply, rows);
+      const vote = terms.call && votes.add(now(), partition, terms.call, terms.reply, rows, true);
       refusal = this.#store(from, message, partition, vote, terms.isOverwrite);
       if (refusal !== undefined) vote?.retract();
     }

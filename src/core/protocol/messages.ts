@@ -162,6 +162,8 @@ export interface ChosenWrite {
   readonly reply: Uint8Array;
   /** The bitmask of the replicas with which the write has reached its quorum, or else 0. */
   readonly replicas: number;
+  /** The GC epoch in which the replica had the rows. */
+  readonly gcEpoch: number;
   /** The rows that a quorum has yet to store. */
   readonly rows: readonly RowDelta[];
 }

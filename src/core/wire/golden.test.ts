@@ -126,7 +126,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       ...SETTLE_RESPONSE,
       isFenced: false,
       promised: 0,
-      write: { reply: BYTES, replicas: 0b101, rows: MORE_ROWS },
+      write: { reply: BYTES, replicas: 0b101, gcEpoch: 9, rows: MORE_ROWS },
     },
   ],
   ["written", messages.writeAck(7)],

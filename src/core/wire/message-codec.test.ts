@@ -194,7 +194,9 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
       isFenced: fc.boolean(),
       promised: integer,
       formerOwners: fc.subarray([nodeId("n1"), nodeId("n2")]),
-      write: fc.option(plain({ reply: bytes, replicas: u32, rows }), { nil: undefined }),
+      write: fc.option(plain({ reply: bytes, replicas: u32, gcEpoch: u32, rows }), {
+        nil: undefined,
+      }),
     }),
   ),
   read: fc

@@ -86,7 +86,9 @@ export const PROPOSAL_MESSAGES: MessageTable<ProposalMessage> = new MessageTable
       isFenced: bool,
       promised: varint,
       formerOwners: list(varint, nodeName),
-      write: optional(struct<ChosenWrite>({ reply: blob, replicas: varint, rows })),
+      write: optional(
+        struct<ChosenWrite>({ reply: blob, replicas: varint, gcEpoch: varint, rows }),
+      ),
     },
   },
 });

@@ -162,6 +162,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly layout: () => Layout;
   readonly wall: WallTime;
   readonly gcEpoch: () => number;
+  readonly oldestGcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
   readonly repairSoon: (now: Instant, peer: NodeId) => void;
   readonly onSlowPong: CoordinatorEnv["onSlowPong"];
@@ -215,6 +216,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.layout = deps.layout;
     this.wall = deps.wall;
     this.gcEpoch = deps.gcEpoch;
+    this.oldestGcEpoch = deps.oldestGcEpoch;
     this.repairSoon = deps.repairSoon;
     this.onSlowPong = deps.onSlowPong;
     this.mayRepair = deps.mayRepair;

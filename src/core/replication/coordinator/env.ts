@@ -285,6 +285,8 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly programs: PlanQueues;
   readonly turns: Turns;
   gcEpoch(): number;
+  /** The earliest GC epoch whose work this node accepts. */
+  oldestGcEpoch(): number;
   nextId(): number;
   /**
    * Starts an operation that does part of another's work. It receives responses under its own ID,

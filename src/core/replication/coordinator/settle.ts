@@ -136,9 +136,11 @@ export class SettleOperation extends CoordinatorOperation {
     return allButOne(owners, counts) && allButOne(coOwners, counts);
   }
 
-  #complete(now: Instant, { reply, replicas, rows }: ChosenWrite): void {
+  #complete(now: Instant, { reply, replicas, gcEpoch, rows }: ChosenWrite): void {
     const outcome = decodeReply(reply);
     if (rows.length > 0) {
+      // The replica returns its current rows once it knows of the later GC epoch.
+      if (gcEpoch < this.env.oldestGcEpoch()) return;
       const onQuorum = (receipt: CoreReceipt): Outcome => {
         if (outcome.kind === "failed") return outcome;
         return withReceipt(outcome, { ...receipt, coordinator: outcome.receipt.coordinator });
@@ -147,7 +149,8 @@ export class SettleOperation extends CoordinatorOperation {
         commit: { kind: "commit", changes: [], onQuorum },
         rows: rows.map(({ key, delta }) => ({ key, delta: Uint8Array.from(delta) })),
       };
-      return this.env.restart(now, this.admitted.id);
+      const oldest = Math.min(gcEpoch, this.admitted.gcEpoch);
+      return this.env.restart(now, this.admitted.id, { gcEpoch: oldest });
     }
     if (outcome.kind === "failed" || replicas === 0) return this.#finish(now, outcome);
     const receipt = { ...outcome.receipt, answered: replicas, stored: replicas };

@@ -3,7 +3,9 @@
  * has fenced. Each call is one instance of Paxos, in which two votes choose a proposal, and all
  * replicas but one must promise a ballot. See docs/internals/exactly-once.md.
  *
- *     payload of a vote     │ state u8 │ replicas u32 │ reply blob │ keys … │
+ *     payload of a vote     │ state u8 │ replicas u32 │ GC epoch │ time │ reply blob │ keys … │
+ *
+ * The write is the first journal entry after that cluster time, unless the time is 0.
  *
  * All of this is in memory. A replica therefore has a floor, which is the time since which it has
  * forgotten nothing. It takes no part in calls from before that time.
@@ -25,6 +27,7 @@ import type {
 import { type ReplyStore, RETENTION_MS, VOTES } from "../../protocol/reply-store.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import { DAMAGED, type RowRead } from "../../storage/engine.ts";
+import type { Journals } from "../journal/journals.ts";
 
 /** How far the time in a call ID may be ahead of a replica that votes for the call. */
 export const LEAD_MS = 200;
@@ -85,6 +88,8 @@ export interface VotesDeps {
   readonly wall: WallTime;
   readonly layout: () => Layout;
   readonly recordBytes: (partition: number, key: Key) => RowRead;
+  readonly journals: Pick<Journals, "feedTime" | "recordsAfter">;
+  readonly gcEpoch: () => number;
 }
 
 export class Votes implements Subsystem {
@@ -190,19 +195,26 @@ export class Votes implements Subsystem {
     return isFenced ? "fenced" : undefined;
   }
 
+  /** Set `isStoredNext` if the rows are the next ones that this node stores. */
   add(
     now: Instant,
     partition: number,
     call: CallId,
     reply: Uint8Array,
     rows: readonly RowDelta[],
+    isStoredNext = false,
   ): Vote {
     this.#latestVoteMs = Math.max(this.#latestVoteMs, call.timeMs);
-    let bytes = STATE_BYTES + varintBytes(reply.length) + reply.length;
+    const gcEpoch = this.#deps.gcEpoch();
+    const time = isStoredNext ? this.#deps.journals.feedTime(rows) : 0;
+    let bytes = STATE_BYTES + varintBytes(gcEpoch) + varintBytes(time);
+    bytes += varintBytes(reply.length) + reply.length;
     for (const { key } of rows) bytes += varintBytes(key.length) + key.length;
     const losses = this.#losses[partition] ?? 0;
     const writer = this.#deps.replies.add(now, VOTES, call, losses, bytes);
     const vote = new Vote(writer);
+    writer.varint(gcEpoch);
+    writer.varint(time);
     writer.blob(reply);
     for (const { key } of rows) writeKey(writer, key);
     return vote;
@@ -274,21 +286,27 @@ export class Votes implements Subsystem {
     }
   }
 
-  /** The current rows stand for the deltas, which could resurrect a value after tombstone GC. */
+  /**
+   * The current rows stand for the deltas. A feed needs a write even if it has been replaced, so a
+   * journal supplies the rows as the write left them, while the vote's GC epoch is accepted.
+   */
   #writeOf(partition: number, losses: number, payload: Uint8Array): ChosenWrite | undefined {
     const reader = new ByteReader(payload);
-    const [state, replicas, reply] = [reader.u8(), reader.u32(), reader.blob()];
+    const [state, replicas] = [reader.u8(), reader.u32()];
+    const [votedIn, time, reply] = [reader.varint(), reader.varint(), reader.blob()];
+    const isJournaled = time > 0 && votedIn >= this.#deps.gcEpoch() - 1;
+    const journaled = isJournaled ? this.#deps.journals.recordsAfter(time) : undefined;
     const rows: RowDelta[] = [];
     let bytes = reply.length;
     while (state !== COMPLETE && reader.remaining > 0) {
       const key = readKey(reader);
-      const record = this.#deps.recordBytes(partition, key);
+      const record = journaled?.(key) ?? this.#deps.recordBytes(partition, key);
       if (record === DAMAGED || losses !== (this.#losses[partition] ?? 0)) return undefined;
       if (record === undefined) continue;
       bytes += key.length + record.length;
       if (bytes > this.#deps.config.recordBytesMax) return undefined;
       rows.push({ key, delta: Uint8Array.from(record) });
     }
-    return { reply, replicas, rows };
+    return { reply, replicas, gcEpoch: isJournaled ? votedIn : this.#deps.gcEpoch(), rows };
   }
 }

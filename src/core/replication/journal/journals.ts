@@ -168,6 +168,26 @@ export class Journals implements Subsystem, DeadlineTarget {
     return this.hasFeed(key) && this.#omitsRepairs(bucketOf(key));
   }
 
+  /** Returns the time after which the next entry comes, or 0 if no key has a feed. */
+  feedTime(rows: readonly { readonly key: Key }[]): number {
+    for (const { key } of rows) if (this.hasFeed(key)) return this.clock.latest;
+    return 0;
+  }
+
+  /** Returns a function that finds a key in the first entry of its bucket after the time. */
+  recordsAfter(time: number): (key: Key) => Uint8Array | undefined {
+    const found = new Map<string, ReadonlyMap<Key, Uint8Array>>();
+    return (key) => {
+      const bucket = bucketOf(key);
+      if (!found.has(bucket)) {
+        const slice = this.#on.get(bucket)?.read(time, this.clock.latest, 1);
+        const rows = slice?.from === time ? decodeEntries(slice.entries)?.[0]?.rows : undefined;
+        found.set(bucket, new Map(rows?.map((row) => [row.key, row.record])));
+      }
+      return found.get(bucket)!.get(key);
+    };
+  }
+
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
   stampOf(now: Instant, startedAt: Instant | undefined): number {
     if (this.#on.size === 0 || startedAt === undefined) return NO_STAMP;

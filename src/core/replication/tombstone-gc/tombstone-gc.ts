@@ -88,6 +88,10 @@ export class TombstoneGc implements Subsystem {
     });
   }
 
+  get oldestGcEpoch(): number {
+    return this.#gcEpochs.oldest;
+  }
+
   /** The GC epoch that new work carries. */
   get gcEpoch(): number {
     return this.#gcEpochs.durable;
