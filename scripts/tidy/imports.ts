@@ -48,7 +48,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "node feed",
     "cluster replication",
     "consensus",
-    "kademlia retry",
+    "kademlia retry stream",
     "protocol",
     "storage",
     "model",

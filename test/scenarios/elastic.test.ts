@@ -76,7 +76,7 @@ test("elastic: rows larger than a page are throttled by their size", () => {
 });
 
 test("elastic: a page delayed across many GC epochs does not block a change", () => {
-  const rebalance = { downTimeoutMs: 3_600_000, pageBytes: 64, transfersMax: 1 };
+  const rebalance = { downTimeoutMs: 3_600_000, blockBytes: 64, transfersMax: 1 };
   const tombstoneGc = { gcEpochMs: 100, intervalMs: 100, resendMs: 50 };
   const sim = new Simulation({
     seed: 1,
@@ -104,7 +104,7 @@ test("elastic: a page delayed across many GC epochs does not block a change", ()
 });
 
 test("elastic: a late, duplicated first page causes no rows to be skipped", () => {
-  const rebalance = { pageBytes: 8_192 };
+  const rebalance = { blockBytes: 8_192 };
   const network = { inOrder: true };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance, network });
   sim.runFor(2_000);
@@ -282,7 +282,7 @@ test("elastic: growing to five nodes and shrinking to three moves little more th
 });
 
 test("elastic: a paused change moves no data, serves requests and survives restarts", () => {
-  const rebalance = { pageBytes: 64, transfersMax: 1 };
+  const rebalance = { blockBytes: 64, transfersMax: 1 };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1");
@@ -320,7 +320,7 @@ test("elastic: a paused change moves no data, serves requests and survives resta
 });
 
 test("elastic: time spent paused does not count as transfer time", () => {
-  const rebalance = { pageBytes: 64 };
+  const rebalance = { blockBytes: 64 };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });

@@ -15,7 +15,7 @@ const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
 const NO_HINTS = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };
 
 function started(nodes = 3, members = nodes, waitsForDamagedRows = true): Simulation {
-  const rebalance = { pageBytes: 64, waitsForDamagedRows };
+  const rebalance = { blockBytes: 64, waitsForDamagedRows };
   const sim = new Simulation({ seed: 1, nodes, members, config: NO_HINTS, rebalance });
   sim.runFor(2_000);
   return sim;

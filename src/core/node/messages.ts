@@ -13,6 +13,7 @@ import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import type { StreamEnvelope } from "../stream/messages.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 
 /** A member's `NodeCondition` as JSON. The host exchanges these, and the core ignores them. */
@@ -34,6 +35,7 @@ export type Message =
   | CollectionEnvelope
   | KeyWatchEnvelope
   | HandoverEnvelope
+  | StreamEnvelope
   | RebalanceEnvelope
   | LogEnvelope
   | JournalMessage

@@ -25,6 +25,7 @@ import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-l
 import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
+import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import { bucketOf, type Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -107,6 +108,9 @@ import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
+import type { AddressedRecord } from "../stream/block.ts";
+import type { OnBlockStored } from "../stream/stream-receiver.ts";
+import { Streams } from "../stream/streams.ts";
 import { checkSpace } from "./check-space.ts";
 import {
   type CoreCondition,
@@ -152,6 +156,7 @@ export class Node {
   readonly #peerEvents: PeerEventDispatcher;
   readonly #wall: WallTime = new WallTime();
   readonly #clocks: ClockAgreement;
+  readonly #streams: Streams;
   readonly #layouts: ClusterLayout;
   readonly #subsystems: readonly Subsystem[];
   readonly #pending: PendingRows = new PendingRows((key, added) => {
@@ -177,6 +182,7 @@ export class Node {
       }
       return this.#handler.repair(partition, key, record, isTransfer);
     },
+    storeBlock: (rows, isTransfer, done) => this.#storeBlock(rows, isTransfer, done),
     hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
@@ -208,6 +214,7 @@ export class Node {
     this.#outbox = new Outbox(deps.effects);
     this.#effects = this.#outbox.effects;
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
+    this.#streams = this.#createStreams(deps);
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = this.#createMembership(deps);
@@ -265,6 +272,7 @@ export class Node {
       this.#sizeLimits,
       this.#collections,
       this.#keyWatches,
+      this.#streams,
     ];
     this.#peerEvents = new PeerEventDispatcher({
       effects: deps.effects,
@@ -548,6 +556,8 @@ export class Node {
         return this.#handover.receive(now, from, message.payload);
       case "key-watch":
         return this.#keyWatches.receive(now, from, message.payload);
+      case "stream":
+        return this.#streams.receive(now, from, message.payload);
       case "rebalance":
         return this.#layouts.receive(now, from, message.payload);
       default:
@@ -846,6 +856,30 @@ export class Node {
       else this.#effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.#onWriteAck(now, this.id, id);
     else this.#effects.send(to, writeAck(id));
+  }
+
+  #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {
+    const { partitioner } = this.layout;
+    this.#replica.storeBlock(rows, {
+      needsMerge: ({ partition, key }) =>
+        partitioner.isMisplaced(partition, key) || (!isTransfer && this.#journals.covers(key)),
+      // A malformed record counts as merged, because its source has no usable copy of it either.
+      merge: ({ partition, key, record }) =>
+        this.#rowAccess.mergeCopy(partition, key, record, isTransfer) !== "rejected",
+      barrier: BARRIER_WRITE,
+      done,
+    });
+  }
+
+  #createStreams(deps: NodeDeps): Streams {
+    return new Streams({
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      config: deps.rebalance,
+      firstId: deps.random.fork("streams").integer(2 ** 48),
+      effects: deps.effects,
+      hasClients: (now) => this.background.share(now, "transfers") < 1,
+    });
   }
 
   #createLayouts(deps: NodeDeps): ClusterLayout {

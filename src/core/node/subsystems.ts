@@ -27,6 +27,8 @@ import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED, type RowWrite } from "../storage/engine.ts";
 import type { KeyLoader } from "../storage/row-cache.ts";
+import type { AddressedRecord } from "../stream/block.ts";
+import type { OnBlockStored } from "../stream/stream-receiver.ts";
 import type { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import type { ReplicaHandler } from "./replica-handler.ts";
@@ -153,6 +155,12 @@ export interface RowAccess extends KeyLoader {
   readonly hasHintsFor: (peer: NodeId) => boolean;
   /** Merges the record of a single other node. */
   readonly mergeCopy: ReplicaHandler["repair"];
+  /** Like `mergeCopy`, for the rows of a block. */
+  readonly storeBlock: (
+    rows: readonly AddressedRecord[],
+    isTransfer: boolean,
+    done: OnBlockStored,
+  ) => void;
   /** See `TombstoneGcStore.onVisit`. */
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** See `Journals.hasCommitFeed`. */

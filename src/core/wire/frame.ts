@@ -75,6 +75,7 @@ export const FRAME_KIND = {
   keyWatchEnvelope: 55,
   journalEnvelope: 56,
   handoverEnvelope: 58,
+  streamEnvelope: 59,
 
   statusRequest: 64,
   statusResponse: 65,

@@ -137,6 +137,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
   antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
   collectionEnvelope: messageReencoder(FRAME_KIND.collectionEnvelope),
+  streamEnvelope: messageReencoder(FRAME_KIND.streamEnvelope),
   handoverEnvelope: messageReencoder(FRAME_KIND.handoverEnvelope),
   keyWatchEnvelope: messageReencoder(FRAME_KIND.keyWatchEnvelope),
   journalEnvelope: messageReencoder(FRAME_KIND.journalEnvelope),

@@ -381,6 +381,56 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   ["handover-grant", { kind: "handover", payload: { kind: "handover-grant", id: 7, roles: [5] } }],
   [
+    "stream-offer",
+    {
+      kind: "stream",
+      payload: { kind: "stream-offer", subjectKind: "hints", subject: Uint8Array.of(9) },
+    },
+  ],
+  [
+    "stream-open",
+    {
+      kind: "stream",
+      payload: {
+        kind: "stream-open",
+        id: 7,
+        cursor: "n4",
+        credit: 300,
+        blockBytes: 64,
+        subjectKind: "partition",
+        subject: Uint8Array.of(9),
+      },
+    },
+  ],
+  [
+    "stream-block",
+    {
+      kind: "stream",
+      payload: { kind: "stream-block", id: 7, senderId: 8, number: 2, block: Uint8Array.of(9) },
+    },
+  ],
+  [
+    "stream-credit",
+    {
+      kind: "stream",
+      payload: {
+        kind: "stream-credit",
+        id: 7,
+        senderId: 8,
+        storedCount: 2,
+        isProbe: true,
+        credit: 300,
+        blockBytes: 64,
+      },
+    },
+  ],
+  [
+    "stream-position",
+    { kind: "stream", payload: { kind: "stream-position", id: 7, senderId: 8, sentCount: 3 } },
+  ],
+  ["stream-rejected", { kind: "stream", payload: { kind: "stream-rejected", id: 7 } }],
+  ["stream-close", { kind: "stream", payload: { kind: "stream-close", id: 7 } }],
+  [
     "key-watch-request",
     { kind: "key-watch", payload: { kind: "key-watch-request", key: KEY, version: 7 } },
   ],
@@ -917,7 +967,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 65]]);
+  const kindsByVersion = new Map([[1, 66]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

@@ -94,6 +94,8 @@ import type { JournalMessage } from "../replication/journal/messages.ts";
 import { INDEX_READ } from "./index-codec.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import type { HandoverEnvelope } from "../replication/handover/messages.ts";
+import type { StreamEnvelope } from "../stream/messages.ts";
+import { STREAM_MESSAGES } from "./stream-codec.ts";
 import { HANDOVER_MESSAGES } from "./handover-codec.ts";
 import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
@@ -145,28 +147,12 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeClientRequest(writer, message);
     case "forward-response":
       return encodeClientResponse(writer, message);
-    case "membership":
-      return encodeMembershipEnvelope(writer, message);
-    case "anti-entropy":
-      return encodeAntiEntropyEnvelope(writer, message);
-    case "collection":
-      return encodeCollectionEnvelope(writer, message);
-    case "tombstone-gc":
-      return encodeGcEnvelope(writer, message);
-    case "handover":
-      return encodeHandoverEnvelope(writer, message);
-    case "key-watch":
-      return encodeKeyWatchEnvelope(writer, message);
-    case "size-limit":
-      return encodeSizeLimitEnvelope(writer, message);
     case "slow-node":
       return encodeSlowNode(writer, message);
     case "disk-health":
       return encodeDiskHealth(writer, message);
     case "condition":
       return encodeCondition(writer, message);
-    case "rebalance":
-      return encodeRebalanceEnvelope(writer, message);
     case "commit-log":
       return encodeLogEnvelope(writer, message);
     case "clock":
@@ -181,6 +167,31 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "goodbye":
     case "located":
       return assert(false, "{} is not a frame", message.kind);
+    default:
+      return encodeEnvelope(writer, message);
+  }
+}
+
+function encodeEnvelope(writer: ByteWriter, message: Extract<Message, { payload: unknown }>): void {
+  switch (message.kind) {
+    case "membership":
+      return encodeMembershipEnvelope(writer, message);
+    case "anti-entropy":
+      return encodeAntiEntropyEnvelope(writer, message);
+    case "collection":
+      return encodeCollectionEnvelope(writer, message);
+    case "tombstone-gc":
+      return encodeGcEnvelope(writer, message);
+    case "stream":
+      return encodeStreamEnvelope(writer, message);
+    case "handover":
+      return encodeHandoverEnvelope(writer, message);
+    case "key-watch":
+      return encodeKeyWatchEnvelope(writer, message);
+    case "size-limit":
+      return encodeSizeLimitEnvelope(writer, message);
+    case "rebalance":
+      return encodeRebalanceEnvelope(writer, message);
     default:
       unreachable(message);
   }
@@ -254,6 +265,8 @@ function decodeSubsystemMessage(kind: number, reader: ByteReader): Message | und
       return decodeCollectionEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
+    case FRAME_KIND.streamEnvelope:
+      return decodeStreamEnvelope(reader);
     case FRAME_KIND.handoverEnvelope:
       return decodeHandoverEnvelope(reader);
     case FRAME_KIND.keyWatchEnvelope:
@@ -624,6 +637,17 @@ function encodeHandoverEnvelope(writer: ByteWriter, { payload }: HandoverEnvelop
 function decodeHandoverEnvelope(reader: ByteReader): HandoverEnvelope | undefined {
   const payload = HANDOVER_MESSAGES.read(reader);
   return payload !== undefined && reader.finished ? { kind: "handover", payload } : undefined;
+}
+
+function encodeStreamEnvelope(writer: ByteWriter, { payload }: StreamEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.streamEnvelope);
+  STREAM_MESSAGES.write(writer, payload);
+  endFrame(writer, frame);
+}
+
+function decodeStreamEnvelope(reader: ByteReader): StreamEnvelope | undefined {
+  const payload = STREAM_MESSAGES.read(reader);
+  return payload !== undefined && reader.finished ? { kind: "stream", payload } : undefined;
 }
 
 function encodeProposalMessage(writer: ByteWriter, message: ProposalMessage): void {

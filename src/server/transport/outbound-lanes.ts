@@ -141,6 +141,9 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
     case "anti-entropy":
     case "tombstone-gc":
       return ANTI_ENTROPY;
+    case "stream":
+      // A position that overtook the blocks would make them look lost.
+      return "block" in message.payload || "sentCount" in message.payload ? HINTS : MEMBERSHIP;
     case "rebalance":
       return "rows" in message.payload ? ANTI_ENTROPY : MEMBERSHIP;
     default:

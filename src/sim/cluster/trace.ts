@@ -110,8 +110,8 @@ export function messageDigest(message: Message): number {
       return mix(18, gcDigest(message.payload));
     case "handover":
       return mix(mix(58, textDigest(message.payload.kind)), message.payload.roles.length);
+    case "stream":
     case "key-watch":
-      return mix(55, textDigest(message.payload.kind));
     case "size-limit":
       return mix(52, textDigest(message.payload.kind));
     case "collection":

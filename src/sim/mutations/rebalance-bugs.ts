@@ -87,7 +87,7 @@ export function frequentRebalances(base: RunOptions): RunOptions {
       replicas: 3,
       rebalance: {
         downTimeoutMs: 3_600_000,
-        pageBytes: 64,
+        blockBytes: 64,
         cleanupDelayMsMax: 10,
         stepEveryMs: 20,
         repeatMs: 50,

@@ -28,7 +28,7 @@ export function drawElasticRun(seed: number): RunOptions {
       rebalance: {
         downTimeoutMs: waitsForDownNodes ? 3_600_000 : 3_000,
         transfersMax: draws.fork("fillsMax").pick([1, 4, 16]),
-        pageBytes: draws.fork("pageBytes").pick([64, 1_024, 65_536]),
+        blockBytes: draws.fork("pageBytes").pick([64, 1_024, 65_536]),
         cleanupDelayMsMax: draws.fork("cleanupDelayMsMax").pick([100, 5_000]),
       },
     },

@@ -1,11 +1,9 @@
 /** Limits and timeouts for layout changes and refills. */
-export interface LayoutConfig {
-  /** The largest size of the rows in one page. The last record may exceed it. */
-  readonly pageBytes: number;
+import type { StreamConfig } from "../../stream/streams.ts";
+
+export interface LayoutConfig extends StreamConfig {
   /** The maximum number of partitions that a node receives at the same time. */
   readonly transfersMax: number;
-  /** The retry interval for requests and reports that may have been lost. */
-  readonly repeatMs: number;
   /** How long to wait for an old owner that is down before reading from the other old owners. */
   readonly downTimeoutMs: number;
   /** Whether a refill waits while the only row of a key is damaged. See `refill.ts`. */
@@ -17,7 +15,7 @@ export interface LayoutConfig {
 }
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
-  pageBytes: 1024 * 1024,
+  blockBytes: 64 * 1024,
   transfersMax: 8,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,

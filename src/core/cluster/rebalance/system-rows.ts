@@ -23,6 +23,7 @@ import type { OnCompleted } from "../../protocol/completions.ts";
 import {
   type Engine,
   type EngineStats,
+  type RowWrite,
   DAMAGED,
   INDEX_PARTITION,
   JOURNAL_PARTITION,
@@ -31,6 +32,14 @@ import type { RowStore } from "./row-store.ts";
 import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
 
 const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
+
+/** Once this write is durable, all earlier ones are too. */
+export const BARRIER_WRITE: RowWrite = {
+  partition: LAYOUT_PARTITION,
+  key: "taken" as Key,
+  row: new Uint8Array(1),
+  canUseReserve: true,
+};
 
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";

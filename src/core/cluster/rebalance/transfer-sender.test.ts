@@ -43,7 +43,7 @@ function createSender(
   const deps = {
     rows,
     boot: 1,
-    config: { pageBytes: 64 },
+    config: { blockBytes: 64 },
     gcEpoch: () => 1,
     isRefilling: () => false,
   };

@@ -18,7 +18,7 @@ export interface TransferSenderDeps {
   readonly rows: RowScanner;
   /** A number that differs between the boots of this node. */
   readonly boot: number;
-  readonly config: Pick<LayoutConfig, "pageBytes">;
+  readonly config: Pick<LayoutConfig, "blockBytes">;
   readonly layout: () => Layout;
   readonly gcEpoch: () => number;
   readonly isRefilling: (partition: number) => boolean;
@@ -60,7 +60,7 @@ export class TransferSender {
     const { kind, id, partition, epoch, cursor } = request;
     if (partition >= layout().partitionCount) return undefined;
     if (layout().epochOf(partition) !== epoch) return undefined;
-    const bytes = Math.min(config.pageBytes, rowsMax * BYTES_PER_ROW);
+    const bytes = Math.min(config.blockBytes, rowsMax * BYTES_PER_ROW);
     const limits = { bytes, rows: Math.ceil(bytes / BYTES_PER_ROW) };
     const page = readRowPage(rows, { boot, partition, cursor, filter: FILTERS[kind], limits });
     if (typeof page === "string") return undefined;

@@ -48,7 +48,12 @@ import {
 } from "../../model/causality/simple-overwrite.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Completions, type CompletionTarget, NO_TOKEN } from "../../protocol/completions.ts";
+import {
+  type Completions,
+  type CompletionTarget,
+  NO_TOKEN,
+  type OnCompleted,
+} from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
 import type { RejectReason, RowDelta } from "../../protocol/messages.ts";
@@ -84,6 +89,8 @@ import type { LogRow } from "../../protocol/log-term.ts";
 import { type CommitId, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/journals.ts";
 import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
+import type { AddressedRecord } from "../../stream/block.ts";
+import type { OnBlockStored } from "../../stream/stream-receiver.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
@@ -131,6 +138,16 @@ interface RowId {
 interface EncodedRecord {
   readonly record: CausalRecord;
   readonly bytes: Uint8Array;
+}
+
+interface BlockWrite {
+  /** Whether a row needs `merge` even if its key is new. */
+  readonly needsMerge: (row: AddressedRecord) => boolean;
+  /** Returns false if the row cannot be merged now. */
+  readonly merge: (row: AddressedRecord) => boolean;
+  /** A write that fits on a full disk. */
+  readonly barrier: RowWrite;
+  readonly done: OnBlockStored;
 }
 
 interface Waiter {
@@ -193,6 +210,7 @@ export class Replica {
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
+  #rejectedCount = 0;
   /** Whether the disk has rejected the last write of `storeRows`. Its waiter learns that later. */
   wasRejected = false;
   /** See `ChosenRows.skippedChanges`. */
@@ -543,12 +561,43 @@ export class Replica {
 
   /** Does the work of `repair` without decoding, if the key has no row and the record one value. */
   storeIfNew(rowId: RowId, record: Uint8Array, isTransfer = false): boolean {
-    const isNew = this.#read(rowId.partition, rowId.key) === undefined;
-    if (!isNew || this.#unpersisted.get(rowId.key) !== undefined) return false;
-    if (!isSimpleOverwrite(record, undefined, 0, this.#identity)) return false;
+    if (!this.#isNewValue(rowId, record)) return false;
     const entry = isTransfer ? undefined : this.#entryOf(rowId, record, NO_STAMP);
     this.#persist(rowId, wrapRecord(0, record), undefined, undefined, entry);
     return true;
+  }
+
+  /** Stores the rows that `storeIfNew` would accept with one write, and merges the others. */
+  storeBlock(
+    rows: readonly AddressedRecord[],
+    { needsMerge, merge, barrier, done }: BlockWrite,
+  ): void {
+    const added = new Map<Key, RowWrite>();
+    const others = rows.filter((each) => {
+      const { partition, key, record } = each;
+      if (added.has(key) || needsMerge(each) || !this.#isNewValue(each, record)) return true;
+      added.set(key, { partition, key, row: wrapRecord(0, record) });
+      return false;
+    });
+    const rejectedBefore = this.#rejectedCount;
+    if (added.size > 0) this.#persistNew([...added.values()]);
+    const isStored = others.every(merge) && this.#rejectedCount === rejectedBefore;
+    // A row that needed no change may not be durable yet, so this waits for all earlier writes.
+    const onCompleted: OnCompleted = (now, result) => done(now, isStored && result === "durable");
+    this.#effects.persist([barrier], this.#completions.tokenFor({ onCompleted }));
+  }
+
+  #isNewValue({ partition, key }: RowId, record: Uint8Array): boolean {
+    const isNew = this.#read(partition, key) === undefined;
+    if (!isNew || this.#unpersisted.get(key) !== undefined) return false;
+    return isSimpleOverwrite(record, undefined, 0, this.#identity);
+  }
+
+  #persistNew(writes: readonly RowWrite[]): void {
+    for (const write of writes) this.#onRow(write, undefined, write.row);
+    this.#lastKey = undefined;
+    const isStored = this.#store(writes, this.#completions.tokenFor(this.#unawaited), undefined);
+    for (const write of writes) this.#onWritten(write, undefined, isStored ? write.row : undefined);
   }
 
   /** Returns the key's row if it is readable and has this digest. */
@@ -778,8 +827,12 @@ export class Replica {
   }
 
   #store(writes: readonly RowWrite[], token: number, entry: JournaledWrite | undefined): boolean {
-    if (entry === undefined) return this.#effects.persist(writes, token);
-    return this.#journals.persist(this.#effects, writes, token, entry);
+    const isStored =
+      entry === undefined
+        ? this.#effects.persist(writes, token)
+        : this.#journals.persist(this.#effects, writes, token, entry);
+    if (!isStored) this.#rejectedCount++;
+    return isStored;
   }
 
   /** Returns false if a full disk has rejected the write. */
