@@ -88,6 +88,8 @@ class AtomicBatchesChecker extends BaseChecker {
         readonly isHint: boolean;
       }
     | undefined;
+  /** By coordinator and ID. The writes of a range read are repairs, and not batches. */
+  readonly #rangeReads: Set<string> = new Set();
   #crashes = 0;
 
   constructor(run: RunView) {
@@ -99,6 +101,10 @@ class AtomicBatchesChecker extends BaseChecker {
       onSend: (from, _to, message) => {
         const { kind } = message;
         if (kind === "rejected" || kind === "proposal-refused") this.#handling = undefined;
+        if (kind === "range-read") this.#rangeReads.add(`${from} ${message.id}`);
+        if (kind === "write" && this.#rangeReads.has(`${from} ${message.id}`)) {
+          return rowsIn(message).forEach(({ key, delta }) => this.#onRecord(key, delta));
+        }
         if (kind !== "write" || message.terms === undefined) this.#onSend(from, rowsIn(message));
         else this.#onProposed(from, rowsIn(message));
       },
