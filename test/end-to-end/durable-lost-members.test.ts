@@ -22,7 +22,7 @@ test("last copy: a three-node cluster continues after two nodes are lost", async
     await cluster.kill(1, 2);
     const rejected = await run(change);
     assert.equal(rejected.code, 3);
-    assert.match(rejected.text, /start n1, n2, .*--accept-data-loss n1,n2; writes that only/);
+    assert.match(rejected.text, /start n1, n2, .*--accept-data-loss n1,n2 --force \(this loses/);
     const applied = await run(forced);
     assert.equal(applied.code, 0, applied.text);
     assert.match(applied.text, /16 partitions of 16 .*Writes that only n1, n2 stored are lost/);
@@ -47,6 +47,21 @@ test("last copy: a blocked change names the nodes that it needs, and then comple
     const resumed = await run(["layout", "resume"]);
     assert.equal(resumed.code, 0, resumed.text);
     await verify(cluster);
+  });
+});
+
+test("last copy: the advised command works after a second death during a repair", async () => {
+  await withCluster(6, async (cluster, run) => {
+    await write(cluster);
+    await cluster.kill(5);
+    assert.equal((await run(["layout", "apply", "--remove", "n5", "--no-wait"])).code, 0);
+    await cluster.kill(4);
+    const advice = /run gramme (layout apply --remove n4(?:,n5)?(?: --accept-data-loss n4,n5)?)/;
+    const command = advice.exec(await until(run, ["status"], advice))![1]!;
+    const applied = await run(command.split(" "));
+    assert.equal(applied.code, 0, applied.text);
+    await verify(cluster);
+    await until(run, ["status"], /All 4 nodes are up and connected\./);
   });
 });
 
@@ -88,11 +103,12 @@ async function withCluster(
   }
 }
 
-async function until(run: Run, args: readonly string[], expected: RegExp): Promise<void> {
+async function until(run: Run, args: readonly string[], expected: RegExp): Promise<string> {
   const end = performance.now() + WITHIN_MS;
-  for (let result = await run(args); !expected.test(result.text); result = await run(args)) {
+  for (; ; await sleep(2_000)) {
+    const result = await run(args);
+    if (expected.test(result.text)) return result.text;
     assert.ok(performance.now() < end, result.text);
-    await sleep(2_000);
   }
 }
 

@@ -397,14 +397,14 @@ test("elastic: a layout that the voters agreed on and lost is recovered from a n
 });
 
 test("elastic: a change reports when it lacks the votes for its next step", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
+  const sim = new Simulation({ seed: 1, nodes: 6, members: 5 });
   sim.runFor(2_000);
-  sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
+  sim.changeMembers(sim.nodes, "n1", () => {});
   assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 5_000 }));
-  for (const voter of ["n2", "n3"]) sim.node(voter).crash();
+  for (const voter of ["n2", "n3", "n4"]) sim.node(voter).crash();
   sim.runFor(5_000);
   assert.match(sim.layoutBlockers, /n1 voting/);
-  for (const voter of ["n2", "n3"]) sim.node(voter).restart();
+  for (const voter of ["n2", "n3", "n4"]) sim.node(voter).restart();
   assert.ok(sim.runUntil(() => sim.layout.change === undefined, { within: 60_000 }));
   assert.doesNotMatch(sim.layoutBlockers, /voting/);
 });

@@ -1,7 +1,6 @@
 /** A layout change continues from the last copy once the leaving members are declared lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { stepTowards, targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
@@ -22,6 +21,7 @@ const LOSSES: Readonly<Record<string, Loss>> = {
   "two of three nodes are replaced": { nodes: 5, members: 3, replicas: 3, lost: ["n1", "n2"] },
   "two of five nodes are removed": { nodes: 5, members: 5, replicas: 3, lost: ["n1", "n2"] },
   "one of two replicas is replaced": { nodes: 4, members: 3, replicas: 2, lost: ["n1"] },
+  "three of six replicas are lost": { nodes: 6, members: 6, replicas: 6, lost: ["n1", "n2", "n4"] },
   "three of five replicas are lost": {
     nodes: 7,
     members: 5,
@@ -101,18 +101,6 @@ test("last copy: a write in flight during the declaration has an unknown outcome
   sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
   assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
   assert.equal(entry.code, "OUTCOME_UNKNOWN");
-});
-
-test("last copy: a declaration is rejected if a quorum would omit a survivor", () => {
-  const { layout } = new Simulation({ seed: 1, nodes: 6, replicas: 6 });
-  const declare = (count: number): string => {
-    const target = { ...targetLayoutOf(layout), replicas: 2, nodes: layout.nodes.slice(count) };
-    const lost = layout.nodes.slice(0, count).map(({ id }) => id);
-    const next = stepTowards(layout, target, lost);
-    return "problem" in next ? next.problem : "accepted";
-  };
-  assert.match(declare(3), /3 surviving replicas of partition 0 could miss a write/);
-  assert.deepEqual([declare(2), declare(4)], ["accepted", "accepted"]);
 });
 
 function afterLoss(seed: number, { lost, ...size }: Loss): Simulation {

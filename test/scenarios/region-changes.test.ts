@@ -1,6 +1,7 @@
 /** Layout changes and refills in a cluster with regions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
 import { DRAINING, MOVED, TRANSFERRING } from "#src/core/model/ring/layout-change.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
@@ -147,17 +148,16 @@ for (const [change, members, left] of [
       const sim = started(6);
       write(sim, left[0]);
       sim.changeMembers(members, "n1", () => {});
-      // A loss while a surviving voter is being replaced can leave too few voters.
-      const hasVoters = (): boolean =>
-        left[0] !== "n1" || !sim.layout.voters.flat().includes("n3" as NodeId);
-      const hasStage = (): boolean =>
-        hasVoters() && sim.layout.change?.stages.includes(stage) === true;
+      const hasStage = (): boolean => sim.layout.change?.stages.includes(stage) === true;
       assert.ok(sim.runUntil(hasStage, { within: 10_000 }));
       const region = sim.regionOf(left[0] as NodeId);
       const survivors = sim.nodes.filter((node) => sim.regionOf(node) === region);
       for (const node of sim.nodes) if (!survivors.includes(node)) sim.node(node).crash();
       sim.runFor(3_000);
-      sim.abandonMembers(survivors, left[0], () => {});
+      const target = targetLayoutOf(sim.layout);
+      const nodes = target.nodes.filter(({ id }) => survivors.includes(id));
+      const lost = sim.members.filter((id) => !survivors.includes(id));
+      sim.applyTarget({ ...target, nodes, isForced: true }, lost, left[0]);
       assert.ok(completes(sim, left), sim.layoutBlockers);
       assertHaveAllKeys(sim, left);
       write(sim, left[0]);

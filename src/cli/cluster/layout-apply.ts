@@ -13,8 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
-import { matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
-import { changeIdOf } from "../../core/model/ring/layout-change.ts";
+import { hasTargetOf, matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
@@ -42,8 +41,8 @@ const ATTEMPTS_MAX = 5;
 const RETRY_DELAY_MS = 500;
 /** Long enough for restarting nodes to return. */
 const NO_RESPONSE_TIMEOUT_MS = 10_000;
-/** IDs have 32 bits, so the node rejects this one even if a change has started meanwhile. */
-const NO_CHANGE_ID = 2 ** 32;
+/** No change has this ID, so the node rejects it even if one has started meanwhile. */
+const NO_CHANGE_ID = 0;
 
 export async function applyLayout(
   client: RemoteClient,
@@ -71,11 +70,11 @@ export async function applyLayout(
         `nothing to change: cluster ${clusterId} already has this layout at epoch ${baseEpoch}`,
       );
     }
-    if (flags.epoch !== undefined && flags.epoch !== baseEpoch) {
+    if (flags.epoch !== undefined && !hasTargetOf(layout, flags.epoch)) {
       throw staleEpochError(flags.epoch, baseEpoch);
     }
     // Reject an invalid change locally, without submitting it.
-    const next = planOrThrow(layout, desired, step);
+    const next = planOrThrow(step);
     // The node that receives the change may be cut off from members that this client reaches.
     const alive = lost.find((id) => view.reports.has(id));
     if (alive !== undefined) {
@@ -105,7 +104,7 @@ export async function revertLayout(
   timeoutMs: number,
 ): Promise<void> {
   const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).nodeLayout;
-  const changeId = flags.change ?? (change === undefined ? NO_CHANGE_ID : changeIdOf(change));
+  const changeId = flags.change ?? (change === undefined ? NO_CHANGE_ID : change.id);
   const epoch = await controlChange(client, "revert", { changeId });
   const joining = change?.joining.map(nodeName).join(", ") ?? "";
   if (joining !== "") printStderr(`${joining} will be removed`);
@@ -216,15 +215,19 @@ async function watchChange(
 function formatLoss(before: Layout, after: Layout): string {
   const lost = nodeLayoutOf(after).change!.lost.map(nodeName).join(", ");
   const affected = before.epochs.filter((_, partition) => {
-    return after.owners(partition).length < before.owners(partition).length;
+    return after.hasShrunk(partition) && after.epochOf(partition) === after.epoch;
   }).length;
-  if (affected === 0) return `declared ${lost} lost; no partition has lost its majority`;
+  const emptied = before.epochs.filter((_, partition) => {
+    return before.owners(partition).every((id) => after.change!.lost.includes(id));
+  }).length;
+  const empty = emptied === 0 ? "" : `, and ${emptied} without any`;
+  if (affected + emptied === 0) return `declared ${lost} lost; no partition has lost its majority`;
   return (
     `warning: declared ${lost} lost, so ${formatCount(affected, "partition")} of ` +
-    `${before.partitionCount} continue from a minority of their replicas. Writes that only ` +
-    `${lost} stored are lost: values may be older, deleted keys may reappear, and two clients ` +
-    "may hold the same lock. A key whose surviving copy is damaged is lost too, and its new " +
-    "replicas log key-lost"
+    `${before.partitionCount} continue from a minority of their replicas${empty}. Writes that ` +
+    `only ${lost} stored are lost: values may be older, deleted keys may reappear, and two ` +
+    "clients may hold the same lock. A key whose surviving copy is damaged is lost too, and its " +
+    "new replicas log key-lost"
   );
 }
 
@@ -256,7 +259,7 @@ function failureOf(
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,
-        `start ${down}, then run the command again${view ? `; ${view.lastCopyHint}` : ""}`,
+        `start ${down}, then run the command again${view ? `; ${view.removalHint}` : ""}`,
       );
     }
     case "failed":

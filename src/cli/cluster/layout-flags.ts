@@ -255,7 +255,7 @@ function requireMember(node: NodeSpec | undefined, id: string): NodeSpec {
   );
 }
 
-/** An unreachable new member blocks the change until it is reverted. */
+/** An unreachable new member blocks the change until it is removed again. */
 function assertMemberAddress(id: string, address: string | undefined): void {
   if (address === undefined) {
     throw new InvalidArgumentError(`Missing address: use ${id}=host:port.`);

@@ -4,11 +4,7 @@
  */
 import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import {
-  matchesTarget,
-  type TargetLayout,
-  planChange,
-} from "../../core/model/ring/desired-layout.ts";
+import { matchesTarget, planChange } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { planReport, type PlanReport } from "../../core/model/ring/plan-report.ts";
@@ -39,7 +35,7 @@ export async function planLayoutChange(
   const desired = desiredLayoutFrom(layout, flags);
   for (const problem of addressMismatches(layout, flags)) printStderr(problem);
   const isNoop = matchesTarget(layout, desired);
-  const planned = isNoop ? layout : planOrThrow(layout, desired, planChange(layout, desired));
+  const planned = isNoop ? layout : planOrThrow(planChange(layout, desired));
   const statuses = await fetchStatuses(client, layout);
   const down = new Set(problems.keys());
   const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, down);
@@ -58,14 +54,9 @@ export async function planLayoutChange(
 }
 
 /** Throws the same error that a node would return for an invalid change. */
-export function planOrThrow(
-  layout: Layout,
-  desired: TargetLayout,
-  planned: Layout | { readonly problem: string },
-): Layout {
-  if (!("problem" in planned)) return planned;
-  const isBusy = layout.change !== undefined && !matchesTarget(layout, desired);
-  throw new CommandError(isBusy ? EXIT.unavailable : EXIT.usage, planned.problem);
+export function planOrThrow(planned: Layout | { readonly problem: string }): Layout {
+  if ("problem" in planned) throw new CommandError(EXIT.usage, planned.problem);
+  return planned;
 }
 
 async function fetchStatuses(

@@ -20,10 +20,10 @@ import {
   isBlocking,
 } from "../../core/cluster/rebalance/change-progress.ts";
 import { balanceOf } from "../../core/model/ring/balance.ts";
-import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
+import { adviseRemoval } from "../../core/node/removal-advice.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
@@ -89,34 +89,21 @@ export class ClusterLayoutView {
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
     const reasons = this.waits.map((wait) => formatWait(wait, this.downVoters));
-    return this.#lacksMajority ? [...reasons, this.lastCopyHint] : reasons;
+    return this.isBlocked && this.problems.size > 0 ? [...reasons, this.removalHint] : reasons;
   }
 
   /** Explains how to continue without the members that did not respond. */
-  get lastCopyHint(): string {
-    const joining = this.layout.change?.joining ?? [];
-    const down = this.nodeLayout.nodes
-      .map(({ id }) => id)
-      .filter((id) => this.problems.has(id) && !joining.includes(id))
-      .map(nodeName);
-    return (
-      "if they are gone for good, remove or replace them with gramme layout apply and add " +
-      `--accept-data-loss ${down.join(",") || "ID,..."}; writes that only they stored are then lost`
-    );
+  get removalHint(): string {
+    const down = [...this.layout.workers.keys()].filter((id) => this.problems.has(id));
+    if (down.length === 0) return "see gramme status";
+    const { text } = adviseRemoval(this.layout, down);
+    return text.replace("If", "if").slice(0, -1);
   }
 
   /** Whether the change is paused or needs a node that is down, so that its end is unknown. */
   get isBlocked(): boolean {
     if (this.layout.change?.isPaused === true) return true;
     return this.waits.some(isBlocking);
-  }
-
-  /** Whether the change cannot continue without a majority that is down. */
-  get #lacksMajority(): boolean {
-    return this.waits.some(
-      ({ reason }) =>
-        reason === "too-few-owners" || (reason === "voting" && this.downVoters.length > 0),
-    );
   }
 
   /** The voters that did not respond. */
@@ -141,7 +128,7 @@ export class ClusterLayoutView {
     const { strategy, replicas, regionReplicas, leaving, lost, isPaused } = change;
     const stages = countStages(this.layout);
     return {
-      id: changeIdOf(change),
+      id: change.id,
       ...resolveStrategy(strategy),
       replicas,
       regionReplicas,
@@ -195,7 +182,7 @@ export async function printLayout(
   printStderr(formatChange(view.layout));
   for (const reason of view.waitReasons) printStderr(reason);
   if (change.lost.length > 0) return;
-  printStderr(`to undo this change, run gramme layout revert --change ${changeIdOf(change)}`);
+  printStderr(`to undo this change, run gramme layout revert --change ${change.id}`);
 }
 
 /** The `--json` fields shared by all layout subcommands except `plan`. */

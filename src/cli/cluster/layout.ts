@@ -37,8 +37,8 @@ A change waits if most replicas of a partition are down. If they are gone for go
 reappear, and two clients may hold the same lock. Such a change cannot be reverted.
 
 Exit codes: 0 success or nothing to change, 2 usage error, invalid change or --epoch mismatch, 3
-too few nodes are reachable, another change is in progress or this one was reverted, 4 it is
-unknown whether the change was committed.`;
+too few nodes are reachable, or the change was reverted or superseded, 4 it is unknown whether
+the change was committed.`;
 
 export function defineLayout(command: Command): void {
   defineShow(addDefaultSubcommand(command, "show", "Show the members and any change in progress"));

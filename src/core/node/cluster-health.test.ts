@@ -166,6 +166,8 @@ test("cluster health: a partition that has moved to fewer replicas needs a small
     regionReplicas,
     ownerIndexes,
     stages,
+    id: 1,
+    amendedMoves: new Map(),
     isPaused: false,
     ...members,
   };

@@ -17,6 +17,7 @@ import {
   type QuorumRule,
   Replicas,
 } from "./quorums.ts";
+import { adviseRemoval, type RemovalAdvice } from "./removal-advice.ts";
 
 export interface ClusterHealth {
   readonly verdict: ClusterVerdict;
@@ -31,6 +32,8 @@ export interface ClusterHealth {
   /** By node. A node with several workers has the state of the one that is worst off. */
   readonly states: ReadonlyMap<string, MemberPresence>;
   readonly linksDown: readonly (readonly [string, string])[];
+  /** Set if members are unreachable. Its text ends the next step of their problems. */
+  readonly removal: RemovalAdvice | undefined;
 }
 
 /** From the best to the worst. */
@@ -40,6 +43,12 @@ const ABSENCES: Partial<Record<MemberPresence, string>> = {
   unreachable: "is connected, but not responding",
   down: "is down or cut off",
 };
+const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
+  "quorum-lost",
+  "votes-lost",
+  "region-down",
+  "node-down",
+];
 const LINK_PROBLEMS_MAX = 10;
 
 /** `conditions` holds the members that responded. No other member counts as usable. */
@@ -109,8 +118,15 @@ class Assessment {
     this.#checkQuorumKinds();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
-    const problems = [...this.#problems.values()].sort((one, other) => rank(one) - rank(other));
+    const removal = this.#adviseRemoval();
+    const problems = [...this.#problems.values()]
+      .map((problem) => {
+        if (removal === undefined || !CAUSED_BY_ABSENCE.includes(problem.code)) return problem;
+        return { ...problem, nextStep: `${problem.nextStep} ${removal.text}` };
+      })
+      .sort((one, other) => rank(one) - rank(other));
     return {
+      removal,
       verdict: this.#verdict(problems[0]),
       problems,
       quorum: Math.max(1, ...this.#replicas.all.map((each) => defaultQuorum(this.#layout, each))),
@@ -119,6 +135,16 @@ class Assessment {
       states: this.#states,
       linksDown: this.#replicas.links.down,
     };
+  }
+
+  #adviseRemoval(): RemovalAdvice | undefined {
+    const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
+    const { running, reads, votes } = this.#replicas;
+    if (down.length === 0 || running.length === 0) return undefined;
+    return adviseRemoval(this.#layout, down, {
+      isIntact: running.some((each) => each.usesLogs) ? votes : reads,
+      hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
+    });
   }
 
   #stateOf(id: string): MemberPresence {

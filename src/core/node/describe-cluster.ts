@@ -10,7 +10,7 @@ import { formatNames, type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { nodeLayoutOf } from "../model/ring/node-layout.ts";
 import { pendingPairCount, type RepairReport } from "../replication/anti-entropy/admin.ts";
 import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
-import { changeIdOf } from "../model/ring/layout-change.ts";
+import { addedBy } from "../model/ring/layout-change.ts";
 import type {
   ActivityTotals,
   ChangeProgress,
@@ -293,7 +293,9 @@ function describeTombstones(statuses: readonly NodeStatus[]): TombstonesView {
 function describeChange(poll: ClusterPoll): ChangeProgress | null {
   const { layout, work } = poll;
   if (layout.change === undefined) return null;
-  const { isPaused, joining, leaving } = nodeLayoutOf(layout).change!;
+  const change = nodeLayoutOf(layout).change!;
+  const { id, isPaused, leaving } = change;
+  const joining = addedBy(change);
   const transfers = [...work]
     .flatMap(([to, report]) =>
       report.layout.transfers.map(({ waitsFor, ...rest }) => ({
@@ -304,7 +306,6 @@ function describeChange(poll: ClusterPoll): ChangeProgress | null {
     )
     .slice(0, TRANSFERS_MAX);
   const stages = countStages(layout);
-  const id = changeIdOf(layout.change);
   return { id, isPaused, joining, leaving, stages, transfers, ...explainChange(poll) };
 }
 

@@ -88,7 +88,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "Run gramme repair. If no copy is readable, add --discard-damaged, and write the keys again.",
   ),
   "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
-  "node-down": kind("warning", "PeerUnreachable", "Start the node, or replace it."),
+  "node-down": kind("warning", "PeerUnreachable", "Start the node."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
   "disk-full": kind("warning", "DiskFull", "Enlarge the volume, add nodes, or delete keys."),
   "memory-full": kind("warning", "OutOfMemory", MORE_MEMORY),

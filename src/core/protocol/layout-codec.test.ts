@@ -42,10 +42,10 @@ function stepped(layout: Layout, step: number, members: readonly string[]): Layo
     const voters = nextVoters(layout.voters, staying);
     return voters === undefined ? layout : withVoters(layout, voters);
   }
-  if (change === undefined) {
+  if (change === undefined || step === 3) {
     return allowed.length === 0 ? layout : startChange(layout, planned(allowed, layout));
   }
-  if (step === 1) return revertChange(layout);
+  if (step === 1) return revertChange(layout) as Layout;
   const steps = new Map<number, MoveStage>();
   for (const [partition, stage] of change.stages.entries()) {
     if (stage !== MOVED && partition % step === 0) steps.set(partition, (stage + 1) as MoveStage);

@@ -7,7 +7,9 @@
  *
  *     node        id · address · weight · zone · region; the last two may have length 0
  *     placement   strategy · replicas u8 · a u8 for each region · width u8 · owners, u16 each
- *     change      placement · stages, u8 each · leaving ids · joining ids · lost ids
+ *     change      placement · stages, u8 each · leaving ids · joining ids · lost ids ·
+ *                 its ID · count u16 · amended moves
+ *     move        partition u16 · old owners · new owners, each as count u8 · u16 each
  *     ids         count u16 · names
  *
  * The regions are in the order of their names. Each has its own number of replicas, or 0 if it has
@@ -19,7 +21,7 @@
  * the decoded values.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { LayoutChange } from "../model/ring/layout-change.ts";
+import type { LayoutChange, PartitionMove } from "../model/ring/layout-change.ts";
 import type { Layout, LayoutData, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -73,7 +75,7 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
   const state = reader.u8();
   const change =
-    state === STABLE ? undefined : readChange(reader, partitionCount, regions, state === PAUSED);
+    state === STABLE ? undefined : readChange(reader, partitionCount, nodes, state === PAUSED);
   if (state > PAUSED || (state !== STABLE && change === undefined)) return undefined;
   const catalogue = readCatalogue(reader);
   if (catalogue === undefined || !reader.finished) return undefined;
@@ -88,21 +90,38 @@ function writeChange(writer: ByteWriter, layout: Layout, change: LayoutChange): 
   writeIds(writer, change.leaving);
   writeIds(writer, change.joining);
   writeIds(writer, change.lost);
+  writer.varint(change.id);
+  writer.u16(change.amendedMoves.size);
+  const indexes = new Map(layout.nodes.map(({ id }, index) => [id, index]));
+  for (const [partition, { from, to }] of change.amendedMoves) {
+    writer.u16(partition);
+    for (const owners of [from, to]) {
+      writer.u8(owners.length);
+      for (const id of owners) writer.u16(indexes.get(id)!);
+    }
+  }
 }
 
 function readChange(
   reader: ByteReader,
   partitions: number,
-  regions: readonly string[],
+  nodes: readonly LayoutNode[],
   isPaused: boolean,
 ): LayoutChange | undefined {
-  const placement = readPlacement(reader, partitions, regions);
+  const placement = readPlacement(reader, partitions, regionNames(nodes));
   if (placement === undefined) return undefined;
   const stages = new Uint8Array(reader.raw(partitions));
   const leaving = readIds(reader);
   const joining = readIds(reader);
   const lost = readIds(reader);
-  return { ...placement, stages, leaving, joining, lost, isPaused };
+  const id = reader.varint();
+  const readOwners = (): NodeId[] =>
+    Array.from({ length: reader.u8() }, () => nodes[reader.u16()]?.id ?? ("" as NodeId));
+  const amendedMoves = new Map<number, PartitionMove>();
+  for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
+    amendedMoves.set(reader.u16(), { from: readOwners(), to: readOwners() });
+  }
+  return { ...placement, id, stages, amendedMoves, leaving, joining, lost, isPaused };
 }
 
 function writePlacement(writer: ByteWriter, layout: Layout, placement: Placement): void {

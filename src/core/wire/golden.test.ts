@@ -805,6 +805,8 @@ function changingLayout(): Layout {
       stages: new Uint8Array(16).fill(1, 0, 2).fill(2, 2, 4),
       leaving: [nodeId("n2")],
       joining: [nodeId("n3")],
+      id: 301,
+      amendedMoves: new Map([[5, { from: [nodeId("n3")], to: [nodeId("n1"), nodeId("n3")] }]]),
       lost: [],
       isPaused: false,
     },

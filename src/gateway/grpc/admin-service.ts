@@ -5,7 +5,6 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
-import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { withoutKeys } from "../../core/node/status.ts";
@@ -98,7 +97,7 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
 
 function toLayoutChange(layout: Layout, { change }: LayoutView): object {
   if (change === null) return {};
-  const id = changeIdOf(layout.change!);
+  const id = layout.change!.id;
   const { leaving, replicas, moved, isPaused } = change;
   return { change: { id, leaving: [...leaving], replicas, moved, isPaused } };
 }

@@ -70,7 +70,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
   route({
     path: "/v1/layout/revert",
     name: "revertLayout",
-    description: "Reverts the change in progress; without changeId, a second call undoes the first",
+    description: "Reverts the layout change in progress",
     requestBody: v.strictObject({ changeId: v.exactOptional(COUNT) }),
     responses: EPOCH,
     execute: (ctx, params) => controlLayoutChange(ctx, "revert", params),

@@ -7,7 +7,10 @@ import {
   type LayoutRejection,
   type LayoutReport,
 } from "../../core/cluster/rebalance/admin.ts";
-import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import {
+  type LayoutAgreement,
+  neededToForce,
+} from "../../core/cluster/rebalance/layout-register.ts";
 import {
   type LogRecoveryReport,
   EMPTY_LOG_RECOVERY_REPORT,
@@ -19,8 +22,7 @@ import {
   withKeyspaceEvents,
   withPause,
 } from "../../core/model/ring/change-steps.ts";
-import { changeIdOf } from "../../core/model/ring/layout-change.ts";
-import { stepTowards } from "../../core/model/ring/desired-layout.ts";
+import { hasTargetOf, stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
@@ -239,37 +241,46 @@ function finalizeUpgrade(host: Host): AdminResult<"upgrade.finalize"> {
 }
 
 /** Plans the change from this node's layout and proposes it. Repeating the call is safe. */
-async function changeLayout(
+function changeLayout(
   host: Host,
   { baseEpoch, target, lost = [] }: LayoutChangeRequest,
 ): Promise<LayoutCommandResult> {
-  const layout = host.layout();
-  const { epoch } = layout;
-  const next = stepTowards(layout, target, lost);
-  if (next === layout) return { kind: "agreed", epoch };
-  if (epoch !== baseEpoch) return { kind: "outdated", epoch };
-  if ("problem" in next) return rejection(next.problem);
-  const alive = lost.find((id) => id === host.id || host.isConnected(id));
-  if (alive !== undefined) return rejection(`${alive} is running, so it cannot be declared lost`);
-  const problem = checkMinorityVote(host, layout, next);
-  return problem === undefined ? propose(host, next) : rejection(problem);
+  return proposeBetweenSteps(host, (layout) => {
+    const { epoch } = layout;
+    const next = stepTowards(layout, target, lost);
+    if (next === layout) return { kind: "agreed", epoch };
+    if (!hasTargetOf(layout, baseEpoch)) return { kind: "outdated", epoch };
+    if ("problem" in next) return rejection(next.problem);
+    const alive = lost.find((id) => id === host.id || host.isConnected(id));
+    if (alive !== undefined) return rejection(`${alive} is running, so it cannot be declared lost`);
+    const problem = checkMinorityVote(host, layout, next);
+    return problem === undefined ? next : rejection(problem);
+  });
 }
 
-/**
- * The lost voters may have agreed on a layout without the survivors. If any member has adopted it,
- * a vote among the survivors would create a second layout for its epoch.
- */
+/** Plans again whenever another layout, such as a step of a change, has won the vote. */
+async function proposeBetweenSteps(
+  host: Host,
+  plan: (layout: Layout) => Layout | LayoutCommandResult,
+): Promise<LayoutCommandResult> {
+  for (let retries = 0; ; retries++) {
+    const next = plan(host.layout());
+    if ("kind" in next) return next;
+    const result = await propose(host, next);
+    if (result.kind !== "outdated" || retries === CONTROL_RETRIES_MAX) return result;
+    const hasAdopted = (): boolean => host.layout().epoch >= result.epoch;
+    await adoptionWait(host)(hasAdopted);
+    if (!hasAdopted()) return result;
+  }
+}
+
+/** Returns why a forced election, which the loss of most voters needs, cannot be held. */
 function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | undefined {
-  const { lost, joining } = next.change!;
-  const shrinksVoters = layout.voters.some((set) => {
-    return survivorsOf(set, lost).length < survivorsOf(set, layout.change?.lost).length;
-  });
-  if (!shrinksVoters) return undefined;
+  const needed = neededToForce(layout, next);
+  const hasMajority = layout.voters.every((set) => survivorsOf(set, next.change!.lost) === set);
+  if (needed === undefined || hasMajority) return undefined;
   if (host.node.isLayoutBehind) return `${host.id} is still fetching a later layout: try again`;
-  const missing = layout.nodes
-    .map(({ id }) => id)
-    .filter((id) => id !== host.id && !lost.includes(id) && !joining.includes(id))
-    .filter((id) => !host.isConnected(id));
+  const missing = needed.filter((id) => id !== host.id && !host.isConnected(id));
   if (missing.length === 0) return undefined;
   return (
     `most layout voters are lost, and ${host.id} cannot reach ${missing.join(", ")}, which may ` +
@@ -277,31 +288,34 @@ function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | u
   );
 }
 
-/** Repeating a pause or a resume is safe. Without `changeId`, a second revert undoes the first. */
-async function controlChange(
+/** Repeating any of these actions is safe. */
+function controlChange(
   host: Host,
   action: "revert" | "pause" | "resume",
   changeId?: number,
 ): Promise<LayoutCommandResult> {
-  const isPause = action === "pause";
-  for (let retries = 0; ; retries++) {
-    const layout = host.layout();
+  return proposeBetweenSteps(host, (layout) => {
     const { change, epoch } = layout;
     if (change === undefined) return rejection(`no layout change is in progress at epoch ${epoch}`);
-    if (changeId !== undefined && changeId !== changeIdOf(change)) {
+    if (changeId !== undefined && changeId !== change.id) {
       return rejection("the change has been reverted or replaced; review the one in progress");
     }
-    if (action !== "revert" && change.isPaused === isPause) return { kind: "agreed", epoch };
-    if (action === "revert" && change.lost.length > 0) {
-      const lost = change.lost.join(", ");
-      return rejection(`the change cannot be reverted, because it declared ${lost} lost`);
+    const isPause = action === "pause";
+    if (action !== "revert") {
+      return change.isPaused === isPause ? { kind: "agreed", epoch } : withPause(layout, isPause);
     }
-    const next = action === "revert" ? revertChange(layout) : withPause(layout, isPause);
-    const result = await propose(host, next);
-    if (result.kind !== "outdated" || retries === CONTROL_RETRIES_MAX) return result;
-    // Wait for the newer layout to reach this node.
-    await sleep(CONTROL_RETRY_MS, undefined, { ref: false });
-  }
+    const next = revertChange(layout);
+    if ("problem" in next) return rejection(next.problem);
+    const receivers = [...next.change!.stages.keys()].flatMap((partition) => {
+      return next.nextOwners(partition).filter((id) => !next.isOwner(id, partition));
+    });
+    const down = receivers.find((id) => id !== host.id && !host.isConnected(id));
+    if (down === undefined) return next;
+    return rejection(
+      `reverting would move data to ${nodeName(down)}, which is down: start it, or choose other ` +
+        "members with gramme layout apply",
+    );
+  });
 }
 
 /** Waits a bounded time for the end of the move that was in progress at this epoch. */

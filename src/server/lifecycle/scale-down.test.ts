@@ -52,22 +52,16 @@ test("scale-down: a removal continues if the count rises again", () => {
   assert.equal(planScaleDown(changing(FIVE, THREE), "db", 5, allUp).next, undefined);
 });
 
-test("scale-down: a join is reverted once if its pod is gone, unless it is paused", () => {
-  const joining = changing(THREE, [...THREE, "db-3"]);
-  const isUp = (id: string): boolean => id !== "db-3";
-  assert.equal(planScaleDown(joining, "db", 3, allUp).next, undefined);
-  assert.equal(planScaleDown(joining, "db", 4, isUp).next, undefined);
-  assert.equal(planScaleDown(withPause(joining, true), "db", 3, isUp).next, undefined);
-  const { next } = planScaleDown(joining, "db", 3, isUp);
-  assert.deepEqual(next?.change?.leaving, ["db-3"]);
-  assert.equal(planScaleDown(next, "db", 3, isUp).next, undefined);
-});
-
-test("scale-down: a removal is reverted once if it moves data to a surplus pod that is gone", () => {
-  const isUp = (id: string): boolean => id !== "db-3~2";
-  const { next } = planScaleDown(changing(FIVE, FIVE.slice(0, 4)), "db", 3, isUp);
-  assert.deepEqual(next?.change?.leaving, []);
-  assert.equal(planScaleDown(next, "db", 3, isUp).next, undefined);
+test("scale-down: a surplus pod leaves the target of a change in progress, once", () => {
+  for (const [layout, leaving] of [
+    [changing(THREE, [...THREE, "db-3"]), ["db-3"]],
+    [changing(FIVE, FIVE.slice(0, 4)), ["db-3~2", "db-4"]],
+  ] as const) {
+    assert.equal(planScaleDown(layout, "db", 4, allUp).next, undefined);
+    const { next } = planScaleDown(withPause(layout, true), "db", 3, allUp);
+    assert.deepEqual([next?.change?.leaving, next?.change?.isPaused], [leaving, true]);
+    assert.equal(planScaleDown(next!, "db", 3, allUp).next, undefined);
+  }
 });
 
 test("scale-down: a removed name gets a new id, and no name has two members", () => {

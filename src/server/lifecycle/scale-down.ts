@@ -2,15 +2,12 @@
  * Decides the next step toward the replica count of a StatefulSet. The decision depends only on the
  * current state, so any member can take it at any time. New pods add themselves (`join.ts`).
  *
- *     no change in progress         remove all surplus members: those at or above the count
- *     a change in progress          let it finish, even if the count has risen again
- *     it needs a pod that is gone   revert it, so that the next change can remove that pod
+ * The surplus members, which are those at or above the count, leave the target, also during a
+ * change. A removal finishes even if the count has risen again.
  *
  * No step declares a member lost. If most replicas of a partition are gone, the removal waits.
  */
-import { revertChange } from "../../core/model/ring/change-steps.ts";
 import { stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
-import { DRAINING } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { ownReplicas } from "../../core/model/ring/regions.ts";
@@ -50,8 +47,7 @@ export function planScaleDown(
     };
   }
   const removing = `${state}: removing ${formatNames(surplus)}`;
-  const { change } = layout;
-  if (change === undefined) {
+  if (nodes.length < target.nodes.length) {
     // Forcing accepts crowded zones. The pods stop in any case, and their data must move first.
     const next = stepTowards(layout, { ...target, nodes, isForced: true }, []);
     if ("problem" in next) {
@@ -59,33 +55,13 @@ export function planScaleDown(
     }
     return { surplus, next, message: removing };
   }
-  if (change.isPaused) {
+  if (layout.change?.isPaused === true) {
     return { surplus, level: "warn", message: `${removing} after gramme layout resume` };
-  }
-  const gone = missingReceivers(layout, isUp).filter((id) => surplus.includes(id));
-  if (gone.length > 0 && change.lost.length === 0) {
-    const next = revertChange(layout);
-    // Otherwise the reverted change would be blocked too, and would be reverted in turn.
-    if (missingReceivers(next, isUp).length === 0) {
-      const message = `${state}: reverting the layout change that needs ${formatNames(gone)}`;
-      return { surplus, next, message };
-    }
   }
   const down = surplus.filter((id) => !isUp(id));
   if (down.length === 0) return { surplus, message: removing };
   const hint = "if gramme layout shows that the change waits for them, scale up until it finishes";
   return { surplus, message: `${removing}, without a handover from ${formatNames(down)}; ${hint}` };
-}
-
-/** Returns the members that are down and have yet to receive a partition. */
-function missingReceivers(layout: Layout, isUp: (member: NodeId) => boolean): readonly NodeId[] {
-  const receivers = new Set<NodeId>();
-  for (const [partition, stage] of layout.change!.stages.entries()) {
-    if (stage >= DRAINING) continue;
-    const before = layout.owners(partition);
-    for (const id of layout.nextOwners(partition)) if (!before.includes(id)) receivers.add(id);
-  }
-  return [...receivers].filter((id) => !isUp(id));
 }
 
 function formatNames(ids: readonly NodeId[]): string {

@@ -9,6 +9,7 @@
 import { formatCount } from "../../core/base/format-count.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
+import { addedBy } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import {
   formatNames,
@@ -395,7 +396,7 @@ function describeLayout({ change, workers, ownersEach }: Layout): string {
     return `The layout change is complete. The cluster has ${shape} of each key.`;
   }
   if (change.isPaused) return "The layout change was paused.";
-  const { joining, leaving } = change;
+  const [joining, { leaving }] = [addedBy(change), change];
   const adds = joining.length === 0 ? "" : ` It adds ${formatNames(joining)}.`;
   const removes = leaving.length === 0 ? "" : ` It removes ${formatNames(leaving)}.`;
   return `A layout change is running.${adds}${removes}`;

@@ -43,6 +43,7 @@ const CLUSTER_FAULTS = [
   "superseded",
   // Faults of runs with membership changes.
   "members-changed",
+  "change-amended",
   "change-reverted",
   "change-paused",
   // Faults of runs with regions.

@@ -17,13 +17,12 @@ import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-regist
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import {
-  startChange,
   revertChange,
-  withLost,
-  withLostRegions,
+  withTarget,
   withPause,
   withBucketSettings,
 } from "../../core/model/ring/change-steps.ts";
+import { stepTowards, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
 import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -216,17 +215,26 @@ export class Simulation implements RunView {
     done: (agreement: LayoutAgreement) => void,
   ): void {
     const names = this.nodes.filter((node) => members.includes(node));
-    this.#host(at as NodeId).change(planMembers(this.settings, names), done);
+    this.#host(at as NodeId).change(planMembers(this.settings, names, false), done);
   }
 
-  /** Like `changeMembers`, but declares the leaving members lost, even during that change. */
+  /** Like `changeMembers`, but declares the leaving members lost. */
   abandonMembers(
     members: readonly string[],
     at: string,
     done: (agreement: LayoutAgreement) => void,
   ): void {
     const names = this.nodes.filter((node) => members.includes(node));
-    this.#host(at as NodeId).change(planLoss(this.settings, names), done);
+    this.#host(at as NodeId).change(planMembers(this.settings, names, true), done);
+  }
+
+  /** Makes node `at` plan and propose a target, as `gramme layout apply` does. */
+  applyTarget(target: TargetLayout, lost: readonly NodeId[], at: string): void {
+    const plan: LayoutPlan = (layout) => {
+      const next = stepTowards(layout, target, lost);
+      return "problem" in next || next === layout ? undefined : next;
+    };
+    this.#host(at as NodeId).change(plan, () => {});
   }
 
   /** Makes node `at` propose to revert the layout change in progress. */
@@ -716,23 +724,16 @@ class LayoutHistory {
 
 type LayoutPlan = (layout: Layout) => Layout | undefined;
 
-/** Plans a change to these members, unless another change is in progress. */
-function planMembers(settings: SimulationSettings, members: readonly NodeId[]): LayoutPlan {
+/** Plans a change to these members. With `isLoss`, it declares all others lost. */
+function planMembers(
+  settings: SimulationSettings,
+  members: readonly NodeId[],
+  isLoss: boolean,
+): LayoutPlan {
   return (layout) => {
-    if (layout.change !== undefined) return undefined;
-    return startChange(layout, clusterLayout(settings, members, layout));
-  };
-}
-
-/** Plans to declare the leaving members lost, in the change in progress or else in a new one. */
-function planLoss(settings: SimulationSettings, members: readonly NodeId[]): LayoutPlan {
-  return (layout) => {
-    const next = planMembers(settings, members)(layout) ?? layout;
-    const lost = layout.nodes.map(({ id }) => id).filter((id) => !members.includes(id));
-    const declared =
-      (layout.change && withLostRegions(layout, lost)) ??
-      withLost(layout, next.change!.leaving, next);
-    return "problem" in declared ? undefined : declared;
+    const others = layout.nodes.map(({ id }) => id).filter((id) => !members.includes(id));
+    const next = withTarget(layout, clusterLayout(settings, members, layout), isLoss ? others : []);
+    return "problem" in next ? undefined : next;
   };
 }
 
@@ -746,7 +747,8 @@ function planBucket(bucket: string, change: BucketSettingsChange): LayoutPlan {
 
 /** Plans to revert the change in progress, if there is one. */
 function planRevert(layout: Layout): Layout | undefined {
-  return layout.change === undefined ? undefined : revertChange(layout);
+  const next = layout.change && revertChange(layout);
+  return next && "problem" in next ? undefined : next;
 }
 
 /** Plans to pause or resume the change in progress, if there is one. */

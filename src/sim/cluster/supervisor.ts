@@ -3,7 +3,7 @@
  * and carries the requests of nodes that are starting, and are not connected yet.
  */
 import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
-import { stepTowards } from "../../core/model/ring/desired-layout.ts";
+import { hasTargetOf, stepTowards } from "../../core/model/ring/desired-layout.ts";
 import type { Network } from "./network.ts";
 import type { NodeHandle } from "./node-handle.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -72,7 +72,7 @@ export class Supervisor {
     member.change(
       (layout) => {
         const next = stepTowards(layout, target, []);
-        return layout.epoch !== baseEpoch || "problem" in next ? undefined : next;
+        return !hasTargetOf(layout, baseEpoch) || "problem" in next ? undefined : next;
       },
       () => {},
     );

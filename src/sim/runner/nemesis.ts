@@ -511,35 +511,30 @@ export class Nemesis {
       waitsForDownNodes || this.#dataLossNodes.includes(node);
     const at = random.pick(members);
     const shouldRevert = random.chance(0.3);
+    const target = members.filter((node) => layout.change?.leaving.includes(node) !== true);
     const joinCandidates = sim.nodes.filter((node) => {
-      return !members.includes(node) && !layout.removed.includes(node);
+      return !target.includes(node) && !layout.removed.includes(node);
     });
     const joiner =
       random.chance(0.7) && joinCandidates.length > 0 ? random.pick(joinCandidates) : undefined;
-    const leaveCandidates = members.filter(mayLeave);
+    const leaveCandidates = target.filter(mayLeave);
     const leaver =
       random.chance(0.6) && leaveCandidates.length > 0 ? random.pick(leaveCandidates) : undefined;
     if (!sim.isUp(at)) return;
-    if (layout.change !== undefined) {
-      const remaining = members.filter((node) => !layout.change!.leaving.includes(node));
-      if (
-        shouldRevert &&
-        remaining.every((node) => mayLeave(node) || !joinCandidates.includes(node))
-      ) {
-        sim.revertChange(at, (agreement) => {
-          if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("change-reverted");
-        });
-      }
-      return;
+    if (layout.change !== undefined && shouldRevert) {
+      return sim.revertChange(at, (agreement) => {
+        if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("change-reverted");
+      });
     }
-    const next = members.filter((node) => node !== leaver);
+    const next = target.filter((node) => node !== leaver);
     if (joiner !== undefined) next.push(joiner);
     const isSame = joiner === undefined && leaver === undefined;
     const isTooSmall = (id: NodeId): boolean =>
       next.filter((each) => sim.regionOf(each) === sim.regionOf(id)).length < sim.settings.replicas;
     if (isSame || members.some(isTooSmall)) return;
     sim.changeMembers(next, at, (agreement) => {
-      if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("members-changed");
+      if (agreement.kind !== "agreed" || !agreement.isOurs) return;
+      sim.countFault(layout.change === undefined ? "members-changed" : "change-amended");
     });
   }
 

@@ -116,6 +116,7 @@ const RARE_EVENTS: readonly EventName[] = [
 /** Faults that only occur in runs with membership changes. */
 const CHANGE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   "members-changed",
+  "change-amended",
   "change-reverted",
   "change-paused",
 ]);

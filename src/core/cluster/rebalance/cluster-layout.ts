@@ -387,8 +387,9 @@ export class ClusterLayout implements Subsystem {
       layout: () => this.current,
       firstElection: () => this.#persisted.firstElection,
       isUp,
+      isBehind: () => this.isBehind,
       onFound: (agreed) => this.#onAgreed(agreed),
-      onLost: (now) => this.#progressReporter.scheduleNow(now),
+      onVotingChanged: (now) => this.#progressReporter.scheduleNow(now),
       send: (to, message) => this.#send(to, message),
     });
   }
@@ -579,8 +580,8 @@ export class ClusterLayout implements Subsystem {
     const { epoch, voters, change } = this.current;
     // A voter that receives a report with an older epoch responds with the current layout.
     const { isBehind } = this.#freshness;
-    const shouldRepeat =
-      change !== undefined || isBehind || !this.#register.isVoting || voters.length > 1;
+    const needsElection = !this.#register.hasVote && !this.#register.isVoting;
+    const shouldRepeat = change !== undefined || isBehind || needsElection || voters.length > 1;
     this.#progressReporter.onReported(now, shouldRepeat);
     // Stale partitions from an earlier boot are not known yet, so a report would be unsafe.
     if (!this.#cleanup.isScanned) return;

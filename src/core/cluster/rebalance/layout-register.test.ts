@@ -38,7 +38,8 @@ function voterWith(stamped: Uint8Array | undefined) {
     firstElection: () => 1,
     isUp: () => true,
     onFound: () => {},
-    onLost: () => {},
+    isBehind: () => false,
+    onVotingChanged: () => {},
     send: (_to, message) => sent.push(message),
   });
   return { register, writes, sent };

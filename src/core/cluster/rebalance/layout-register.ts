@@ -12,11 +12,16 @@
  * it has stored the others' state. `isVoting` signals to the rebalance leader that an election is
  * needed.
  *
+ * Any other member prepares an empty state, once most voters have confirmed that it is not one of
+ * them. Only then is it elected, so that it can vote at once, whichever voters fail.
+ *
  * If most voters have lost their state, no majority is left to hold an election. They then wait
  * until every member has been up for a while and none has a later layout. Any layout that was
  * agreed and then lost never took effect, so they can vote again.
  *
- * If an operator declares most voters lost, the others agree without them (`survivorsOf`).
+ * If a layout that declares a voter lost finds no majority, a forced election follows. The layout
+ * then names new voters, which agree on it together with the surviving old ones, whatever state
+ * they have.
  *
  * A node runs one proposal at a time, because each new ballot would reject the accept of the
  * previous one. The newest waiting proposal runs next, as it has the most time left.
@@ -34,15 +39,15 @@ import type { RegisterOperation, RegisterOutcome } from "../../consensus/paxos/o
 import { Proposal, DEFAULT_REGISTER_CONFIG } from "../../consensus/paxos/proposal.ts";
 import { Proposer } from "../../consensus/paxos/proposer.ts";
 import { copiesNeeded, joinCopies } from "../../consensus/paxos/rejoin.ts";
+import type { AcceptorSet } from "../../consensus/paxos/round.ts";
 import {
   decodeAcceptorState,
   encodeAcceptorState,
   type AcceptorState,
 } from "../../consensus/paxos/acceptor-state.ts";
-import { survivorsOf } from "../../model/ring/layout-change.ts";
-import type { Layout } from "../../model/ring/layout.ts";
+import { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { LayoutVoters } from "../../model/ring/voters.ts";
+import { selectVoters } from "../../model/ring/voters.ts";
 import { NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import { decodeLayoutEpoch, encodeLayoutRow, decodeLayoutRow } from "./persisted-layout.ts";
 import type { SystemRows } from "./system-rows.ts";
@@ -55,8 +60,10 @@ export interface LayoutRegisterDeps {
   /** See `PersistedLayout.firstElection`. */
   readonly firstElection: () => number;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Called when this voter has lost its state and cannot vote until a new election. */
-  readonly onLost: (now: Instant) => void;
+  /** Whether a later layout is known to exist. */
+  readonly isBehind: () => boolean;
+  /** Called when `isVoting` has changed in a way that the leader must act on. */
+  readonly onVotingChanged: (now: Instant) => void;
   /** Called when a read finds a chosen layout that was never announced. */
   readonly onFound: (layout: Layout) => void;
   /** Also sends to this node itself, which handles the message after the current input. */
@@ -77,6 +84,8 @@ interface OpenProposal {
   readonly done: (now: Instant, agreement: LayoutAgreement) => void;
 }
 
+/** The requests of a forced election carry this in place of the epoch of the voters. */
+const FORCED = 0;
 const ROW = "vote";
 const REQUEST_INTERVAL_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
@@ -124,9 +133,9 @@ export class LayoutRegister {
     return this.#acceptor.isVoting || !this.#isVoter;
   }
 
-  /** False for a voter that has lost its acceptor state, which requires a new election. */
+  /** False for a voter that needs a new election, and for a member that must not be elected yet. */
   get isVoting(): boolean {
-    return this.#acceptor.isVoting || !this.#hasLost || !this.#isVoter;
+    return this.#acceptor.isVoting || (this.#isVoter && !this.#hasLost);
   }
 
   get nextDeadline(): Instant {
@@ -159,12 +168,26 @@ export class LayoutRegister {
       };
       return this.#start(now, () => "keep", timeoutMs, confirm);
     }
-    const change: Change = (current) => {
-      const last = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
-      // Any adopted layout was chosen. If the register holds an older one, votes were lost.
-      return last <= base.epoch ? encodeLayoutRow(next) : "keep";
-    };
-    this.#start(now, change, timeoutMs, done, next.change?.lost);
+    this.#start(now, successor(next), timeoutMs, (at, agreement) => {
+      const { layout, isUp, isBehind } = this.#deps;
+      const isStuck = agreement.kind === "unavailable" && layout() === base && !isBehind();
+      if (isStuck && neededToForce(base, next)?.every(isUp)) this.#force(at, next, timeoutMs, done);
+      else done(at, agreement);
+    });
+  }
+
+  #force(now: Instant, next: Layout, timeoutMs: number, done: OpenProposal["done"]): void {
+    const { lost, joining } = next.change!;
+    const isLeft = (id: NodeId): boolean => !lost.includes(id);
+    const survivors = next.voters[0]!.filter(isLeft);
+    const candidates = [...this.#deps.layout().workers.keys()].filter((id) => {
+      return isLeft(id) && (!joining.includes(id) || this.#deps.isUp(id));
+    });
+    const elected = selectVoters(candidates, (id) => next.regionOf(id), survivors);
+    if (elected.length === 0) return done(now, { kind: "unavailable", needed: 1, got: 0 });
+    const forced = new Layout({ ...next.data, voters: [elected], votersSince: next.epoch });
+    const voters = survivors.length === 0 ? [elected] : [survivors, elected];
+    this.#start(now, successor(forced), timeoutMs, done, { epoch: FORCED, voters });
   }
 
   /** Starts a proposal, or a read if `change` is undefined. */
@@ -173,14 +196,13 @@ export class LayoutRegister {
     change: Change | undefined,
     timeoutMs: number,
     done: OpenProposal["done"],
-    lost?: readonly NodeId[],
+    acceptorSet: AcceptorSet = acceptorsOf(this.#deps.layout()),
   ): void {
     const { random, isUp, send, layout } = this.#deps;
     const base = layout();
     const id = ++this.#lastId;
     const deps = { id, deadlineAt: now + timeoutMs, operation: change && { id, change } };
     const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random };
-    const acceptorSet = { epoch: base.votersSince, voters: countedVoters(base, lost) };
     const proposal = new Proposal({ ...deps, ...parts, isUp, send }, acceptorSet);
     this.#open.set(id, { proposal, epoch: base.epoch, done });
     this.#runNext(now);
@@ -238,7 +260,7 @@ export class LayoutRegister {
     this.#requestAt = now;
     this.#allUpSince = NEVER;
     const layout = this.#deps.layout();
-    const acceptorSet = { epoch: layout.votersSince, voters: countedVoters(layout) };
+    const acceptorSet = acceptorsOf(layout);
     for (const [id, { proposal, epoch, done }] of this.#open) {
       if (id === this.#running) {
         proposal.onAcceptorSet(now, acceptorSet);
@@ -301,16 +323,16 @@ export class LayoutRegister {
     const { layout, send } = this.#deps;
     const { votersSince: epoch } = layout();
     const { id, ballot } = request;
-    if (request.epoch !== epoch || !this.#isVoter) {
+    const isForced = request.epoch === FORCED;
+    if (!isForced && (request.epoch !== epoch || !this.#isVoter)) {
       const reason = request.epoch !== epoch ? "stale-epoch" : "not-owner";
       const rejection = { kind: "vote-rejected", id, ballot, promise: NO_BALLOT } as const;
       return send(from, { ...rejection, reason, epoch });
     }
     // A non-voting acceptor still returns its state, because a read makes no promise.
     const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
-    const { stored: state, response } = isReadOnly
-      ? this.#acceptor.prepare(this.#vote, request)
-      : this.#acceptor.handle(this.#vote, request);
+    const acceptor = isReadOnly || isForced ? new Acceptor() : this.#acceptor;
+    const { stored: state, response } = acceptor.handle(this.#vote, request);
     if (state !== undefined) this.#vote = state;
     if (response === undefined) return;
     // A copy for a recovering voter has the promise too.
@@ -335,9 +357,9 @@ export class LayoutRegister {
 
   #requestCopies(now: Instant): void {
     this.#requestAt = NEVER;
-    if (this.#acceptor.isVoting || !this.#isVoter) return;
-    this.#requestAt = now + REQUEST_INTERVAL_MS;
     const { layout, self, send } = this.#deps;
+    if (this.#acceptor.isVoting || !layout().workers.has(self)) return;
+    this.#requestAt = now + REQUEST_INTERVAL_MS;
     const { voters, votersSince: epoch } = layout();
     if (epoch !== this.#copiesSince) this.#copies.clear();
     this.#copiesSince = epoch;
@@ -347,7 +369,7 @@ export class LayoutRegister {
   }
 
   /**
-   * Only a voter without state requests copies, so the request is also that voter's copy. The
+   * Only a member without state requests copies, so the request is also its own copy. The
    * others can therefore vote even if it fails as soon as it has their responses.
    */
   #onCopyRequest(now: Instant, from: NodeId, epoch: number): void {
@@ -369,21 +391,22 @@ export class LayoutRegister {
    */
   #tryStartVoting(now: Instant): void {
     const { layout, self, firstElection } = this.#deps;
-    const { votersSince } = layout();
-    const isEnough = countedVoters(layout()).every((set) => {
-      const others = set.filter((voter) => voter !== self);
+    const { votersSince, voters, change } = layout();
+    const isEnough = voters.every((set) => {
+      const others = set.filter((voter) => voter !== self && !change?.lost.includes(voter));
       const needed = Math.min(copiesNeeded(set.length), others.length);
       return others.filter((voter) => this.#copies.has(voter)).length >= needed;
     });
     if (!isEnough || this.#storing > 0) return;
-    const joined = joinCopies([this.#vote, ...this.#copies.values()]);
+    const joined = joinCopies([this.#vote, ...(this.#isVoter ? this.#copies.values() : [])]);
     const isNew = joined === undefined || joined.accepted.counter === 0;
     this.#hasLost = !isNew && votersSince <= firstElection();
-    if (this.#hasLost && !this.#isElectionOverdue(now)) return this.#deps.onLost(now);
+    if (this.#hasLost && !this.#isElectionOverdue(now)) return this.#deps.onVotingChanged(now);
     this.#vote = joined ?? NO_VOTE;
-    this.#store(() => {
+    this.#store((at) => {
       this.#acceptor.isVoting = true;
       this.#requestAt = NEVER;
+      if (!this.#isVoter) this.#deps.onVotingChanged(at);
     });
     this.#requestAt = now + REQUEST_INTERVAL_MS;
   }
@@ -400,7 +423,25 @@ export class LayoutRegister {
   }
 }
 
-/** The voter sets whose majorities must agree. `lost` may come from a layout that is proposed. */
-function countedVoters({ voters, change }: Layout, lost = change?.lost): LayoutVoters {
-  return voters.map((set) => survivorsOf(set, lost));
+/**
+ * Returns the members that a forced election must be connected to, or undefined if `next` allows
+ * none. The lost voters may have agreed on a later layout, which any of these could have adopted.
+ */
+export function neededToForce(base: Layout, next: Layout): readonly NodeId[] | undefined {
+  const { lost = [], joining = [] } = next.change ?? {};
+  const isNewlyLost = (id: NodeId): boolean => lost.includes(id) && !base.change?.lost.includes(id);
+  if (!allVoters(base.voters).some(isNewlyLost)) return undefined;
+  return base.nodes.map(({ id }) => id).filter((id) => !lost.includes(id) && !joining.includes(id));
+}
+
+function successor(next: Layout): Change {
+  return (current) => {
+    const last = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
+    // Any adopted layout was chosen. If the register holds an older one, votes were lost.
+    return last < next.epoch ? encodeLayoutRow(next) : "keep";
+  };
+}
+
+function acceptorsOf({ voters, votersSince }: Layout): AcceptorSet {
+  return { epoch: votersSince, voters };
 }

@@ -38,7 +38,7 @@ const READY: MemberProgressView = {
 test("next step: a voter does not leave until it has been replaced as a voter", () => {
   const one = planned([A]);
   const voted = withVoters(startChange(one, planned([B], one)), [[B]]);
-  const back = revertChange(voted);
+  const back = revertChange(voted) as Layout;
   for (const members of [READY, { ...READY, isLongDown: () => true }]) {
     const { next, waits } = nextStep(back, members);
     assert.equal(next, undefined);
@@ -53,7 +53,10 @@ test("next step: a paused change does not advance until it is resumed or reverte
   const begun = withVoters(startChange(one, planned([B], one)), [[B]]);
   const paused = withPause(begun, true);
   assert.deepEqual(nextStep(paused, READY), { next: undefined, waits: [] });
-  for (const active of [withPause(paused, false), revertChange(withVoters(paused, [[A]]))]) {
+  for (const active of [
+    withPause(paused, false),
+    revertChange(withVoters(paused, [[A]])) as Layout,
+  ]) {
     assert.equal(active.change?.isPaused, false);
     assert.ok(nextStep(active, READY).next !== undefined);
   }
@@ -73,4 +76,31 @@ test("next step: a transfer with two of three owners down names both", () => {
       .toSorted();
   assert.deepEqual(waitsWithout(c), ["d receiving 16"]);
   assert.deepEqual(waitsWithout(B, c), ["b too-few-owners 16", "c too-few-owners 16"]);
+});
+
+test("next step: the partitions with the fewest live owners start first", () => {
+  const [c, d, e] = ["c", "d", "e"].map(nodeId) as [NodeId, NodeId, NodeId];
+  const four = planned([A, B, c, d]);
+  const started = startChange(four, planned([A, B, c, d, e], four));
+  for (const dead of [A, B, c, d]) {
+    const next = nextStep(started, { ...READY, isUp: (id) => id !== dead, transfersMax: 4 }).next!;
+    const moving = [...next.epochs.keys()].filter((each) => next.epochOf(each) === next.epoch);
+    assert.deepEqual(
+      moving.map((each) => next.isOwner(dead, each)),
+      [true, true, true, true],
+    );
+  }
+});
+
+test("next step: a transfer is abandoned if its dead receivers deny writes their quorum", () => {
+  const one = planned([A]);
+  const transferring = nextStep(startChange(one, planned([A, B], one)), READY).next!;
+  const members = {
+    ...READY,
+    isUp: (id: NodeId) => id === A,
+    isLongDown: (id: NodeId) => id === B,
+  };
+  const next = nextStep(transferring, members).next!;
+  assert.deepEqual(next.holders(0).all, [A]);
+  assert.deepEqual(nextStep(next, members).waits, [{ node: B, reason: "down", partitions: 16 }]);
 });

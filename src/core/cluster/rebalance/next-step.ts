@@ -3,10 +3,12 @@
  *
  *     waiting      ──▶ transferring  the new owners have no stale rows of it, and spare capacity
  *     transferring ──▶ draining      all new owners have received it
+ *     transferring ──▶ waiting       a new owner is down, and writes lack a quorum because of it
  *     draining     ──▶ moved         half of each owner set and all live owners have the epoch
  *     all moved    ──▶ complete      leaving members have nothing left to hand off
  *
- * All partitions that can advance do so together, in one epoch and one consensus round.
+ * All partitions that can advance do so together, in one epoch and one consensus round. Those
+ * with the fewest live owners start first.
  */
 import type { MoveStage } from "../../model/ring/layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
@@ -51,10 +53,14 @@ export function nextStep(layout: Layout, members: MemberProgressView): StepDecis
   if (change === undefined || change.isPaused) return { next: undefined, waits: [] };
   const checker = new StepChecker(layout, members);
   const steps = new Map<number, MoveStage>();
-  for (const [partition, stage] of change.stages.entries()) {
-    if (stage !== MOVED && checker.canAdvance(partition, stage)) {
-      steps.set(partition, (stage + 1) as MoveStage);
-    }
+  const open = [...change.stages.keys()]
+    .filter((partition) => change.stages[partition] !== MOVED)
+    .map((partition) => ({ partition, live: layout.owners(partition).filter(members.isUp).length }))
+    .sort((one, other) => one.live - other.live);
+  for (const { partition } of open) {
+    const stage = change.stages[partition]!;
+    if (stage === TRANSFERRING && checker.mustAbandon(partition)) steps.set(partition, WAITING);
+    else if (checker.canAdvance(partition, stage)) steps.set(partition, (stage + 1) as MoveStage);
   }
   if (steps.size > 0) return { next: withStages(layout, steps), waits: checker.waits };
   if (!change.stages.every((stage) => stage === MOVED)) {
@@ -75,7 +81,11 @@ class StepChecker {
     this.#members = members;
     for (const [partition, stage] of layout.change!.stages.entries()) {
       if (stage !== TRANSFERRING) continue;
-      for (const node of layout.holders(partition).coOwners) this.#countTransfer(node);
+      const { owners, coOwners } = layout.holders(partition);
+      // A transfer that waits for a dead node must not keep the others from starting.
+      const newOwners = coOwners.filter((node) => !owners.includes(node));
+      if (this.#lacksSources(partition) || !newOwners.every(members.isUp)) continue;
+      for (const node of newOwners) this.#countTransfer(node);
     }
   }
 
@@ -86,6 +96,13 @@ class StepChecker {
   canAdvance(partition: number, stage: number): boolean {
     if (stage === WAITING) return this.#canStartTransfer(partition);
     return stage === TRANSFERRING ? this.#isTransferred(partition) : this.#isDrained(partition);
+  }
+
+  mustAbandon(partition: number): boolean {
+    const { owners, coOwners } = this.#layout.holders(partition);
+    const { isUp, isLongDown } = this.#members;
+    const hasLostOne = coOwners.some((node) => !owners.includes(node) && isLongDown(node));
+    return hasLostOne && 2 * coOwners.filter(isUp).length <= coOwners.length;
   }
 
   canLeave(node: NodeId): boolean {
@@ -108,11 +125,15 @@ class StepChecker {
     const before = this.#layout.owners(partition);
     const after = this.#layout.nextOwners(partition);
     const newOwners = after.filter((node) => !before.includes(node));
+    if (this.#lacksSources(partition)) {
+      for (const node of before) if (!this.#members.isUp(node)) this.#wait(node, "too-few-owners");
+      return false;
+    }
     for (const node of newOwners) {
       const progress = this.#members.progress(node);
       // A node with an older epoch may not know yet that it lost the partition and has stale rows.
       const isCurrent = progress !== undefined && progress.epoch >= this.#layout.epochOf(partition);
-      if (!isCurrent) return this.#wait(node, "down");
+      if (!isCurrent || !this.#members.isUp(node)) return this.#wait(node, "down");
       // Its stale rows may hold values whose tombstones have since been collected.
       if (progress.stalePartitions.has(partition)) return this.#wait(node, "erasing");
       if ((this.#activeTransfers.get(node) ?? 0) >= this.#members.transfersMax) return false;
@@ -125,8 +146,7 @@ class StepChecker {
     const { owners, coOwners } = this.#layout.holders(partition);
     const epoch = this.#layout.epochOf(partition);
     const down = owners.filter((node) => !this.#members.isUp(node));
-    // A transfer reads at least half of the old owners.
-    const isBlocked = !overlapOf(this.#layout, partition, owners)(this.#members.isUp);
+    const isBlocked = this.#lacksSources(partition);
     let isTransferred = true;
     for (const node of coOwners) {
       if (sourcesFor(this.#layout, node, partition).all.length === 0) continue;
@@ -153,6 +173,11 @@ class StepChecker {
       return false;
     }
     return true;
+  }
+
+  /** A transfer reads at least half of the old owners. */
+  #lacksSources(partition: number): boolean {
+    return !overlapOf(this.#layout, partition, this.#layout.owners(partition))(this.#members.isUp);
   }
 
   #countTransfer(node: NodeId): void {

@@ -181,8 +181,10 @@ export class RebalanceLeader {
     const members = [...layout.workers.keys()].filter((id) => !leaving.includes(id));
     // A member that has not reported yet may not know this cluster and could not vote at once.
     const { isUp } = this.#deps;
-    const isReady = (id: NodeId): boolean =>
-      isUp(id) && (this.#progress.get(id)?.epoch ?? 0) >= layout.epoch;
+    const isReady = (id: NodeId): boolean => {
+      const { epoch = 0, isVoting = false } = this.#progress.get(id) ?? {};
+      return isUp(id) && epoch >= layout.epoch && isVoting;
+    };
     const before = layout.voters[0]!;
     const ready = members.filter((id) => before.includes(id) || isReady(id));
     const gone = members.filter((id) => !ready.includes(id) && isLongDown(id));

@@ -345,7 +345,7 @@ export class TransferReceiver {
 
   /** If most old owners were declared lost, no quorum can supply a damaged row later. */
   #reportLostKeys({ partition, damagedKeys }: Transfer): void {
-    if (this.#layout.owners(partition).length >= this.#layout.ownersEach) return;
+    if (!this.#layout.hasShrunk(partition)) return;
     const { rows, effects } = this.#deps;
     for (const key of damagedKeys) {
       if (rows.get(partition, key) !== undefined) continue;

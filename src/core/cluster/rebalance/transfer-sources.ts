@@ -42,8 +42,8 @@ export function sourcesFor(layout: Layout, node: NodeId, partition: number): Tra
   }
   const distance = (id: NodeId): number => Number(layout.regionOf(id) !== layout.regionOf(node));
   const others = before.filter((each) => each !== node).sort((a, b) => distance(a) - distance(b));
-  // After the loss of a region, a write may be on one survivor, which a quorum of three can miss.
-  if (before.length > 2 && before.length < layout.ownersEach) {
+  // After a declared loss, a write may be on one survivor, which a quorum of three can miss.
+  if (before.length > 2 && layout.hasShrunk(partition)) {
     return { all: others, fallbacks: others };
   }
   if (before.includes(node)) {
@@ -67,12 +67,11 @@ export function overlapOf(
   owners: readonly NodeId[],
 ): QuorumOverlap {
   const sets = [owners];
-  const holders = layout.holders(partition);
+  const { from, to } = layout.moveOf(partition);
   for (const region of layout.regions.length > 1 ? layout.regions : []) {
     const isLocal = (id: NodeId): boolean => layout.regionOf(id) === region;
-    const stays = (id: NodeId): boolean =>
-      holders.owners.includes(id) && holders.coOwners.includes(id);
-    if (holders.all.filter(isLocal).every(stays)) continue;
+    const stays = (id: NodeId): boolean => from.includes(id) && to.includes(id);
+    if ([...from, ...to].filter(isLocal).every(stays)) continue;
     sets.push(survivorsOf(owners.filter(isLocal), layout.change?.lost));
   }
   return (has) => sets.every((set) => 2 * set.filter(has).length >= set.length);

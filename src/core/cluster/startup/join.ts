@@ -124,9 +124,6 @@ export class Join {
       );
     }
     const nodes = [...target.nodes, { ...member, id: layout.idForName(member.id) }];
-    if (layout.change !== undefined) {
-      return `cluster ${clusterId} has a layout change in progress; this node will join after it`;
-    }
     // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
     const forced = { ...target, nodes, isForced: true };
     return { kind: "request-join", through, baseEpoch: layout.epoch, target: forced };

@@ -335,7 +335,10 @@ export class LogRecovery implements DeadlineTarget {
           ? isVolatile
           : (states.get(owner)?.isVolatile ?? isAbandoned(owner)));
       });
-      survey.needsForce = isMajorityLost && mayFindDisk && !this.#forced.has(partition);
+      const isAccepted =
+        this.#forced.has(partition) ||
+        layout().change?.lost.some((id) => lost.includes(id)) === true;
+      survey.needsForce = isMajorityLost && mayFindDisk && !isAccepted;
       if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }

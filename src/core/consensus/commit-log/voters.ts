@@ -19,10 +19,9 @@ export class Voters {
 
   constructor(layout: Layout, partition: number) {
     const { owners, coOwners, all } = layout.holders(partition);
-    const hasShrunk = owners.length < layout.ownersEach && (layout.change?.lost.length ?? 0) > 0;
     this.epoch = layout.epochOf(partition);
     this.nodes = all;
-    this.ownersNeeded = hasShrunk ? owners.length : (owners.length >> 1) + 1;
+    this.ownersNeeded = layout.hasShrunk(partition) ? owners.length : (owners.length >> 1) + 1;
     this.#owners = this.maskOf((node) => owners.includes(node));
     this.#coOwners = this.maskOf((node) => coOwners.includes(node));
   }

@@ -94,15 +94,14 @@ test("layout change: a revert from any stage restores the original owners", () =
     for (let at = TRANSFERRING; at <= stage; at++) layout = allTo(layout, at as MoveStage);
     const moving = started.change!.stages.indexOf(WAITING);
     const owners = layout.owners(moving);
-    layout = revertChange(layout);
+    layout = revertChange(layout) as Layout;
     assert.deepEqual(
       layout.owners(moving),
       owners,
       "a revert does not change the owners that serve reads",
     );
     assert.deepEqual(layout.change!.leaving, ["d"]);
-    for (let at = TRANSFERRING; at <= MOVED; at++) layout = allTo(layout, at as MoveStage);
-    layout = completeChange(layout);
+    layout = stable(allTo(layout, MOVED));
     for (let partition = 0; partition < 16; partition++) {
       assert.deepEqual(layout.owners(partition), from.owners(partition));
     }
@@ -121,8 +120,9 @@ test("layout change: a revert keeps an existing member that owns no partitions",
       nodes: [...from.nodes, { ...idle, id: D }, idle],
     }),
   );
-  assert.deepEqual(revertChange(started).change!.leaving, ["d"]);
-  assert.deepEqual(revertChange(revertChange(started)).change!.leaving, []);
+  const reverted = revertChange(started) as Layout;
+  assert.deepEqual(reverted.change!.leaving, ["d"]);
+  assert.deepEqual((revertChange(reverted) as Layout).change!.leaving, ["d"]);
 });
 
 test("layout change: grows from one node to three and shrinks back to one", () => {

@@ -1,10 +1,9 @@
 /**
  * The steps of a layout change. Each function derives the next layout from the current one:
  *
- *     startChange ─▶ withStages ─▶ withStages … ─▶ completeChange
- *                        ├─ revertChange: reverses the direction of the change
- *                        ├─ withLost: continues without members that are gone for good
- *                        ├─ withLostRegions: also removes regions that are gone for good
+ *     withTarget ──▶ withStages ─▶ withStages … ─▶ completeChange
+ *                        ├─ withTarget: amends the target, or declares members lost
+ *                        ├─ revertChange: makes the layout before the change the target
  *                        └─ withPause: pauses or resumes the change
  *
  * Every step increments the epoch. These functions define which steps are possible. The rebalance
@@ -13,73 +12,133 @@
 import { assert } from "../../base/assert.ts";
 import { withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
 import { type BucketSettingsChange, Catalogue } from "./catalogue.ts";
-import type { LayoutChange, MoveStage } from "./layout-change.ts";
-import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
-import type { LayoutData, LayoutNode } from "./layout.ts";
+import type { LayoutChange, MoveStage, PartitionMove } from "./layout-change.ts";
+import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "./layout-change.ts";
+import type { LayoutNode } from "./layout.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
-import { replicasOfMembers } from "./regions.ts";
 import { movesKeys, placementSettingsOf } from "./unsharded.ts";
 import type { LayoutVoters } from "./voters.ts";
 
-/** Starts a change from a stable layout to the planned layout `to`. */
-export function startChange(from: Layout, to: Layout): Layout {
-  return new Layout(changeFrom(from, to));
+/** The members and owners that a change leads to. */
+export type PlannedLayout = Pick<Layout, "nodes" | "owners"> &
+  Pick<LayoutChange, "strategy" | "replicas" | "regionReplicas">;
+
+interface StagedMove extends PartitionMove {
+  readonly stage: number;
+}
+
+/** Like `withTarget`, for a target that is known to be valid. */
+export function startChange(layout: Layout, target: PlannedLayout): Layout {
+  const next = withTarget(layout, target);
+  assert(!("problem" in next), "problem" in next ? next.problem : "");
+  return next;
 }
 
 /**
- * Returns the data for the first layout of a change. It is not yet validated: a moving partition
- * may have more holders (old plus new owners) than a layout allows.
+ * Starts a change, or amends the one in progress. `newlyLost` are members outside the target that
+ * are gone for good. Only the partitions whose holders change get a new epoch.
  */
-export function changeFrom(from: Layout, to: Layout): LayoutData {
-  assert(from.change === undefined, "a layout change is already in progress");
-  assert(
-    from.partitionCount === to.partitionCount,
-    "a layout change must keep the partition count",
-  );
-  const epoch = from.epoch + 1;
-  const nodes = unionOf(from.nodes, to.nodes);
-  const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
-  const epochs = from.epochs.slice();
-  const stages = new Uint8Array(from.partitionCount).fill(MOVED);
-  for (let partition = 0; partition < from.partitionCount; partition++) {
-    const before = from.owners(partition);
-    const after = to.owners(partition);
-    if (before.join() === after.join()) continue;
-    // If only the order of the owners changes, there is no data to transfer.
-    if (isSameSet(before, after)) epochs[partition] = epoch;
-    else stages[partition] = WAITING;
-  }
+export function withTarget(
+  layout: Layout,
+  target: PlannedLayout,
+  newlyLost: readonly NodeId[] = [],
+): Layout | { readonly problem: string } {
+  const { change: before, partitionCount } = layout;
+  const epoch = layout.epoch + 1;
+  const nodes = unionOf(layout.nodes, target.nodes);
+  const leaving = idsNotIn(nodes, target.nodes);
+  const lost = [...new Set([...(before?.lost ?? []), ...newlyLost])].sort();
+  const epochs = layout.epochs.slice();
+  const moves = Array.from({ length: partitionCount }, (_, partition) => {
+    const move = amendMove(stagedMove(layout, partition), target.owners(partition), leaving, lost);
+    const { owners, coOwners } = holdersOf(survivorsOf(move.from, lost), move.to, move.stage);
+    const held = layout.holders(partition);
+    if (!isSameList(owners, held.owners) || !isSameList(coOwners, held.coOwners)) {
+      epochs[partition] = epoch;
+    }
+    return move;
+  });
   const change: LayoutChange = {
-    strategy: to.strategy,
-    replicas: to.replicas,
-    regionReplicas: to.regionReplicas,
-    ownerIndexes: reindexed(to, indexes),
-    stages,
-    leaving: idsNotIn(from, to),
-    joining: idsNotIn(to, from),
-    lost: [],
-    isPaused: false,
+    id: epoch,
+    strategy: target.strategy,
+    replicas: target.replicas,
+    regionReplicas: target.regionReplicas,
+    ownerIndexes: ownerTable(layout, nodes, (partition) => target.owners(partition)),
+    stages: Uint8Array.from(moves, ({ stage }) => stage),
+    amendedMoves: new Map(
+      moves.flatMap(({ from, to, stage }, partition) => {
+        const isDirect =
+          isSameList(from, layout.initialOwners(partition)) &&
+          isSameList(to, target.owners(partition));
+        return stage === MOVED || isDirect ? [] : [[partition, { from, to }] as const];
+      }),
+    ),
+    leaving,
+    joining: [...(before?.joining ?? []), ...idsNotIn(nodes, layout.nodes)].sort(),
+    lost,
+    isPaused: before?.isPaused ?? false,
   };
-  const ownerIndexes = reindexed(from, indexes);
-  return { ...from.data, epoch, nodes, ownerIndexes, epochs, change };
+  const ownerIndexes = ownerTable(layout, nodes, (partition) => layout.initialOwners(partition));
+  return layoutFrom({ ...layout.data, epoch, nodes, ownerIndexes, epochs, change });
 }
 
 /**
- * Moves each given partition to an adjacent stage. The stages are waiting, transferring, draining
- * and moved (see `layout-change.ts`).
+ * Returns how a partition continues toward new target owners.
+ *
+ * A transfer that no longer leads there is abandoned. Its new owners have never served reads, so
+ * nothing waits for them. A draining partition must finish, unless most of its new owners are lost.
+ * They can then serve no read, and the old owners have every write too.
+ */
+function amendMove(
+  move: StagedMove,
+  target: readonly NodeId[],
+  leaving: readonly NodeId[],
+  lost: readonly NodeId[],
+): StagedMove {
+  const { from, to, stage } = move;
+  const [old, next] = [survivorsOf(from, lost), survivorsOf(to, lost)];
+  if (stage === DRAINING && next.length === to.length) return move;
+  if (stage === TRANSFERRING && old.length > 0 && !to.some((id) => leaving.includes(id))) {
+    const changed = [...from, ...to].filter((id) => from.includes(id) !== to.includes(id));
+    if (changed.every((id) => to.includes(id) === target.includes(id))) return move;
+  }
+  const owners = stage === MOVED || (stage === DRAINING && old.length === 0) ? to : from;
+  // A partition without a survivor starts empty.
+  return moveBetween(survivorsOf(owners, lost).length === 0 ? target : owners, target);
+}
+
+/** If only the order of the owners changes, there is no data to transfer. */
+function moveBetween(from: readonly NodeId[], to: readonly NodeId[]): StagedMove {
+  return { from, to, stage: isSameSet(from, to) ? MOVED : WAITING };
+}
+
+function stagedMove(layout: Layout, partition: number): StagedMove {
+  return { ...layout.moveOf(partition), stage: layout.change?.stages[partition] ?? MOVED };
+}
+
+/**
+ * Moves each given partition to an adjacent stage (see `layout-change.ts`). One that ends a move
+ * without having reached its target waits for its next move.
  */
 export function withStages(layout: Layout, steps: ReadonlyMap<number, MoveStage>): Layout {
   const change = changeOf(layout);
   const epoch = layout.epoch + 1;
   const stages = change.stages.slice();
   const epochs = layout.epochs.slice();
+  const amendedMoves = new Map(change.amendedMoves);
   for (const [partition, stage] of steps) {
     assert(Math.abs(stage - stages[partition]!) === 1, "a partition must not skip a stage");
     stages[partition] = stage;
     epochs[partition] = epoch;
+    const move = amendedMoves.get(partition);
+    if (move === undefined || stage === TRANSFERRING || stage === DRAINING) continue;
+    const next = moveBetween(stage === MOVED ? move.to : move.from, layout.nextOwners(partition));
+    stages[partition] = next.stage;
+    if (next.stage === MOVED) amendedMoves.delete(partition);
+    else amendedMoves.set(partition, { from: next.from, to: next.to });
   }
-  return new Layout({ ...layout.data, epoch, epochs, change: { ...change, stages } });
+  return new Layout({ ...layout.data, epoch, epochs, change: { ...change, stages, amendedMoves } });
 }
 
 /** Pauses or resumes the change. Every partition is read and written as before. */
@@ -88,65 +147,14 @@ export function withPause(layout: Layout, isPaused: boolean): Layout {
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, change });
 }
 
-/**
- * Declares leaving members lost, in the step from `base` to `next`. That step starts a change, or
- * is omitted if `base` has one in progress. Partitions whose holders change get a new epoch.
- */
+/** Declares leaving members lost, and keeps the target. */
 export function withLost(
-  base: Layout,
-  nodes: readonly NodeId[],
-  next: Layout = base,
-): Layout | { readonly problem: string } {
-  const change = changeOf(next);
-  const epoch = base.epoch + 1;
-  const lost = [...new Set([...change.lost, ...nodes])].sort();
-  const declared = layoutFrom({ ...next.data, epoch, change: { ...change, lost } });
-  if ("problem" in declared) return declared;
-  const epochs = next.epochs.map((each, partition) => {
-    const isSame = declared.holders(partition).all.length === next.holders(partition).all.length;
-    return isSame ? each : epoch;
-  });
-  return new Layout({ ...declared.data, epochs });
-}
-
-/**
- * Declares members lost in the change in progress, and removes each region that has no other member
- * from its target. Returns undefined if the target has no such region. Such a change could neither
- * finish nor be reverted, and the remaining regions keep their planned owners.
- *
- * A partition whose surviving owners do not change starts again, so that they copy each other's
- * rows. The others keep their stage, because their old owners may have deleted the rows.
- */
-export function withLostRegions(
   layout: Layout,
-  nodes: readonly NodeId[],
-): Layout | { readonly problem: string } | undefined {
+  lost: readonly NodeId[],
+): Layout | { readonly problem: string } {
   const change = changeOf(layout);
-  const lost = [...change.lost, ...nodes];
-  const survivors = layout.nodes.filter(({ id }) => !lost.includes(id));
-  const regions = new Set(survivors.map(({ region }) => region));
-  const remains = (index: number): boolean => regions.has(layout.nodes[index]!.region);
-  if (change.ownerIndexes.every(remains)) return undefined;
-  const ownerIndexes = change.ownerIndexes.filter(remains);
-  const stages = change.stages.map((stage, partition) => {
-    const [before, after] = [layout.ownerIndexes, ownerIndexes].map((table) => {
-      const width = table.length / layout.partitionCount;
-      const row = table.subarray(partition * width, (partition + 1) * width).filter(remains);
-      return Array.from(row, (index) => layout.nodes[index]!.id);
-    });
-    return isSameSet(before!, after!) ? WAITING : stage;
-  });
-  const gone = layout.nodes.filter((_, index) => !remains(index)).map(({ id }) => id);
-  const leaving = [...new Set([...change.leaving, ...gone])].sort();
-  const regionReplicas = replicasOfMembers(survivors, change.regionReplicas);
-  const epoch = layout.epoch + 1;
-  const next = layoutFrom({
-    ...layout.data,
-    epoch,
-    epochs: layout.epochs.map(() => epoch),
-    change: { ...change, regionReplicas, ownerIndexes, stages, leaving },
-  });
-  return "problem" in next ? next : withLost(layout, nodes, next);
+  const nodes = layout.nodes.filter(({ id }) => !change.leaving.includes(id));
+  return withTarget(layout, { ...change, nodes, owners: (each) => layout.nextOwners(each) }, lost);
 }
 
 /**
@@ -187,39 +195,21 @@ export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
   return new Layout({ ...layout.data, epoch, voters, votersSince: epoch });
 }
 
-/**
- * Reverses the change: moved partitions move back, joining nodes leave, and leaving nodes stay. A
- * partition that is still transferring returns to its old owners immediately. Its new owners have
- * never served reads, so there is no need to wait for them, and their failure may be the reason for
- * the revert.
- */
-export function revertChange(layout: Layout): Layout {
+/** Makes the layout before the change its target, and resumes the change. */
+export function revertChange(layout: Layout): Layout | { readonly problem: string } {
   const change = changeOf(layout);
-  assert(change.lost.length === 0, "lost members must not own partitions again");
-  const epoch = layout.epoch + 1;
-  const epochs = layout.epochs.map((each, partition) =>
-    change.stages[partition] === TRANSFERRING ? epoch : each,
-  );
-  const { strategy, replicas, regionReplicas, ownerIndexes } = layout;
-  return new Layout({
+  const nodes = layout.nodes.filter(({ id }) => !change.joining.includes(id));
+  const lost = change.lost.filter((id) => !change.joining.includes(id));
+  if (lost.length > 0) {
+    return {
+      problem: `the change cannot be reverted, because it declared ${lost.join(", ")} lost`,
+    };
+  }
+  const resumed = new Layout({ ...layout.data, change: { ...change, isPaused: false } });
+  return withTarget(resumed, {
     ...layout.data,
-    epoch,
-    epochs,
-    strategy: change.strategy,
-    replicas: change.replicas,
-    regionReplicas: change.regionReplicas,
-    ownerIndexes: change.ownerIndexes,
-    change: {
-      strategy,
-      replicas,
-      regionReplicas,
-      ownerIndexes,
-      stages: change.stages.map((stage) => (stage === TRANSFERRING ? MOVED : MOVED - stage)),
-      leaving: change.joining,
-      joining: change.leaving,
-      lost: [],
-      isPaused: false,
-    },
+    nodes,
+    owners: (each) => layout.initialOwners(each),
   });
 }
 
@@ -231,8 +221,7 @@ export function completeChange(layout: Layout): Layout {
     "all partitions must have moved before a change completes",
   );
   const nodes = layout.nodes.filter(({ id }) => !leaving.includes(id));
-  const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
-  const ownerIndexes = reindexed(layout, indexes);
+  const ownerIndexes = ownerTable(layout, nodes, (partition) => layout.owners(partition));
   const removed = [...layout.removed, ...leaving].sort();
   const epoch = layout.epoch + 1;
   const head = { ...layout.data, epoch, strategy, replicas, regionReplicas, nodes };
@@ -244,16 +233,21 @@ function changeOf({ change }: Layout): LayoutChange {
   return change;
 }
 
-/** Returns the ids of the first layout's nodes that are not in `other`. */
-function idsNotIn({ nodes }: Layout, other: Layout): readonly NodeId[] {
-  return nodes.map(({ id }) => id).filter((id) => other.node(id) === undefined);
+function idsNotIn(nodes: readonly LayoutNode[], others: readonly LayoutNode[]): readonly NodeId[] {
+  const known = new Set(others.map(({ id }) => id));
+  return nodes.map(({ id }) => id).filter((id) => !known.has(id));
 }
 
-/** Returns the layout's current owner table, translated to the given node indexes. */
-function reindexed(layout: Layout, indexes: ReadonlyMap<NodeId, number>): Uint16Array {
+/** Returns the owners of all partitions as indexes into `nodes`. */
+function ownerTable(
+  { partitionCount }: Layout,
+  nodes: readonly LayoutNode[],
+  ownersOf: (partition: number) => readonly NodeId[],
+): Uint16Array {
+  const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
   const rows: number[] = [];
-  for (let partition = 0; partition < layout.partitionCount; partition++) {
-    for (const owner of layout.owners(partition)) rows.push(indexes.get(owner)!);
+  for (let partition = 0; partition < partitionCount; partition++) {
+    for (const owner of ownersOf(partition)) rows.push(indexes.get(owner)!);
   }
   return Uint16Array.from(rows);
 }
@@ -266,4 +260,8 @@ function unionOf(before: readonly LayoutNode[], after: readonly LayoutNode[]): L
 
 function isSameSet(left: readonly NodeId[], right: readonly NodeId[]): boolean {
   return left.length === right.length && left.every((node) => right.includes(node));
+}
+
+function isSameList(left: readonly NodeId[], right: readonly NodeId[]): boolean {
+  return left.length === right.length && left.every((node, at) => node === right[at]);
 }

@@ -87,7 +87,7 @@ test("planChange: rejects an invalid target with the reason", () => {
     /1 to 1024 nodes, got 0/,
   );
   const changing = startChange(before, planned(before, "n1", "n2", "n3"));
-  assert.match(problemOf(planChange(changing, targetLayoutOf(before))), /in progress at epoch 2/);
+  assert.equal(problemOf(planChange(changing, targetLayoutOf(before))), "");
   const after = settled(before, "n1", "n2", "n3");
   assert.match(problemOf(planChange(after, targetLayoutOf(before))), /^n4 was removed/);
   const tokens = { ...targetLayoutOf(before), virtualNodes: 16 };

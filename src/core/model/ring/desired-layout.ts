@@ -5,10 +5,10 @@
  *     layout 7 of n0 n1 n2 + desired nodes n0 n1 n2 n3  ──▶  an owner table for four nodes
  *
  * An impossible or unsafe request is rejected with a reason. Planning changes nothing;
- * `change-steps.ts` turns the plan into the first step of a change.
+ * `change-steps.ts` turns the plan into the target of a new change, or of the one in progress.
  */
-import { changeFrom, startChange, withLost, withLostRegions } from "./change-steps.ts";
-import { type Layout, layoutFrom } from "./layout.ts";
+import { withLost, withTarget } from "./change-steps.ts";
+import type { Layout } from "./layout.ts";
 import { type NodeId, nodeName, nodeOf } from "./node-id.ts";
 import { type NodeSpec, nodesOf } from "./node-layout.ts";
 import { planLayout } from "./placement.ts";
@@ -45,12 +45,9 @@ export function planChange(
 ): Layout | { readonly problem: string } {
   const { clusterId, partitionCount, epoch, removed } = from;
   const { nodes, replicas, regionReplicas, strategy, virtualNodes } = target;
-  if (from.change !== undefined) {
-    return {
-      problem:
-        `a layout change is in progress at epoch ${epoch}: ` +
-        "wait for it to finish, or revert it",
-    };
+  const lost = nodes.find(({ id }) => from.change?.lost.includes(id));
+  if (lost !== undefined) {
+    return { problem: `${lost.id} was declared lost: add it again after the change has ended` };
   }
   // This ensures that an id is never used twice, and that no two members have the same name.
   for (const { id } of nodes) {
@@ -79,13 +76,13 @@ export function planChange(
   const spec = { epoch: epoch + 1, clusterId, replicas, regionReplicas, partitionCount, nodes };
   const planned = planLayout(placement, { ...spec, previous: from });
   if ("problem" in planned) return planned;
-  const started = layoutFrom(changeFrom(from, planned));
+  const started = withTarget(from, planned);
   return "problem" in started ? started : planned;
 }
 
 /**
- * Returns the layout that starts the change to the target, or that declares members lost in a
- * change that is already under way. Returns `from` itself if there is nothing to do.
+ * Returns the layout that sets the target and declares members lost, whether or not a change is in
+ * progress. Returns `from` itself if there is nothing to do.
  */
 export function stepTowards(
   from: Layout,
@@ -102,20 +99,13 @@ export function stepTowards(
   if (unknown !== undefined) return { problem: `${unknown} is not a member of the cluster` };
   const members = from.nodes.map(({ id }) => id).filter((id) => newlyLost.includes(nodeOf(id)));
   if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, members);
-  if (from.change !== undefined && from.regions.length > 1 && members.length > 0) {
-    const next = withLostRegions(from, members);
-    if (next !== undefined && ("problem" in next || matchesTarget(next, target))) return next;
-    return {
-      problem:
-        `a layout change is in progress at epoch ${from.epoch}: if a region is lost, remove all ` +
-        "of its members, including joining and leaving ones, declare them lost, and change " +
-        "nothing else; otherwise wait for the change to finish, or revert it",
-    };
-  }
   const planned = planChange(from, target);
-  if ("problem" in planned) return planned;
-  const started = startChange(from, planned);
-  return newlyLost.length === 0 ? started : withLost(from, members, started);
+  return "problem" in planned ? planned : withTarget(from, planned, members);
+}
+
+/** Whether the layout had its present target at the epoch from which a command was planned. */
+export function hasTargetOf({ epoch, change }: Layout, baseEpoch: number): boolean {
+  return baseEpoch <= epoch && baseEpoch >= (change?.id ?? epoch);
 }
 
 /**
@@ -145,7 +135,7 @@ function checkRegionChange(from: Layout, { nodes }: TargetLayout): string | unde
 }
 
 /** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
-function checkSafety(target: TargetLayout): string | undefined {
+export function checkSafety(target: TargetLayout): string | undefined {
   const small = checkRegionSizes(target.nodes, target);
   if (small !== undefined) {
     return `${small}: keep more nodes, lower the replica count, or force the change`;

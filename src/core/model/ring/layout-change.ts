@@ -11,15 +11,14 @@
  * In the two middle stages, a write needs W of the old owners and also W of the new owners.
  * Omitting either quorum, or reordering the stages, loses acknowledged writes.
  *
- * A change is canceled by reversing it: old and new owners swap roles and the stages are mirrored,
- * except that a transferring partition returns to its old owners immediately.
+ * The target can be amended at any time (see `change-steps.ts`). A partition then continues from
+ * the owners that it has reached, and may pass through the stages again.
  *
  * While a change is paused, no partition changes stage and no data is transferred.
  *
  * An operator may declare leaving members lost. Where the other old owners are not a majority, they
  * then become the only old owners, and quorums are counted among them.
  */
-import { hash32OfString } from "../../base/hash.ts";
 import type { NodeId } from "./node-id.ts";
 import type { Replication } from "./regions.ts";
 
@@ -36,21 +35,28 @@ export interface LayoutChange extends Replication {
   readonly ownerIndexes: Uint16Array;
   /** The `MoveStage` of each partition. */
   readonly stages: Uint8Array;
+  /** The moves that do not lead from the owners before the change to those after it. */
+  readonly amendedMoves: ReadonlyMap<number, PartitionMove>;
+  /** The epoch at which the target was set. Every step raises the layout's epoch, but not this. */
+  readonly id: number;
   /** Members that are removed when the change completes. */
   readonly leaving: readonly NodeId[];
-  /** Members that the change adds. They leave if it is reverted. */
+  /** Members that the change has added. After an amendment, they may be leaving too. */
   readonly joining: readonly NodeId[];
   /** Leaving members that the operator has declared lost, together with their data. */
   readonly lost: readonly NodeId[];
   readonly isPaused: boolean;
 }
 
-/**
- * Identifies a change by its target. The epoch cannot, because every step of the change raises it.
- * A revert has another target.
- */
-export function changeIdOf({ replicas, ownerIndexes, joining, leaving }: LayoutChange): number {
-  return hash32OfString(JSON.stringify([replicas, joining, leaving, ownerIndexes.join()]), 0) >>> 0;
+/** The old and the new owners to which the stage of a partition refers, including lost ones. */
+export interface PartitionMove {
+  readonly from: readonly NodeId[];
+  readonly to: readonly NodeId[];
+}
+
+/** Returns the members that the change adds, and that are still in its target. */
+export function addedBy({ joining, leaving }: LayoutChange): readonly NodeId[] {
+  return joining.filter((id) => !leaving.includes(id));
 }
 
 /** The nodes that currently hold a partition. */
@@ -80,7 +86,7 @@ export function holdersOf(
 }
 
 /**
- * Returns the owners or voters among which a quorum is counted. A set that still has a majority
+ * Returns the owners among which a quorum is counted. A set that still has a majority
  * stays complete, so that its quorums intersect all earlier ones.
  */
 export function survivorsOf(

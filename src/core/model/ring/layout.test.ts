@@ -152,9 +152,17 @@ test("layout: rejects invalid data and reports the limit and the actual value", 
 
 test("layout: rejects a change that could never complete", () => {
   const stages = new Uint8Array(16).fill(MOVED);
-  const defaults = { strategy: "by-hand", replicas: 2, ownerIndexes: rowsOf([0, 1]), stages };
+  const defaults = {
+    strategy: "by-hand",
+    replicas: 2,
+    ownerIndexes: rowsOf([0, 1]),
+    stages,
+    id: 1,
+    amendedMoves: new Map(),
+  };
   const rejections: readonly [Partial<LayoutChange>, RegExp][] = [
     [{ leaving: [nodeId("x")] }, /x is not a member, so it cannot be joining or leaving/],
+    [{ amendedMoves: new Map([[0, { from: [A], to: [B] }]]) }, /0 has an invalid move/],
     [{ leaving: [C, C] }, /c is not a member/],
     [{ leaving: [A, B, C] }, /members before and after/],
     [{ leaving: [B] }, /b owns a partition before joining or after leaving/],

@@ -22,6 +22,7 @@ import { Catalogue, checkPlacements, REPLICAS_MAX } from "./catalogue.ts";
 import type { Key } from "./key.ts";
 import {
   type PartitionHolders,
+  type PartitionMove,
   DRAINING,
   holdersOf,
   type LayoutChange,
@@ -93,10 +94,8 @@ export interface LayoutData extends LayoutHeader {
 
 export const LAYOUT_NODES_MAX = 1024;
 export { REPLICAS_MAX };
-/** The limit on old plus new owners of a moving partition (see `checkHolders`). */
+/** The limit on old plus new owners of a moving partition (see `checkMove`). */
 const HOLDERS_MAX = 31;
-/** The largest set whose majority is the whole set (see `checkLost`). */
-const SURVIVORS_MAX = 2;
 export const WEIGHT_MAX = 1_000_000;
 const REMOVED_MAX = 16_384;
 
@@ -179,6 +178,23 @@ export class Layout implements LayoutData {
   nextOwners(partition: number): readonly NodeId[] {
     if (this.change === undefined) return this.owners(partition);
     return ownerListOf(this, this.change.ownerIndexes, partition);
+  }
+
+  /** Returns the owners that the partition had when the current change began. */
+  initialOwners(partition: number): readonly NodeId[] {
+    return ownerListOf(this, this.ownerIndexes, partition);
+  }
+
+  moveOf(partition: number): PartitionMove {
+    return moveOf(this, partition);
+  }
+
+  /** Whether the owners are the minority that remains after the others were declared lost. */
+  hasShrunk(partition: number): boolean {
+    const { change } = this;
+    if (change === undefined || change.lost.length === 0) return false;
+    if (change.stages[partition]! >= DRAINING) return false;
+    return this.owners(partition).length < this.moveOf(partition).from.length;
   }
 
   willOwn(node: NodeId, partition: number): boolean {
@@ -368,58 +384,57 @@ function checkChange(data: LayoutData, change: LayoutChange): string | undefined
   }
   const bad = stages.find((stage) => stage > MOVED);
   if (bad !== undefined) return `a stage must be ${WAITING} to ${MOVED}, got ${bad}`;
-  return checkTable(data, change, leaving) ?? checkHolders(data, change) ?? checkLost(data, change);
+  if (!isIntegerIn(change.id, 1, data.epoch)) {
+    return `the ID of a change must be 1 to ${data.epoch}, got ${change.id}`;
+  }
+  return checkTable(data, change, leaving) ?? checkLost(change) ?? checkMoves(data, change);
 }
 
-/**
- * Every voter set, and every partition that its old owners still serve, needs a survivor. Where the
- * survivors replace the owners, any one of them may have the only copy of a write, so a majority of
- * them must include them all. The loss of a whole region is exempt, because the others could not
- * continue otherwise. Its survivors copy each other's rows instead (see `transfer-sources.ts`).
- */
-function checkLost(data: LayoutData, { lost, leaving, stages }: LayoutChange): string | undefined {
-  if (lost.length === 0) return undefined;
+function checkLost({ lost, leaving }: LayoutChange): string | undefined {
   const staying = lost.find((id) => !leaving.includes(id));
-  if (staying !== undefined) return `${staying} cannot be declared lost, because it is not leaving`;
-  const remedy = "start a lost node under its old id, if necessary with an empty data directory";
-  const isLost = (id: NodeId): boolean => lost.includes(id);
-  const voters = data.voters?.find((set) => set.every(isLost));
-  if (voters !== undefined) return `all layout voters (${voters.join(", ")}) are lost: ${remedy}`;
-  const remaining = regionNames(data.nodes.filter(({ id }) => !isLost(id)));
-  const isRegionLost = remaining.length < regionNames(data.nodes).length;
-  for (const [partition, stage] of stages.entries()) {
-    const owners = ownerListOf(data, data.ownerIndexes, partition);
-    const { length: survivors } = survivorsOf(owners, lost);
-    if (stage >= DRAINING || survivors === owners.length) continue;
-    if (survivors > SURVIVORS_MAX && !isRegionLost) {
-      const problem = `a quorum of the ${survivors} surviving replicas of partition ${partition}`;
-      return `${problem} could miss a write that one of them has: ${remedy}`;
-    }
-    if (survivors > 0) continue;
-    return `all replicas of partition ${partition} (${owners.join(", ")}) are lost: ${remedy}`;
+  return staying && `${staying} cannot be declared lost, because it is not leaving`;
+}
+
+function checkMoves(data: LayoutData, change: LayoutChange): string | undefined {
+  const { amendedMoves, stages, lost } = change;
+  const members = new Set(data.nodes.map(({ id }) => id));
+  const isValid = (owners: readonly NodeId[]): boolean =>
+    isIntegerIn(owners.length, 1, REPLICAS_MAX) &&
+    owners.every((id, at) => members.has(id) && owners.indexOf(id) === at);
+  for (const [partition, { from, to }] of amendedMoves) {
+    if ((stages[partition] ?? MOVED) !== MOVED && isValid(from) && isValid(to)) continue;
+    return `partition ${partition} has an invalid move`;
+  }
+  const isNarrow =
+    data.ownerIndexes.length + change.ownerIndexes.length <= HOLDERS_MAX * data.partitionCount;
+  for (const partition of isNarrow && lost.length === 0 ? amendedMoves.keys() : stages.keys()) {
+    const problem = checkMove(data, change, partition);
+    if (problem !== undefined) return problem;
   }
   return undefined;
 }
 
-/**
- * Limits the holders (old plus new owners) of a moving partition to `HOLDERS_MAX`, because each
- * needs one bit in a `QuorumTracker`.
- */
-function checkHolders(data: LayoutData, change: LayoutChange): string | undefined {
-  const { partitionCount, ownerIndexes: before } = data;
-  const after = change.ownerIndexes;
-  if (before.length + after.length <= HOLDERS_MAX * partitionCount) return undefined;
-  for (let partition = 0; partition < partitionCount; partition++) {
-    const indexes = [before, after].flatMap((owners) => {
-      const width = widthOf(owners, partitionCount);
-      return [...owners.subarray(partition * width, (partition + 1) * width)];
-    });
-    const { size } = new Set(indexes);
-    if (size <= HOLDERS_MAX) continue;
-    const problem = `${size} nodes would hold partition ${partition}`;
-    return `${problem}, but the limit is ${HOLDERS_MAX}: split the change into smaller ones`;
+/** Each holder of a partition needs one bit in a `QuorumTracker`, also in its next move. */
+function checkMove(data: LayoutData, change: LayoutChange, partition: number): string | undefined {
+  const stage = change.stages[partition]!;
+  if (stage === MOVED) return undefined;
+  const { from, to } = moveOf(data, partition);
+  if (stage < DRAINING && survivorsOf(from, change.lost).length === 0) {
+    return `all replicas of partition ${partition} (${from.join(", ")}) are lost`;
   }
-  return undefined;
+  const { size } = new Set([...from, ...to, ...ownerListOf(data, change.ownerIndexes, partition)]);
+  if (size <= HOLDERS_MAX) return undefined;
+  const problem = `${size} nodes would hold partition ${partition}`;
+  return `${problem}, but the limit is ${HOLDERS_MAX}: split the change into smaller ones`;
+}
+
+function moveOf(data: LayoutData, partition: number): PartitionMove {
+  return (
+    data.change?.amendedMoves.get(partition) ?? {
+      from: ownerListOf(data, data.ownerIndexes, partition),
+      to: ownerListOf(data, (data.change ?? data).ownerIndexes, partition),
+    }
+  );
 }
 
 /**
@@ -546,11 +561,13 @@ function holdersByPartition(layout: Layout): readonly PartitionHolders[] {
     const stage = change?.stages[partition] ?? WAITING;
     const next = change?.ownerIndexes ?? ownerIndexes;
     const name = ownerListKey(layout, stage === MOVED ? next : ownerIndexes, partition);
-    const isShared = (stage === WAITING || stage === MOVED) && Number.isSafeInteger(name);
+    const isInTable =
+      stage === MOVED || (stage === WAITING && !change?.amendedMoves.has(partition));
+    const isShared = isInTable && Number.isSafeInteger(name);
     const known = isShared ? shared.get(name) : undefined;
     if (known !== undefined) return known;
-    const before = survivorsOf(ownerListOf(layout, ownerIndexes, partition), change?.lost);
-    const holders = holdersOf(before, ownerListOf(layout, next, partition), stage);
+    const { from, to } = moveOf(layout, partition);
+    const holders = holdersOf(survivorsOf(from, change?.lost), to, stage);
     if (isShared) shared.set(name, holders);
     return holders;
   });
@@ -597,7 +614,10 @@ function fingerprintOf(layout: Layout): string {
   );
   if (change !== undefined) {
     lines.push(change.strategy, formatReplication(change), change.stages.join());
-    lines.push(change.ownerIndexes.join(), `${change.isPaused}`);
+    lines.push(change.ownerIndexes.join(), `${change.isPaused}`, `${change.id}`);
+    for (const [partition, { from, to }] of change.amendedMoves) {
+      lines.push(`${partition} ${from.join()} ${to.join()}`);
+    }
     lines.push(change.leaving.join(), change.joining.join(), change.lost.join());
   }
   const text = lines.join("\n");

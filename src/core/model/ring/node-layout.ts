@@ -45,6 +45,11 @@ export function nodeLayoutOf(layout: Layout): Layout {
     change: change && {
       ...change,
       ownerIndexes: table(change.ownerIndexes),
+      amendedMoves: new Map(
+        [...change.amendedMoves].map(([partition, { from, to }]) => {
+          return [partition, { from: from.map(nodeOf), to: to.map(nodeOf) }];
+        }),
+      ),
       leaving: only(change.leaving),
       joining: only(change.joining),
       lost: only(change.lost),

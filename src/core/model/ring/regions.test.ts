@@ -98,7 +98,7 @@ test("regions survive the encoding and are part of the fingerprint", () => {
   const nodes = [...eu, ...nodesIn("us", 2)];
   const changing = startChange(first, valid(plan(first, { nodes, regionReplicas: { us: 2 } })));
   const others = [create(eu), create(eu, { eu: 3 }), create(nodesIn("eu", 3, { region: "x" }))];
-  const layouts = [first, changing, revertChange(changing), ...others];
+  const layouts = [first, changing, valid(revertChange(changing)), ...others];
   for (const layout of layouts) {
     const writer = new ByteWriter();
     writeLayout(writer, layout);
@@ -116,7 +116,7 @@ test("a whole region can be declared lost while another change is in progress", 
     const ids = lost.map(({ id }) => id);
     return stepTowards(from, { ...targetLayoutOf(from), nodes }, ids);
   };
-  assert.match(problemOf(lose(eu.slice(0, 3))), /including joining and leaving ones/);
+  assert.match(problemOf(lose(eu.slice(0, 3))), /cannot hold/);
   const next = valid(lose(eu));
   assert.equal(next.epoch, from.epoch + 1);
   assert.deepEqual(next.owners(0).toSorted(), ["us0", "us1", "us2"]);

@@ -18,7 +18,6 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import { BUCKET_CLOSED_DETAIL, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
 import { dependsOnState, isOrderedMode, isReadOnly } from "../../protocol/requests.ts";
-import { DRAINING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -246,8 +245,8 @@ function levelFailure(
   defaults: Defaults,
   failure: Failed,
 ): Failed {
-  const { change, ownersEach } = layout;
-  if (change === undefined || change.stages[partition]! >= DRAINING) return failure;
+  if (!layout.hasShrunk(partition)) return failure;
+  const ownersEach = layout.moveOf(partition).from.length;
   const reading = quorumSize(defaults, "r", request.r, request.pr, ownersEach);
   if ("kind" in reading) return reading;
   const writing = writeQuorumSize(defaults, request, ownersEach);
