@@ -146,3 +146,29 @@ for (const [operation, cutMs] of [
     assert.ok(sim.runUntil(() => sim.converged && sim.hints.length === 0, { within: 30_000 }));
   });
 }
+
+test("handoff: hints keep their rate on a link that is slower than it has ever been", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3 });
+  const drainMs = (keys: number, delayMs: number): number => {
+    sim.runFor(200);
+    sim.node("n3").crash();
+    sim.runFor(1_000);
+    for (let key = 0; key < keys; key++, sim.runFor(0.5)) {
+      sim.client("c").put(`k${key}`, "v", { node: "n1" });
+    }
+    sim.runFor(1_000);
+    assert.equal(sim.hints.length, keys);
+    const before = sim.eventCount("hint-delivered");
+    const delivers = (count: number): boolean =>
+      sim.runUntil(() => sim.eventCount("hint-delivered") >= before + count, { within: 600_000 });
+    sim.network.options = { ...sim.network.options, delayMs, inOrder: true };
+    sim.node("n3").restart();
+    assert.ok(delivers(1));
+    const startedAt = sim.now;
+    assert.ok(delivers(keys));
+    return sim.now - startedAt;
+  };
+  drainMs(50, 0.25);
+  const roundTrips = drainMs(2_000, 75) / 150;
+  assert.ok(roundTrips < 5, `${roundTrips} round trips`);
+});

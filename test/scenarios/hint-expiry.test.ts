@@ -88,11 +88,11 @@ test("hint expiry: a replica that has returned gets hints again", () => {
 test("hint expiry: hint-durability finds an expiry that waits for only one of the other replicas", (t) => {
   const undo = patchMethod(
     HintDelivery.prototype,
-    "onWriteAck",
+    "onStored",
     (original) =>
-      function (this: HintDelivery, now, from, id, inFlight) {
-        inFlight.needed = 1;
-        original.call(this, now, from, id, inFlight);
+      function (this: HintDelivery, now, stored, skipped) {
+        for (const hint of stored) hint.needed = 1;
+        original.call(this, now, stored, skipped);
       },
   );
   t.after(undo);

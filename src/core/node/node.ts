@@ -33,7 +33,6 @@ import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import {
-  type RejectReason,
   type RequestBatch,
   rejected,
   requestBatch,
@@ -110,6 +109,7 @@ import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
 import type { AddressedRecord } from "../stream/block.ts";
 import type { OnBlockStored } from "../stream/stream-receiver.ts";
+import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
 import { checkSpace } from "./check-space.ts";
 import {
@@ -157,6 +157,7 @@ export class Node {
   readonly #wall: WallTime = new WallTime();
   readonly #clocks: ClockAgreement;
   readonly #streams: Streams;
+  readonly #pushes: Pushes;
   readonly #layouts: ClusterLayout;
   readonly #subsystems: readonly Subsystem[];
   readonly #pending: PendingRows = new PendingRows((key, added) => {
@@ -215,6 +216,7 @@ export class Node {
     this.#effects = this.#outbox.effects;
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#streams = this.#createStreams(deps);
+    this.#pushes = this.#createPushes(deps);
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = this.#createMembership(deps);
@@ -272,6 +274,7 @@ export class Node {
       this.#sizeLimits,
       this.#collections,
       this.#keyWatches,
+      this.#pushes,
       this.#streams,
     ];
     this.#peerEvents = new PeerEventDispatcher({
@@ -462,7 +465,7 @@ export class Node {
         this.background.onClientOperation(now);
         return this.#handler.onWrite(from, message);
       case "write-ack":
-        return this.#onWriteAck(now, from, message.id);
+        return this.#coordinator.onWriteAck(now, from, message.id);
       case "proposal-refused":
       case "settle-request":
       case "settle-response":
@@ -489,7 +492,7 @@ export class Node {
         this.#layouts.onPeerEpoch(now, from, message.epoch);
         // A request with a stale epoch does not fail, but is sent again under the newer layout.
         if (message.reason === "stale-epoch") return;
-        return this.#onRejected(now, from, message.id, message.reason);
+        return this.#coordinator.onRejected(now, from, message.id, message.reason);
       case "read-repair":
         return this.#handler.onReadRepair(from, message);
       case "hint":
@@ -852,9 +855,9 @@ export class Node {
   onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
     const isOwn = to === this.id;
     if (answer === "full") {
-      if (isOwn) this.#onRejected(now, this.id, id, "full");
+      if (isOwn) this.#coordinator.onRejected(now, this.id, id, "full");
       else this.#effects.send(to, rejected(id, "full", this.layout.epoch));
-    } else if (isOwn) this.#onWriteAck(now, this.id, id);
+    } else if (isOwn) this.#coordinator.onWriteAck(now, this.id, id);
     else this.#effects.send(to, writeAck(id));
   }
 
@@ -868,6 +871,18 @@ export class Node {
         this.#rowAccess.mergeCopy(partition, key, record, isTransfer) !== "rejected",
       barrier: BARRIER_WRITE,
       done,
+    });
+  }
+
+  #createPushes(deps: NodeDeps): Pushes {
+    return new Pushes({
+      streams: this.#streams,
+      deadlines: this.#deadlines,
+      firstId: deps.random.fork("pushes").integer(2 ** 48),
+      repeatMs: deps.rebalance.repeatMs,
+      load: this.#rowAccess.load,
+      // A member that is shutting down no longer counts as up, but still delivers its hints.
+      hasConnection: (node) => node === deps.id || this.#peers.hasConnection(node),
     });
   }
 
@@ -1134,7 +1149,7 @@ export class Node {
       effects: deps.effects,
       deadlines: this.#deadlines,
       layout: () => this.layout,
-      gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      pushes: this.#pushes,
       isConnected: (node) => this.#peers.isConnected(node),
       repairedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
       onWriteMissed: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
@@ -1143,10 +1158,8 @@ export class Node {
       job: this.background.job("hints"),
       journals: this.#journals,
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
-      storeLocal: (id, key, record) => {
-        const partition = this.layout.partitioner.of(key);
-        return this.#replica.receiveRows(partition, [{ key, delta: record }], { to: deps.id, id });
-      },
+      reconcileLayouts: (now, peer) => this.#layouts.reconcile(now, peer),
+      receiveBlock: (rows, done) => this.#replica.receiveBlock(rows, BARRIER_WRITE, done),
     });
   }
 
@@ -1313,17 +1326,8 @@ export class Node {
 
   #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {
     this.#outbox.open();
-    for (const id of batch.written) this.#onWriteAck(now, from, id);
+    for (const id of batch.written) this.#coordinator.onWriteAck(now, from, id);
     for (const id of batch.matched) this.#coordinator.onDigestMatch(now, from, id);
-  }
-
-  #onWriteAck(now: Instant, from: NodeId, id: number): void {
-    if (!this.#handoff.onWriteAck(now, from, id)) this.#coordinator.onWriteAck(now, from, id);
-  }
-
-  #onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
-    if (this.#handoff.onRejected(now, from, id, reason)) return;
-    this.#coordinator.onRejected(now, from, id, reason);
   }
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */

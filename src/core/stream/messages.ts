@@ -56,6 +56,10 @@ export interface StreamCredit extends StreamGrant {
   /** This many blocks, from the first one on, are durable. */
   readonly storedCount: number;
   readonly isProbe: boolean;
+  /** The number of rows in those blocks that the sink has skipped. */
+  readonly skippedCount: number;
+  /** The latest of those rows. The first row of the first block is row 0. */
+  readonly skippedRows: readonly number[];
 }
 
 export interface StreamPosition {
@@ -77,6 +81,7 @@ export interface StreamClose {
 }
 
 export const NO_SENDER = 0;
+export const SKIPPED_ROWS_MAX = 4_096;
 
 export type ReceiverMessage = StreamOpen | StreamCredit | StreamClose;
 export type SenderMessage = StreamBlock | StreamPosition | StreamRejected;

@@ -12,13 +12,17 @@ import {
   NO_SENDER,
   type ReceiverMessage,
   type SenderMessage,
+  SKIPPED_ROWS_MAX,
   type StreamGrant,
   type StreamSubject,
 } from "./messages.ts";
 
-export type OnBlockStored = (now: Instant, isDurable: boolean) => void;
+/** `skipped` has the indexes of rows that the sink has not taken. The source learns of them. */
+export type OnBlockStored = (now: Instant, isDurable: boolean, skipped?: readonly number[]) => void;
 
 export interface BlockSink {
+  /** Returns false while the local rows are being loaded. It is called again at `readyAt`. */
+  prepare?(now: Instant, block: Block): boolean;
   /**
    * Stores a block, and charges the work to its background job. It may call `done` at once. If the
    * block has not become durable, it and all later ones are read again after a delay.
@@ -42,10 +46,14 @@ export interface StreamReceiverDeps {
   readonly repeatMs: number;
 }
 
+/** A credit lists this many skipped rows again, in case an earlier credit was lost. */
+const REPEATED_SKIPS = 64;
+
 /** A block that the sink has taken. */
 interface StoringBlock extends Pick<Block, "next" | "isLast"> {
   readonly bytes: number;
   isDurable: boolean;
+  skippedRows: readonly number[];
 }
 
 /** The state of a stream under one ID. */
@@ -58,6 +66,9 @@ class Attempt {
   storedCount = 0;
   storedBytes = 0;
   credit = 0;
+  rowCount = 0;
+  skippedCount = 0;
+  skippedRows: readonly number[] = [];
 
   constructor(id: number) {
     this.id = id;
@@ -143,13 +154,25 @@ export class StreamReceiver {
       if (attempt.storedCount > 0) this.#requestAt = now;
       return;
     }
+    if (this.#sink.prepare?.(now, block) === false) {
+      return void attempt.arrived.set(attempt.nextNumber, bytes);
+    }
     const { next, isLast } = block;
-    const storing = { next, isLast, bytes: bytes.length, isDurable: false };
+    const storing: StoringBlock = {
+      next,
+      isLast,
+      bytes: bytes.length,
+      isDurable: false,
+      skippedRows: [],
+    };
+    const firstRow = attempt.rowCount;
+    attempt.rowCount += block.rows.length;
     attempt.storing.push(storing);
-    this.#sink.store(now, block, (at, isDurable) => {
+    this.#sink.store(now, block, (at, isDurable, skipped = []) => {
       if (this.#attempt !== attempt) return;
       if (!isDurable) return this.#reopenAt(at + repeatMs);
       storing.isDurable = true;
+      storing.skippedRows = skipped.map((index) => firstRow + index);
       this.#acknowledge(at, attempt);
     });
   }
@@ -160,22 +183,28 @@ export class StreamReceiver {
 
   #acknowledge(now: Instant, attempt: Attempt): void {
     let latest: StoringBlock | undefined;
+    const skipped: number[] = [];
     while (attempt.storing[0]?.isDurable === true) {
       latest = attempt.storing.shift()!;
+      skipped.push(...latest.skippedRows);
       attempt.storedCount++;
       attempt.storedBytes += latest.bytes;
     }
     if (latest === undefined) return;
     this.#cursor = latest.next;
     this.#requestAt = now + this.#deps.repeatMs;
+    attempt.skippedCount += skipped.length;
+    const repeated = attempt.skippedRows.slice(-REPEATED_SKIPS);
+    attempt.skippedRows = [...repeated, ...skipped].slice(-SKIPPED_ROWS_MAX);
     this.#sendCredit(now, attempt, false);
     if (latest.isLast) this.#end(now, "complete");
   }
 
   #sendCredit(now: Instant, attempt: Attempt, isProbe: boolean): void {
-    const { id, senderId, storedCount } = attempt;
+    const { id, senderId, storedCount, skippedCount, skippedRows } = attempt;
+    const stored = { storedCount, skippedCount, skippedRows };
     const grant = this.#grant(now, attempt);
-    this.#deps.send({ kind: "stream-credit", id, senderId, storedCount, isProbe, ...grant });
+    this.#deps.send({ kind: "stream-credit", id, senderId, isProbe, ...stored, ...grant });
   }
 
   #grant(now: Instant, attempt: Attempt): StreamGrant {

@@ -6,7 +6,7 @@ import type { SenderMessage, StreamCredit, StreamOpen } from "./messages.ts";
 
 export interface SourceBlock extends Omit<Block, "gcEpoch"> {
   /** Called once the block is durable on the receiver. If that report is lost, it is not called. */
-  readonly onStored?: (now: Instant) => void;
+  readonly onStored?: (now: Instant, isSkipped: (row: number) => boolean) => void;
 }
 
 /** Reads the rows of one stream, from the cursor with which it was opened. */
@@ -34,12 +34,14 @@ export class StreamSender {
   readonly #ids: { readonly id: number; readonly senderId: number };
   readonly #send: (message: SenderMessage) => void;
   /** One entry for each block that is not known to be durable. */
-  readonly #unstored: SourceBlock["onStored"][] = [];
+  readonly #unstored: { firstRow: number; onStored: SourceBlock["onStored"] }[] = [];
   #state: "reading" | "read" | "rejected" = "reading";
   #credit: number;
   #blockBytes: number;
   #sentBytes = 0;
   #sentCount = 0;
+  #rowCount = 0;
+  #skippedCount = 0;
 
   constructor(
     open: StreamOpen,
@@ -74,7 +76,8 @@ export class StreamSender {
     if (read.isLast) this.#state = "read";
     const block = encodeBlock({ ...read, gcEpoch });
     this.#sentBytes += block.length;
-    this.#unstored.push(read.onStored);
+    this.#unstored.push({ firstRow: this.#rowCount, onStored: read.onStored });
+    this.#rowCount += read.rows.length;
     this.#send({ kind: "stream-block", ...this.#ids, number: this.#sentCount++, block });
   }
 
@@ -85,6 +88,13 @@ export class StreamSender {
     this.#credit = Math.max(this.#credit, message.credit);
     this.#blockBytes = message.blockBytes;
     const newlyStored = message.storedCount - (sentCount - this.#unstored.length);
-    for (const onStored of this.#unstored.splice(0, newlyStored)) onStored?.(now);
+    if (newlyStored <= 0) return;
+    const skipped = new Set(message.skippedRows);
+    // If a list of skipped rows was lost, any of these rows may have been in it.
+    const isListLost = this.#skippedCount + skipped.size < message.skippedCount;
+    this.#skippedCount = message.skippedCount;
+    for (const { firstRow, onStored } of this.#unstored.splice(0, newlyStored)) {
+      onStored?.(now, (row) => isListLost || skipped.has(firstRow + row));
+    }
   }
 }

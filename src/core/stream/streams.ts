@@ -124,11 +124,12 @@ export class Streams implements Subsystem {
     const copy = { ...subject, subject: new Uint8Array(subject.subject) };
     const receiver = new StreamReceiver(deps, copy, {
       readyAt: () => sink.readyAt(),
+      prepare: (at, block) => sink.prepare?.(at, block) !== false,
       onEnd: (at, result) => sink.onEnd(at, result),
       store: (at, block, done) => {
         this.#countStored(at, sizeOfRows(block.rows));
-        sink.store(at, block, (doneAt, isDurable) => {
-          done(doneAt, isDurable);
+        sink.store(at, block, (doneAt, isDurable, skipped) => {
+          done(doneAt, isDurable, skipped);
           this.update(doneAt);
         });
       },

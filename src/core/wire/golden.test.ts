@@ -419,6 +419,8 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
         senderId: 8,
         storedCount: 2,
         isProbe: true,
+        skippedCount: 3,
+        skippedRows: [5],
         credit: 300,
         blockBytes: 64,
       },

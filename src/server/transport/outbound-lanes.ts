@@ -125,7 +125,7 @@ export class OutboundLanes {
 }
 
 /**
- * Returns the lane index. `isLowPriority` marks a message that no client waits for, such as a hint.
+ * Returns the lane index. `isLowPriority` marks a message that no client waits for.
  */
 export function laneOf(message: Message, isLowPriority: boolean): number {
   switch (message.kind) {

@@ -123,7 +123,7 @@ export class WriteEvidence {
           recordOf(row) ?? EMPTY_RECORD,
         ]);
       },
-      onSend: (from, to, message, at) => this.#onSend(from, to, message, at),
+      onSend: (from, _to, message, at) => this.#onSend(from, message, at),
     };
   }
 
@@ -238,7 +238,7 @@ export class WriteEvidence {
     }
   }
 
-  #onSend(from: NodeId, to: NodeId, message: Message, at: Instant): void {
+  #onSend(from: NodeId, message: Message, at: Instant): void {
     if (message.kind !== "write" && message.kind !== "hint") return;
     if (
       message.kind === "write" &&
@@ -257,13 +257,9 @@ export class WriteEvidence {
       // The coordinator has already removed the values from its own row.
       const last = this.#dropped.get(placeOf(from, key));
       const dropped = last?.at === at ? last.values : [];
-      // If a coordinator runs a delete while it stores a hint for the recipient, the hint already
-      // includes the delete, so the message looks like a hint delivery.
-      if (dropped.length > 0 || !isDelivery(this.#run, from, to, message)) {
-        const rejected = this.#rejected.get(placeOf(from, key))?.flatMap(({ dots }) => dots) ?? [];
-        const unstored = rejected.filter((dot) => isSuperseded(delta, dot));
-        this.#onDelete(key, [...dropped, ...unstored.map(valueOf)]);
-      }
+      const rejected = this.#rejected.get(placeOf(from, key))?.flatMap(({ dots }) => dots) ?? [];
+      const unstored = rejected.filter((dot) => isSuperseded(delta, dot));
+      this.#onDelete(key, [...dropped, ...unstored.map(valueOf)]);
     }
   }
 
@@ -326,13 +322,6 @@ export class WriteEvidence {
   #addUndecided(key: Key, change: 1 | -1): void {
     this.#undecided.set(key, (this.#undecided.get(key) ?? 0) + change);
   }
-}
-
-/** Returns true if the message delivers a hint and so is not a new write. */
-function isDelivery(run: RunView, from: NodeId, to: NodeId, message: Message): boolean {
-  if (message.kind !== "write" || message.more.length > 0) return false;
-  const hint = hintOf(run.hint(from, message.key));
-  return hint?.targets.has(to) === true && hint.record.absorbs(deltaOf(message.delta));
 }
 
 function placeOf(node: NodeId, key: Key): string {

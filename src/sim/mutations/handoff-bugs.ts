@@ -50,10 +50,8 @@ function hintDroppedOnSend(): Undo {
       function (this: HintStore, cursor, target) {
         const { partition } = cursor;
         const keys = original.call(this, cursor, target);
-        for (const key of keys) {
-          const matchesAny = (): boolean => true;
-          this.removeTarget(partition, key, target, matchesAny, () => {});
-        }
+        const removals = keys.map((key) => ({ partition, key }));
+        this.removeTarget(target, removals, () => {});
         return keys;
       },
   );

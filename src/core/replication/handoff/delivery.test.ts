@@ -10,26 +10,12 @@ import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff-fix
 const RECORD = recordOf(1, 10);
 const MORE = recordOf(2, 10);
 const BOTH = joined(RECORD, MORE);
-/** The window of a throttled node. */
-const WINDOW = 32;
-const THROTTLED = { config: { backgroundPercentMax: 99 } };
 
 /** Creates a fixture with `count` hints for node `a`, which is down. */
 function withHints(count: number, options = {}): HandoffFixture {
   const fixture = HandoffFixture.ready(options);
   for (let i = 0; i < count; i++) fixture.store(`k${i}`, "a", RECORD);
   return fixture;
-}
-
-/** Acknowledges hints immediately until the window is fully open, and returns those in flight. */
-function openWindow(fixture: HandoffFixture): readonly Sent[] {
-  for (let size = 4; size < WINDOW; size *= 2) {
-    const sent = fixture.take();
-    assert.equal(sent.length, size, "the window starts small and doubles");
-    for (const each of sent) fixture.accept(each);
-    fixture.pass(20);
-  }
-  return fixture.take();
 }
 
 function targetsOf(sent: readonly Sent[]): string[] {
@@ -46,71 +32,24 @@ test("hint delivery: waits for the delay after a reconnect, delivers, and then s
   assert.equal(fixture.hintsFor("a")?.state, "waiting");
   assert.deepEqual(targetsOf(fixture.serve(500)), ["a", "a", "a"]);
   assert.deepEqual(fixture.count("a"), [0, 0]);
+  fixture.pass(11_000);
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("hint delivery: the window limits the hints in flight", () => {
-  const fixture = withHints(100, THROTTLED);
-  fixture.connect("a");
-  fixture.deliver();
-  fixture.pass(2_000);
-  const sent = openWindow(fixture);
-  assert.equal(sent.length, WINDOW);
-  assert.equal(fixture.hintsFor("a")?.state, "delivering");
-  for (const each of sent.slice(0, 5)) fixture.accept(each);
-  fixture.pass(50);
-  assert.equal(fixture.take().length, 5);
-});
-
-test("hint delivery: the window shrinks while the target is slow, and grows again afterward", () => {
-  const fixture = withHints(2_000, THROTTLED);
-  fixture.connect("a");
-  fixture.deliver();
-  fixture.pass(2_000);
-  let sent = openWindow(fixture);
-  const ackAfter = (ms: number): number => {
-    fixture.pass(ms);
-    for (const each of sent) fixture.accept(each);
-    fixture.pass(20);
-    sent = fixture.take();
-    return sent.length;
-  };
-  for (let round = 0; round < 3; round++) assert.equal(ackAfter(0), WINDOW);
-  const slow = Array.from({ length: 12 }, () => ackAfter(400));
-  assert.ok(slow.at(-1)! <= 2 && slow.at(-1)! >= 1, slow.join(" "));
-  const quick = Array.from({ length: 20 }, () => ackAfter(0));
-  assert.ok(quick.at(-1)! > 20, quick.join(" "));
-});
-
-test("hint delivery: an idle node opens a large window, even if some disk syncs take longer", () => {
-  const fixture = withHints(4_000);
-  fixture.connect("a");
-  fixture.deliver();
-  fixture.pass(2_000);
-  for (const each of openWindow(fixture)) fixture.accept(each);
-  const sizes = Array.from({ length: 6 }, () => {
-    fixture.pass(90);
-    const sent = fixture.take();
-    for (const each of sent) fixture.accept(each);
-    return sent.length;
-  });
-  assert.deepEqual(sizes, [64, 128, 256, 512, 1_024, 1_024]);
-});
-
-test("hint delivery: the byte limit restricts large records to a few at a time", () => {
+test("hint delivery: the window restricts large records, but does not block them", () => {
   const fixture = HandoffFixture.ready();
   const large = recordOf(1, 1024 * 1024);
   for (let i = 0; i < 20; i++) fixture.store(`k${i}`, "a", large);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
-  assert.equal(fixture.sent.length, 4);
+  assert.equal(fixture.sent.length, 1);
   assert.equal(fixture.serve(1_000).length, 20);
   const huge = recordOf(1, 8 * 1024 * 1024);
   fixture.disconnect("a");
   fixture.store("huge", "a", huge);
   fixture.connect("a");
-  assert.equal(fixture.serve(1_000).length, 1, "a record larger than the byte limit is sent too");
+  assert.equal(fixture.serve(1_000).length, 1, "a record larger than the window is sent too");
 });
 
 test("hint delivery: an idle node has no rate limit", () => {
@@ -145,37 +84,26 @@ test("hint delivery: only hints that are being delivered count as a backlog", ()
   assert.deepEqual([backlog(), fixture.count("a")[0]], [0, 0]);
 });
 
-test("hint delivery: backs off after a timeout, and retries later", () => {
+test("hint delivery: a slow target gets no hint twice", () => {
   const fixture = withHints(3);
   fixture.connect("a");
-  fixture.deliver();
-  fixture.pass(100);
-  const first = fixture.take();
-  assert.equal(first.length, 3);
-  fixture.pass(5_100);
+  fixture.pass(30_000);
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
-  fixture.pass(9_000);
-  assert.deepEqual(fixture.take(), []);
-  assert.equal(fixture.accept(first[0]!), false, "a late acknowledgment is ignored");
-  assert.equal(fixture.hintsFor("a")?.keys, 3);
-  assert.equal(fixture.serve(3_000).length, 3);
+  assert.equal(fixture.serve(100).length, 3);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hint delivery: backs off after a rejection, and abandons the hints in flight", () => {
-  for (const reason of ["full", "stale-epoch", "epochs-exhausted", "not-owner"] as const) {
-    const fixture = withHints(3);
-    fixture.connect("a");
-    fixture.deliver();
-    fixture.pass(100);
-    const [first, second] = fixture.take();
-    fixture.reject(first!, reason);
-    assert.equal(fixture.hintsFor("a")?.state, "backing-off", reason);
-    assert.equal(fixture.accept(second!), false);
-    assert.equal(fixture.serve(9_000).length, 0);
-    assert.equal(fixture.serve(3_000).length, 3);
-    assert.deepEqual(fixture.count("a"), [0, 0]);
-  }
+test("hint delivery: backs off if the target stores nothing, and abandons the hints in flight", () => {
+  const fixture = withHints(1_100);
+  fixture.connect("a");
+  fixture.pass(1_000);
+  const sent = fixture.take();
+  for (const each of sent.splice(0, 1_024)) fixture.reject(each);
+  assert.equal(fixture.hintsFor("a")?.state, "backing-off");
+  fixture.accept(sent[0]!);
+  assert.equal(fixture.serve(9_000).length, 0);
+  assert.equal(fixture.serve(3_000).length, 1_100);
+  assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
 test("hint delivery: a damaged row on the target delays only its own hint", () => {
@@ -183,7 +111,7 @@ test("hint delivery: a damaged row on the target delays only its own hint", () =
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(100);
-  fixture.reject(fixture.sent.shift()!, "damaged");
+  fixture.reject(fixture.sent.shift()!);
   assert.equal(fixture.serve(2_000).length, 99);
   assert.equal(fixture.hintsFor("a")?.keys, 1);
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
@@ -199,7 +127,7 @@ test("hint delivery: the count of a lost hint is reset, even after a slow remova
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(100);
-  fixture.handoff.onWriteAck(fixture.now, nodeId("a"), fixture.take()[0]!.message.id);
+  fixture.take()[0]!.respond(true);
   // The last pass ends before the removal of the delivered hint is durable.
   for (let ms = 0; ms < 100; ms++) fixture.deadlines.advance(++fixture.now);
   fixture.complete();
@@ -218,7 +146,7 @@ test("hint delivery: a hint that changed while in flight is sent again", () => {
   assert.equal(fixture.hintsFor("a")?.keys, 1);
   const again = fixture.serve(1_000);
   assert.deepEqual(
-    again.map(({ message }) => message.delta),
+    again.map(({ record }) => record),
     [BOTH],
   );
   assert.deepEqual(fixture.count("a"), [0, 0]);
@@ -235,27 +163,6 @@ test("hint delivery: hints stored behind the scan are delivered by another pass"
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hint delivery: duplicate responses and responses from other nodes are ignored", () => {
-  const fixture = withHints(2);
-  fixture.connect("a");
-  fixture.deliver();
-  fixture.pass(100);
-  const [first, second] = fixture.take();
-  fixture.accept({ ...first!, to: "b" });
-  assert.equal(fixture.hintsFor("a")?.keys, 2);
-  assert.equal(fixture.accept(first!), true);
-  assert.equal(fixture.accept(first!), false);
-  fixture.reject(first!, "full");
-  assert.equal(fixture.hintsFor("a")?.keys, 1);
-  assert.equal(fixture.hintsFor("a")?.state, "delivering");
-  fixture.accept(second!);
-  assert.deepEqual(fixture.count("a"), [0, 0]);
-  assert.deepEqual(
-    fixture.events.filter(({ kind }) => kind === "hint-delivered").map(({ kind }) => kind),
-    ["hint-delivered", "hint-delivered"],
-  );
-});
-
 test("hint delivery: stops when the target disconnects, and resends after it reconnects", () => {
   const fixture = withHints(2);
   fixture.connect("a");
@@ -263,7 +170,7 @@ test("hint delivery: stops when the target disconnects, and resends after it rec
   fixture.pass(100);
   const [first] = fixture.take();
   fixture.disconnect("a");
-  assert.equal(fixture.accept(first!), false);
+  fixture.accept(first!);
   fixture.pass(60_000);
   assert.deepEqual(fixture.take(), []);
   assert.equal(fixture.deadlines.count, 0, "no timer runs for a target that is down");
@@ -294,7 +201,7 @@ test("hint delivery: if the target is no longer a replica, a majority of the new
   assert.deepEqual(targetsOf(sent), ["b", "c", "d"]);
   fixture.accept(sent[0]!);
   assert.equal(fixture.hintsFor("a")?.keys, 1);
-  fixture.reject(sent[1]!, "full");
+  fixture.reject(sent[1]!);
   fixture.accept(sent[2]!);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
@@ -305,6 +212,7 @@ test("hint delivery: a target that has left the cluster does not block delivery"
   fixture.follow(["b", "c", "d"]);
   assert.equal(fixture.serve(1_000).length, 15);
   assert.deepEqual(fixture.count("a"), [0, 0]);
+  fixture.pass(11_000);
   assert.equal(fixture.deadlines.count, 0);
 });
 
@@ -324,7 +232,7 @@ test("hint delivery: sends nothing until a majority of the new replicas is reach
   assert.deepEqual(fixture.serve(30_000), []);
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
   fixture.connect("c");
-  assert.equal(fixture.serve(15_000).length, 150);
+  assert.equal(fixture.serve(15_000).length, 100);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
@@ -334,12 +242,10 @@ test("hint delivery: the local replica counts only once its row is durable", () 
   fixture.follow(["b", "c", SELF], ["a", "b", "c", SELF]);
   fixture.pass(1_000);
   const sent = fixture.take();
-  assert.deepEqual(targetsOf(sent), ["b", "c"]);
-  fixture.accept(sent[0]!);
+  assert.deepEqual(targetsOf(sent), ["b", SELF]);
+  fixture.accept(sent.find(({ to }) => to === "b")!);
   assert.equal(fixture.hintsFor("a")?.keys, 1);
-  const [own] = fixture.ownStored;
-  assert.ok(own !== undefined && fixture.ownStored.length === 1);
-  assert.equal(fixture.handoff.onWriteAck(fixture.now, SELF, own.id), true);
+  fixture.accept(sent.find(({ to }) => to === SELF)!);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
@@ -347,21 +253,19 @@ test("hint delivery: the local row suffices if this node is the only replica", (
   const fixture = withHints(1);
   fixture.follow([SELF], ["a", SELF]);
   fixture.pass(1_000);
-  assert.deepEqual(fixture.take(), []);
-  fixture.handoff.onWriteAck(fixture.now, SELF, fixture.ownStored[0]!.id);
+  assert.deepEqual(targetsOf(fixture.serve(1)), [SELF]);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
 test("hint delivery: a local replica that rejects the hint does not count", () => {
   const fixture = withHints(1);
-  fixture.ownRejection = "damaged";
   fixture.follow([SELF], ["a", SELF]);
   fixture.pass(1_000);
+  fixture.reject(fixture.take()[0]!);
+  fixture.pass(100);
   assert.equal(fixture.hintsFor("a")?.keys, 1);
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
-  fixture.ownRejection = undefined;
-  fixture.pass(11_000);
-  fixture.handoff.onWriteAck(fixture.now, SELF, fixture.ownStored.at(-1)!.id);
+  fixture.serve(11_000);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 

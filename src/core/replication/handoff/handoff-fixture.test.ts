@@ -12,15 +12,16 @@ import { EMPTY_CONTEXT } from "../../model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "../../model/causality/record.ts";
 import { registerPayload } from "../../model/causality/register.ts";
-import { type Key, keyOf } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../model/ring/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
-import type { Message } from "../../node/messages.ts";
 import { DEFAULT_CONFIG, type NodeConfig } from "../../protocol/config.ts";
-import { type RejectReason, type WriteMessage, hint } from "../../protocol/messages.ts";
+import { hint } from "../../protocol/messages.ts";
 import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
+import type { StreamEnvelope } from "../../stream/messages.ts";
+import { type PushNode, pushNode } from "../../stream/pushes-fixture.test.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
 import type { JournalWriter } from "../journal/journals.ts";
@@ -29,14 +30,11 @@ import { NO_JOURNALS } from "../journal/no-journals.test.ts";
 export const SELF: NodeId = nodeId("me");
 export const PARTITIONS = 16;
 
+/** A hint that has reached a recipient, which may be the node itself. Each block has one hint. */
 export interface Sent {
   readonly to: string;
-  readonly message: WriteMessage;
-}
-
-export interface OwnStored {
-  readonly id: number;
-  readonly key: Key;
+  readonly record: Uint8Array;
+  readonly respond: (isStored: boolean) => void;
 }
 
 export interface FixtureOptions {
@@ -55,18 +53,17 @@ export class HandoffFixture {
   readonly events: CoreEvent[] = [];
   /** The results reported to the coordinator, by request ID. */
   readonly stored: Map<number, DiskWriteResult> = new Map();
-  readonly ownStored: OwnStored[] = [];
   layout: Layout;
   sent: Sent[] = [];
   repairedAt: Instant = 0;
   /** The result of subsequent disk writes. */
   disk: DiskWriteResult = "durable";
-  ownRejection: RejectReason | undefined = undefined;
   readonly scheduler: BackgroundScheduler;
   readonly handoff: Handoff;
   readonly #targets = new Completions();
   #completions: { readonly token: number; readonly answer: DiskWriteResult }[] = [];
   #lastId = 0;
+  readonly #nodes: Map<NodeId, PushNode> = new Map();
 
   constructor({ owners = ["a", "b", "c"], config = {}, engine, journals }: FixtureOptions = {}) {
     this.engine =
@@ -81,7 +78,7 @@ export class HandoffFixture {
       rows: this.engine,
       random: new Random("handoff"),
       effects: {
-        send: (to, message) => this.sent.push({ to, message: writeOf(message) }),
+        send: () => assert.fail("unexpected message"),
         persist: (writes, token) => this.#persist(writes, token),
         reply: () => assert.fail("unexpected reply"),
         emit: (event) => this.events.push(event),
@@ -89,16 +86,17 @@ export class HandoffFixture {
       },
       deadlines: this.deadlines,
       layout: () => this.layout,
-      gcEpoch: () => 0,
+      pushes: this.#nodeOf(SELF).pushes,
+      reconcileLayouts: () => {},
       repairedAt: () => this.repairedAt,
       onWriteMissed: () => {},
       onHintStored: () => {},
       isConnected: (node) => this.connected.has(node),
       job: this.scheduler.job("hints"),
       onStored: (_now, _to, id, result) => this.stored.set(id, result),
-      storeLocal: (id, key) => {
-        this.ownStored.push({ id, key });
-        return this.ownRejection;
+      receiveBlock: ([row], done) => {
+        const respond = (isStored: boolean): void => done(this.now, () => isStored);
+        this.sent.push({ to: SELF, record: row!.record, respond });
       },
     });
     this.handoff.start(this.now);
@@ -162,14 +160,14 @@ export class HandoffFixture {
     return this.sent.splice(0);
   }
 
-  accept({ to, message }: Sent): boolean {
-    const isHintAck = this.handoff.onWriteAck(this.now, nodeId(to), message.id);
-    this.complete();
-    return isHintAck;
+  accept({ respond }: Sent): void {
+    respond(true);
+    this.pass(0);
   }
 
-  reject({ to, message }: Sent, reason: RejectReason): void {
-    this.handoff.onRejected(this.now, nodeId(to), message.id, reason);
+  reject({ respond }: Sent): void {
+    respond(false);
+    this.pass(0);
   }
 
   /** Runs for `ms`, acknowledging every hint immediately. */
@@ -209,6 +207,27 @@ export class HandoffFixture {
     return [hints?.keys ?? 0, hints?.bytes ?? 0];
   }
 
+  #nodeOf(self: NodeId): PushNode {
+    if (this.#nodes.has(self)) return this.#nodes.get(self)!;
+    const { deadlines } = this;
+    const send = (to: NodeId, { payload }: StreamEnvelope): void => {
+      const onDeadline = (now: Instant): void =>
+        this.#nodeOf(to).streams.receive(now, self, payload);
+      deadlines.defer(this.now, { onDeadline });
+    };
+    const node = pushNode({ self, deadlines, effects: { send } }, 1);
+    node.pushes.register("hints", () => ({
+      job: { readyAt: 0, charge: () => {} },
+      store: (_now, [row], done) => {
+        const respond = (isStored: boolean): void => done(this.now, true, isStored ? [] : [0]);
+        if (row === undefined) respond(true);
+        else this.sent.push({ to: self, record: row.record, respond });
+      },
+    }));
+    this.#nodes.set(self, node);
+    return node;
+  }
+
   #persist(writes: readonly RowWrite[], token: number): boolean {
     if (this.disk === "durable") this.engine.write(writes, token);
     this.#completions.push({ token, answer: this.disk });
@@ -246,9 +265,4 @@ export function layoutOf(
     nodes: ids.map((id) => ({ id: nodeId(id), address: `${id}:1`, weight: 1, zone: "" })),
     ownerIndexes: Uint16Array.from(Array.from({ length: PARTITIONS }, () => row).flat()),
   });
-}
-
-function writeOf(message: Message): WriteMessage {
-  assert.ok(message.kind === "write", message.kind);
-  return message;
 }

@@ -91,7 +91,8 @@ test("handoff: deliver ends a backoff and does not disturb a running delivery", 
   fixture.pass(100);
   const [first] = fixture.take();
   fixture.deliver();
-  fixture.reject(first!, "full");
+  fixture.reject(first!);
+  fixture.pass(100);
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
   fixture.deliver();
   assert.equal(fixture.serve(100).length, 1);
@@ -121,7 +122,7 @@ test("handoff: drop stops a running delivery, and late acknowledgments are ignor
   const [first] = fixture.take();
   fixture.drop("a");
   fixture.drop("a");
-  assert.equal(fixture.accept(first!), false);
+  fixture.accept(first!);
   assert.equal(fixture.deliver("a").targets[0]?.state, "dropping");
   assert.deepEqual(fixture.serve(1_000), []);
   assert.deepEqual(fixture.count("a"), [0, 0]);

@@ -2,7 +2,7 @@
  * Hinted handoff: this node stores writes for unavailable replicas and delivers them later.
  *
  *     coordinator ──hint──▶ fallback: stores it durably ──write-ack──▶ coordinator
- *                               └─ the replica returns: HintDelivery ──write──▶ replica
+ *                               └─ the replica returns: HintDelivery ──blocks──▶ replica
  *
  * If there is no fallback, the coordinator stores the hint itself. That hint does not count toward
  * W, because the coordinator's own row already does.
@@ -18,29 +18,24 @@ import {
   SLICE_ROWS,
 } from "../../base/background-scheduler.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
-import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { MOVED } from "../../model/ring/layout-change.ts";
-import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import {
-  type HintMessage,
-  type RejectReason,
-  type RowDelta,
-  rowsOf,
-} from "../../protocol/messages.ts";
+import { type HintMessage, type RowDelta, rowsOf } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
+import type { Pushes } from "../../stream/pushes.ts";
 import { NO_STAMP } from "../journal/entry.ts";
 import type { JournalWriter } from "../journal/journals.ts";
 import { writtenRows } from "../journal/written-row.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
-import { type HintDeliveryDeps, type InFlightHint, HintDelivery } from "./delivery.ts";
+import { type HintDeliveryDeps, HintDelivery } from "./delivery.ts";
+import { hintSink, type HintSinkDeps } from "./hint-sink.ts";
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
 
 export interface HandoffConfig extends HintLimits {
@@ -54,8 +49,7 @@ export interface HandoffConfig extends HintLimits {
   readonly hintWindowMs: number;
 }
 
-export interface HandoffDeps {
-  readonly self: NodeId;
+export interface HandoffDeps extends HintSinkDeps {
   readonly config: HandoffConfig;
   readonly rows: HintRows;
   readonly random: Random;
@@ -64,8 +58,7 @@ export interface HandoffDeps {
   readonly completions: Completions;
   readonly job: BackgroundJob;
   readonly journals: JournalWriter;
-  layout(): Layout;
-  gcEpoch(): number;
+  readonly pushes: Pushes;
   isConnected(node: NodeId): boolean;
   /** Returns the time at which anti-entropy had verified all rows that the peer shares. */
   repairedAt(peer: NodeId): Instant;
@@ -75,11 +68,6 @@ export interface HandoffDeps {
   onHintStored(key: Key): void;
   /** Reports to the coordinator `to` that its hint is durable, or that the disk was full. */
   onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
-  /**
-   * Merges a record into the local row. Returns a rejection, or responds later through `onWriteAck`
-   * or `onRejected` as a peer would.
-   */
-  storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
 
 const BURST_MS = 1_000;
@@ -89,7 +77,6 @@ export class Handoff implements Subsystem, DeadlineTarget {
   readonly #hints: HintStore;
   readonly #deliveries: Map<NodeId, HintDelivery> = new Map();
   readonly #drops: Map<NodeId, HintDrop> = new Map();
-  readonly #inFlight: IdTable<InFlightHint>;
   readonly #deliveryDeps: HintDeliveryDeps;
   readonly #counting: Deadline = new Deadline(this);
   /** When each unreachable peer was first seen down during this boot. */
@@ -105,7 +92,7 @@ export class Handoff implements Subsystem, DeadlineTarget {
   #startedAt: Instant = 0;
 
   constructor(deps: HandoffDeps) {
-    const { self, rows, config, random, effects, deadlines } = deps;
+    const { self, rows, config, pushes, effects, deadlines } = deps;
     this.#deps = deps;
     this.#hints = new HintStore({
       rows,
@@ -114,20 +101,19 @@ export class Handoff implements Subsystem, DeadlineTarget {
       effects,
       completions: deps.completions,
     });
-    this.#inFlight = new IdTable(random.next() * 0x1_0000 + random.integer(0x1_0000));
+    pushes.register("hints", (now, from, epoch) => hintSink(now, deps, from, epoch));
     this.#deliveryDeps = {
       self,
       hints: this.#hints,
       effects,
       deadlines,
-      inFlightById: this.#inFlight,
+      pushes,
       job: deps.job,
       layout: () => deps.layout(),
-      gcEpoch: () => deps.gcEpoch(),
       isConnected: (node) => deps.isConnected(node),
       isExpired: (target) => this.#expired.has(target),
       onProgress: () => this.#reportBacklog(),
-      storeLocal: (id, key, record) => deps.storeLocal(id, key, record),
+      onRemoved: (now) => this.#deliverUncounted(now),
     };
   }
 
@@ -251,41 +237,31 @@ export class Handoff implements Subsystem, DeadlineTarget {
     this.#downSince.delete(peer);
     this.#expired.delete(peer);
     // Restart a running pass, because it has skipped the partitions that this peer owns.
-    this.#deliveries.get(peer)?.stop();
+    this.#deliveries.get(peer)?.stop(now);
     if (this.#hints.mayHaveHintsFor(peer)) this.#scheduleDelivery(now, peer);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#markDown(now, peer);
-    this.#deliveries.get(peer)?.stop();
+    this.#deliveries.get(peer)?.stop(now);
     if (this.#hints.countFor(peer).keys > 0) this.#scheduleDelivery(now, peer);
   }
 
   /** Restarts all deliveries, because the hinted keys may have new replicas. */
   onLayout(now: Instant): void {
-    for (const target of this.#hints.targets) {
-      this.#deliveries.get(target)?.stop();
+    const active = [...this.#deliveries.values()].filter(({ isActive }) => isActive);
+    for (const target of new Set([...this.#hints.targets, ...active.map((each) => each.target)])) {
+      this.#deliveries.get(target)?.stop(now);
       this.#scheduleDelivery(now, target);
     }
   }
 
-  /** Returns whether the ID belongs to a hint in flight. */
-  onWriteAck(now: Instant, from: NodeId, id: number): boolean {
-    if (this.#inFlight.size === 0) return false;
-    const inFlight = this.#inFlight.get(id);
-    inFlight?.delivery.onWriteAck(now, from, id, inFlight);
+  #deliverUncounted(now: Instant): void {
     const { uncountedTargets } = this.#hints;
     for (const target of uncountedTargets) {
       uncountedTargets.delete(target);
       this.#scheduleDelivery(now, target);
     }
-    return inFlight !== undefined;
-  }
-
-  onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): boolean {
-    const inFlight = this.#inFlight.get(id);
-    inFlight?.delivery.onRejected(now, from, id, reason, inFlight);
-    return inFlight !== undefined;
   }
 
   /** Continues the startup count, and schedules the deliveries when it finishes. */
@@ -381,7 +357,7 @@ export class Handoff implements Subsystem, DeadlineTarget {
       if (this.#expired.has(target) || this.#deps.isConnected(target)) continue;
       this.#expired.add(target);
       if (this.#hints.mayHaveHintsFor(target)) this.#markUnhinted(now, target);
-      this.#deliveries.get(target)?.stop();
+      this.#deliveries.get(target)?.stop(now);
       if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(now, target);
     }
   }
@@ -413,7 +389,7 @@ export class Handoff implements Subsystem, DeadlineTarget {
   #drop(now: Instant, target: NodeId): void {
     const isNone = this.#hints.isCounted && this.#hints.countFor(target).keys === 0;
     if (isNone || this.#drops.has(target)) return;
-    this.#deliveries.get(target)?.stop();
+    this.#deliveries.get(target)?.stop(now);
     const { deadlines, job } = this.#deps;
     const since = this.#missingSince(now, target);
     const drop = new HintDrop(target, { hints: this.#hints, deadlines, job }, (at) => {
@@ -508,8 +484,8 @@ class HintDrop implements DeadlineTarget {
     const { hints } = this.#deps;
     const { partition } = this.#cursor;
     const found = hints.readKeys(this.#cursor, this.#target);
-    const always = (): boolean => true;
-    for (const key of found) hints.removeTarget(partition, key, this.#target, always, () => {});
+    const removals = found.map((key) => ({ partition, key }));
+    hints.removeTarget(this.#target, removals, () => {});
     return found.length;
   }
 }

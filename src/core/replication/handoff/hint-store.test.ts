@@ -278,15 +278,14 @@ function smallHints(
 function change(random: Random, hints: HintStore, world: World, count: number): void {
   for (let i = 0; i < count; i++) {
     const index = random.integer(KEYS.length);
-    const place = [index % PARTITIONS, KEYS[index]!, random.pick(TARGETS)] as const;
+    const [partition, key, target] = [
+      index % PARTITIONS,
+      KEYS[index]!,
+      random.pick(TARGETS),
+    ] as const;
     if (random.chance(0.4)) {
-      hints.removeTarget(
-        ...place,
-        () => true,
-        () => {},
-      );
+      hints.removeTarget(target, [{ partition, key }], () => {});
     } else {
-      const [partition, key, target] = place;
       const delta = recordOf(random.between(1, 3), random.integer(30));
       const other = KEYS[index + PARTITIONS];
       const more = other !== undefined && index % 3 === 0 ? [{ key: other, delta }] : [];

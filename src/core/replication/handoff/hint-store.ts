@@ -11,6 +11,7 @@
  * anti-entropy repairs the replica later.
  */
 import { SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
+import { bytesEqual } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
@@ -41,6 +42,13 @@ export interface HintStoreDeps {
   readonly limits: HintLimits;
   readonly effects: Effects;
   readonly completions: Completions;
+}
+
+export interface HintRemoval {
+  readonly partition: number;
+  readonly key: Key;
+  /** The record that was delivered. The hint stays if newer writes have been merged into it. */
+  readonly record?: Uint8Array | undefined;
 }
 
 interface HintChange {
@@ -202,27 +210,23 @@ export class HintStore {
       .map(({ key }) => key);
   }
 
-  /**
-   * Removes a target from a hint after delivery or for a drop. `isUnchanged` checks the current
-   * record, into which newer writes may have been merged. Returns false if nothing was removed.
-   */
-  removeTarget(
-    partition: number,
-    key: Key,
-    target: NodeId,
-    isUnchanged: (record: Uint8Array) => boolean,
-    stored: OnCompleted,
-  ): boolean {
-    const before = this.#read(partition, key);
-    if (before === undefined || !before.targets.includes(target)) return false;
-    if (!isUnchanged(before.record)) return false;
-    const targets = before.targets.filter((node) => node !== target);
-    for (const other of this.#hasUnreadable ? targets : []) {
-      if (this.countFor(other).keys === 0) this.uncountedTargets.add(other);
+  /** Removes a target from hints after delivery or for a drop, with one write per partition. */
+  removeTarget(target: NodeId, hints: readonly HintRemoval[], stored: OnCompleted): void {
+    // A scan may have returned a key twice.
+    const changes = new Map<number, Map<Key, HintChange>>();
+    for (const { partition, key, record } of hints) {
+      const before = this.#read(partition, key);
+      if (before === undefined || !before.targets.includes(target)) continue;
+      if (record !== undefined && !bytesEqual(record, before.record)) continue;
+      const targets = before.targets.filter((node) => node !== target);
+      for (const other of this.#hasUnreadable ? targets : []) {
+        if (this.countFor(other).keys === 0) this.uncountedTargets.add(other);
+      }
+      const after = targets.length === 0 ? undefined : { targets, record: before.record };
+      if (!changes.has(partition)) changes.set(partition, new Map());
+      changes.get(partition)!.set(key, { key, before, after });
     }
-    const after = targets.length === 0 ? undefined : { targets, record: before.record };
-    this.#replace(partition, [{ key, before, after }], stored);
-    return true;
+    for (const [partition, byKey] of changes) this.#replace(partition, [...byKey.values()], stored);
   }
 
   readonly #onCompleted = (now: Instant, result: DiskWriteResult, pending: Pending): void => {

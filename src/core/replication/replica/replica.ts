@@ -360,11 +360,11 @@ export class Replica {
   receive(
     rowId: RowId,
     delta: Uint8Array,
-    waiter: Waiter,
+    waiter: Waiter | undefined,
     isOverwrite = false,
   ): RejectReason | "malformed" | "conflict" | undefined {
     if (this.#replacesRow(rowId, delta)) {
-      const entry = this.#entryOf(rowId, delta, waiter.stamp ?? NO_STAMP);
+      const entry = this.#entryOf(rowId, delta, waiter?.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
       return undefined;
     }
@@ -375,17 +375,38 @@ export class Replica {
   }
 
   /**
+   * Like `receive`, for a block of hints. Unlike a repair, a hint cannot replace a damaged row,
+   * because it has only some of the key's writes.
+   */
+  receiveBlock(
+    rows: readonly AddressedRecord[],
+    barrier: RowWrite,
+    done: (now: Instant, isStored: (row: AddressedRecord) => boolean) => void,
+  ): void {
+    const rejected = new Set<AddressedRecord>();
+    this.storeBlock(rows, {
+      barrier,
+      needsMerge: ({ key }) => this.#journals.covers(key),
+      merge: (row) => {
+        if (this.receive(row, row.record, undefined) !== undefined) rejected.add(row);
+        return true;
+      },
+      done: (now, isDurable) => done(now, (row) => isDurable && !rejected.has(row)),
+    });
+  }
+
+  /**
    * Merges a record from another coordinator, or returns the reason for rejecting it. The waiter is
    * notified once the row is durable. The row is written even if it is unchanged, because an
    * earlier copy of the record may not be durable yet.
    */
-  apply({ partition, key }: RowId, delta: CausalRecord, waiter: Waiter): RejectReason | undefined {
+  apply({ partition, key }: RowId, delta: CausalRecord, waiter?: Waiter): RejectReason | undefined {
     const merged = this.#merge(partition, { key, delta, isMinted: false });
     if (typeof merged === "string") return merged;
     const entry = this.#entryOf(
       { partition, key },
       recordBytesOf(merged.row),
-      waiter.stamp ?? NO_STAMP,
+      waiter?.stamp ?? NO_STAMP,
       delta,
     );
     this.#persist({ partition, key }, merged.row, waiter, merged.dot, entry);
